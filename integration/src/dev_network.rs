@@ -89,7 +89,7 @@ impl DevNetwork {
 
 impl Drop for DevNetwork {
     fn drop(&mut self) {
-        self.site.assert_serving_is_true();
+        self.site.assert_serving_is_true(&self.site.ids());
         self.run.stop();
         if std::thread::panicking() {
             let mut logs = vec![("orderer-node dev".to_owned(), self.run.log())];

@@ -38,6 +38,8 @@ pub struct Network {
     keys: CryptoFolder,
     nodes: BTreeMap<NodeId, Process>,
     variables: BTreeMap<NodeId, Variables>,
+    /// The nodes that must be reachable whenever they say that they serve.
+    open_doors: Vec<NodeId>,
     /// The error that [`Network::judged`] has passed on.
     failure: Option<String>,
     _turn: SemaphorePermit<'static>,
@@ -98,8 +100,8 @@ impl Network {
             accesses.insert(id, access);
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
-        let (nodes, variables) = (BTreeMap::new(), BTreeMap::new());
-        Ok(Self { site, folder, keys, nodes, variables, failure: None, _turn: turn })
+        let (nodes, variables, open_doors) = (BTreeMap::new(), BTreeMap::new(), site.ids());
+        Ok(Self { site, folder, keys, nodes, variables, open_doors, failure: None, _turn: turn })
     }
 
     /// A network whose nodes all run and take envelopes.
@@ -151,6 +153,12 @@ impl Network {
     /// From its next start on, a node has these variables too.
     pub fn set_variables(&mut self, id: NodeId, variables: &[(&str, &str)]) {
         self.variables.entry(id).or_default().set(variables);
+    }
+
+    /// From now on a node may say that it serves while its address lets no ordinary client in.
+    #[doc(hidden)]
+    pub fn expect_closed_door(&mut self, id: NodeId) {
+        self.open_doors.retain(|open| *open != id);
     }
 
     /// Starts a node, for the first time or again.
@@ -295,7 +303,7 @@ impl Network {
 
     fn before_step(&self) {
         if serving::is_checked_at_every_step() {
-            self.site.assert_serving_is_true();
+            self.site.assert_serving_is_true(&self.open_doors);
         }
     }
 
@@ -309,7 +317,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         if self.failure.is_none() {
-            self.site.assert_serving_is_true();
+            self.site.assert_serving_is_true(&self.open_doors);
         }
         // Like the text of a panic, it stands before the logs, where an excerpt of the output still has it.
         if let Some(failure) = &self.failure {

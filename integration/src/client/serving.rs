@@ -3,6 +3,8 @@
 //! Every network of the tests does this when it is dropped, in whatever state its test has left it. With the variable
 //! `CHECK_SERVING` it does so before every step too. That is no default, because a check lets the network settle, and
 //! many tests take their next step before it has.
+//!
+//! A node that cannot be reached fails. A test that shuts clients out on purpose says so with `expect_closed_door`.
 
 use std::collections::BTreeSet;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -16,10 +18,10 @@ use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFac
 use tokio::time::{Instant, timeout};
 
 use super::{Key, key_of};
-use crate::site::{PATIENCE, Site};
+use crate::site::{NodeId, PATIENCE, Site};
 
 /// Sends envelopes to a node for as long as it says that it serves the user's channel, until it has delivered one.
-/// Returns whether it has. A node that takes nothing from this user, or has no clients at all, passes.
+/// Returns whether it has. A node passes too if the channel forbids this user to write, or is in maintenance.
 ///
 /// # Errors
 /// It goes on saying so, and delivers none.
@@ -97,16 +99,16 @@ where
 }
 
 impl Site {
-    /// [`check`] at every node.
-    pub(crate) fn assert_serving_is_true(&self) {
+    /// [`check`] at these nodes.
+    pub(crate) fn assert_serving_is_true(&self, ids: &[NodeId]) {
         let at = async |id| check(async || self.status(id).await.ok(), &self.endpoint(id)?, self.user()).await;
-        assert_all(|| self.ids().into_iter().map(&at).collect());
+        assert_all(|| ids.iter().copied().map(&at).collect());
     }
 }
 
 enum Attempt {
     Delivered,
-    /// The node does not let this user write or read, whether it serves the channel or not.
+    /// The channel's configuration keeps this user from writing, however well the node serves it.
     Unwelcome,
 }
 
@@ -117,7 +119,7 @@ async fn attempt(
     height: u64,
     sent: &mut BTreeSet<Key>,
 ) -> anyhow::Result<Attempt> {
-    let Ok(connection) = endpoint.connect().await else { return Ok(Attempt::Unwelcome) };
+    let connection = endpoint.connect().await?;
     let (client, mut answers) = (BroadcastClient::open(&connection), Vec::new());
     for _ in 0..(4 * sent.len()).clamp(1, AT_ONCE_MAX) {
         let envelope = user.transaction_of_size(10);
@@ -126,11 +128,12 @@ async fn attempt(
         answers.push(client.submit(envelope).await);
     }
     for pending in answers {
-        let Ok(answer) = async { pending?.answer().await }.await else { return Ok(Attempt::Unwelcome) };
+        let answer = pending?.answer().await?;
         match answer.status {
             Status::Success => {}
-            Status::ServiceUnavailable if !answer.info.contains("maintenance mode") => bail!("{}", answer.info),
-            _ => return Ok(Attempt::Unwelcome),
+            Status::Forbidden => return Ok(Attempt::Unwelcome),
+            Status::ServiceUnavailable if answer.info.contains("maintenance mode") => return Ok(Attempt::Unwelcome),
+            status => bail!("{}: {}", status.as_str_name(), answer.info),
         }
     }
     let mut blocks = DeliverClient::open(&connection, user, Seek::from(height)).await?;

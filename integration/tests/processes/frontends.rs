@@ -37,6 +37,7 @@ async fn clients_of_a_node_whose_certificate_has_ended_are_served_after_the_othe
     let end = SystemTime::now() + Duration::from_secs(5);
     keys.certify(AGED, end);
     let mut network = start(&keys, Vec::new()).await;
+    network.expect_closed_door(AGED);
     let mut sent = order(&network, AGED).await;
     tokio::time::sleep(end.duration_since(SystemTime::now()).unwrap_or_default() + Duration::from_secs(1)).await;
     for id in [1, 2, 3, AGED] {

@@ -57,6 +57,8 @@ pub struct Orderers {
     /// The folder of the `orderer.yaml` that all nodes read.
     sample_file: PathBuf,
     is_checked_before_steps: bool,
+    /// The nodes that shut ordinary clients out on purpose.
+    closed_doors: BTreeSet<u16>,
     processes: BTreeMap<u16, Process>,
     place: Place,
 }

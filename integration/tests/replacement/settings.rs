@@ -26,6 +26,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
         ("ORDERER_METRICS_STATSD_WRITEINTERVAL", "200ms"),
         ("ORDERER_METRICS_STATSD_PREFIX", "net"),
     ];
+    orderers.expect_closed_door(1..=4);
     orderers.restart_with(&settings).await;
     for id in 1..=4 {
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);

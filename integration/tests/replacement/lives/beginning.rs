@@ -1,6 +1,7 @@
 //! How the nodes of a life come to their channel.
 
 use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -135,8 +136,8 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
     }
     match plan.oddity {
         Oddity::None => {}
-        Oddity::WithoutClients(id) => orderers.set(id..=id, EMBEDDED_FRONTEND, "false"),
-        Oddity::BehindFrontend => orderers.set(1..=4, EMBEDDED_FRONTEND, "false"),
+        Oddity::WithoutClients(id) => serve_no_clients(&mut orderers, id..=id),
+        Oddity::BehindFrontend => serve_no_clients(&mut orderers, 1..=4),
         Oddity::Withholds(id) => orderers.lie(id, Manner::Withholds).await,
         Oddity::Misleads(id) => {
             let misleading = Misleading::new(&orderers, id, &LIES, number);
@@ -144,6 +145,11 @@ async fn set_up(number: u64, plan: &Plan) -> Orderers {
         }
     }
     orderers
+}
+
+fn serve_no_clients(orderers: &mut Orderers, ids: RangeInclusive<u16>) {
+    orderers.set(ids.clone(), EMBEDDED_FRONTEND, "false");
+    orderers.expect_closed_door(ids);
 }
 
 /// When an operator gives up on a late node whose group the others have deleted.

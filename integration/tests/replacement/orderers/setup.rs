@@ -132,6 +132,7 @@ impl Orderers {
             stock: None,
             sample_file: binary::workspace().join("configs"),
             is_checked_before_steps: is_checked_at_every_step(),
+            closed_doors: BTreeSet::new(),
             processes,
             place,
         }

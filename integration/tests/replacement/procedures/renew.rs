@@ -107,6 +107,7 @@ async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_
     let old = fs::read(&file).unwrap();
     misissue_tls(&orderers.keys, 4);
     fs::write(&file, [fs::read(&file).unwrap(), old].concat()).unwrap();
+    orderers.expect_closed_door(4..=4);
     orderers.start_again(4).await;
     assert_eq!(orderers.wait_for_page(4, "/readyz?all", "so peers refuse it").await, 503);
     assert_eq!(orderers.wait_for_page(4, "/readyz", "so peers refuse it").await, 503);
