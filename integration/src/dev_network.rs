@@ -17,7 +17,7 @@ use crate::binary::orderer_node;
 use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
 use crate::network::{alone, keep_for_inspection, temporary_folder};
-use crate::process::read_log;
+use crate::process::{assert_no_panic, read_log};
 use crate::site::{NodeAccess, NodeId, Site};
 
 /// A running `dev` network. It dereferences to its [`Site`].
@@ -91,11 +91,13 @@ impl Drop for DevNetwork {
     fn drop(&mut self) {
         self.site.assert_serving_is_true(&self.site.ids());
         self.run.stop();
+        let mut logs = vec![("orderer-node dev".to_owned(), self.run.log())];
+        logs.extend(self.file().nodes.iter().map(|node| (node.name.clone(), read_log(&node.log))));
+        logs.extend(self.file().frontends.iter().map(|frontend| (frontend.name.clone(), read_log(&frontend.log))));
         if std::thread::panicking() {
-            let mut logs = vec![("orderer-node dev".to_owned(), self.run.log())];
-            logs.extend(self.file().nodes.iter().map(|node| (node.name.clone(), read_log(&node.log))));
             keep_for_inspection(&mut self.run.folder, &logs);
         }
+        logs.iter().for_each(|(name, log)| assert_no_panic(name, log));
     }
 }
 

@@ -27,7 +27,7 @@ use crate::client::serving;
 use crate::crypto_folder::CryptoFolder;
 use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
 use crate::ports::free_ports;
-use crate::process::{Process, Variables, read_log, tail, wait_until_ready};
+use crate::process::{Process, Variables, assert_no_panic, read_log, tail, wait_until_ready};
 use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
@@ -317,6 +317,7 @@ impl Network {
 impl Drop for Network {
     fn drop(&mut self) {
         if self.failure.is_none() {
+            self.ids().into_iter().for_each(|id| assert_no_panic(&format!("node {id}"), &self.log(id)));
             self.site.assert_serving_is_true(&self.open_doors);
         }
         // Like the text of a panic, it stands before the logs, where an excerpt of the output still has it.

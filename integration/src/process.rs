@@ -212,6 +212,24 @@ pub fn read_log(path: &Path) -> String {
     String::from_utf8_lossy(&std::fs::read(path).unwrap_or_default()).into_owned()
 }
 
+/// Fails if a process has panicked. Our programs survive the panic of a job or a stream, so often only the log tells.
+/// Does nothing during a panic, which makes it safe in a destructor.
+///
+/// # Panics
+/// The log has a panic; the text quotes the first one.
+#[doc(hidden)]
+pub fn assert_no_panic(name: &str, log: &str) {
+    if let Some(panic) = first_panic(log).filter(|_| !std::thread::panicking()) {
+        panic!("{name} has panicked:\n{panic}");
+    }
+}
+
+/// The programs keep the hook of the standard library, which prints these words whether or not the panic is caught.
+fn first_panic(log: &str) -> Option<String> {
+    let lines: Vec<_> = log.lines().skip_while(|line| !line.contains(" panicked at ")).take(LOG_TAIL_LINES).collect();
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
 /// The last lines of a log.
 #[must_use]
 pub fn tail(text: &str, lines: usize) -> String {
@@ -222,3 +240,25 @@ pub fn tail(text: &str, lines: usize) -> String {
 /// The pause between two polls of a condition.
 pub(crate) const POLL: Duration = Duration::from_millis(50);
 const LOG_TAIL_LINES: usize = 20;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    /// The test runs itself as that process, because the wording is the toolchain's.
+    #[test]
+    fn a_panic_that_a_process_survives_is_found_in_its_log() {
+        if std::env::var_os("AS_SURVIVOR").is_some() {
+            assert!(std::thread::spawn(|| "no number".parse::<u8>().expect("on purpose")).join().is_err());
+            return;
+        }
+        let name = "process::tests::a_panic_that_a_process_survives_is_found_in_its_log";
+        let (folder, mut command) = (tempfile::tempdir().unwrap(), Command::new(std::env::current_exe().unwrap()));
+        command.args(["--nocapture", "--exact", name]).env("AS_SURVIVOR", "1");
+        let mut survivor = Process::start("the survivor", &mut command, &folder.path().join("log")).unwrap();
+        assert!(survivor.wait(Duration::from_secs(60)).unwrap().success(), "{}", survivor.log());
+        assert!(first_panic(&survivor.log()).is_some_and(|it| it.contains("on purpose")), "{}", survivor.log());
+        assert_eq!(first_panic("all is well\n"), None);
+    }
+}

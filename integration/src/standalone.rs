@@ -13,7 +13,7 @@ use crate::binary::frontend_shim;
 use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
-use crate::process::{Process, Variables};
+use crate::process::{Process, Variables, assert_no_panic};
 use crate::site::{NodeAccess, Site};
 
 /// The frontend; it is killed when this is dropped.
@@ -167,6 +167,12 @@ impl StandaloneFrontend {
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
+    }
+}
+
+impl Drop for StandaloneFrontend {
+    fn drop(&mut self) {
+        assert_no_panic("the standalone frontend", &self.log());
     }
 }
 

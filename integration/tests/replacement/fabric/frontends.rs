@@ -15,7 +15,7 @@ use integration::client::broadcast;
 use integration::fabric::{FabricNetwork, Peer};
 use integration::material::ORDERER_MSP_ID;
 use integration::ports::free_ports;
-use integration::process::{Process, tail};
+use integration::process::{Process, assert_no_panic, read_log, tail};
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
@@ -296,6 +296,12 @@ impl Frontend {
 
     fn socket(&self) -> PathBuf {
         self.folder.join("plain.sock")
+    }
+}
+
+impl Drop for Frontend {
+    fn drop(&mut self) {
+        assert_no_panic(&format!("the frontend at {}", self.address()), &read_log(&self.folder.join("log")));
     }
 }
 

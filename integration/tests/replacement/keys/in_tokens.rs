@@ -8,7 +8,7 @@ use frontend_shim::process::status::{self, TokenReport};
 use integration::binary;
 use integration::client::broadcast;
 use integration::material::ORDERER_MSP_ID;
-use integration::process::{Process, read_log};
+use integration::process::{Process, assert_no_panic, read_log};
 use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 use orderer_node::client::Endpoint;
@@ -204,6 +204,7 @@ async fn a_standalone_frontend_signs_config_updates_with_a_token() {
     assert!(failure().await.is_some());
     assert!(frontend.stop(Signal::SIGTERM, PATIENCE).unwrap().success());
     assert!(read_log(&log).contains("the PKCS#11 token is closed"), "{}", read_log(&log));
+    assert_no_panic("the frontend", &read_log(&log));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,11 +4,11 @@ use std::ops::RangeInclusive;
 
 use frontend_shim::process::status::StatusReport;
 use integration::client::serving::{assert_all, check};
-use integration::process::tail;
+use integration::process::{assert_no_panic, tail};
 use integration::site::wait_until;
 use orderer_node::client::Endpoint;
 
-use super::Orderers;
+use super::{Orderers, PLACES};
 use crate::admin::{get, try_get};
 
 #[tokio::test]
@@ -73,6 +73,7 @@ impl Drop for Orderers {
                 eprintln!("--- the end of what orderer {id} said:\n{}", tail(&self.said(*id), 30));
             }
         }
+        (1..=PLACES).for_each(|id| assert_no_panic(&format!("orderer {id}"), &self.said(id)));
         self.assert_serving_is_true();
     }
 }

@@ -9,7 +9,7 @@ use integration::binary;
 use integration::crypto_folder::CryptoFolder;
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
-use integration::process::{Process, tail};
+use integration::process::{Process, assert_no_panic, tail};
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use serde_json::Value;
 use tempfile::TempDir;
@@ -146,6 +146,7 @@ impl Drop for Network {
         for process in &self.processes {
             println!("{}:\n{}", process.name(), tail(&process.log(), 10));
         }
+        self.processes.iter().for_each(|process| assert_no_panic(process.name(), &process.log()));
     }
 }
 

@@ -222,5 +222,4 @@ fn assert_no_complaint(network: &Network) {
 }
 
 /// How nodes speak of damage, of lost votes and of each other's misbehaviour.
-const COMPLAINTS: [&str; 7] =
-    [" ERROR ", "panicked", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
+const COMPLAINTS: [&str; 6] = [" ERROR ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
