@@ -223,12 +223,12 @@ impl Life {
     /// Has a group that was at work changed its leader to admit this node? It does so once in ten minutes.
     fn came_late(&self, id: u16) -> bool {
         let said = self.orderers.said(id);
-        let mut admissions =
-            said.lines().filter(|line| line.contains("this replica speaks") && !line.contains("delivered=0"));
-        admissions.any(|admission| {
-            let regency = format!("{} ", admission.rsplit(' ').next().unwrap());
-            said.lines().any(|line| line.contains(&regency) && line.contains("a non-voting replica is admitted"))
-        })
+        // The last line may be half written.
+        let whole = said.rsplit_once('\n').unwrap_or_default().0;
+        let [speaks, is_admitted] = SELDOM_SAID;
+        let changes: Vec<_> = whole.lines().filter(|line| line.contains(is_admitted)).map(regency_in).collect();
+        let mut admissions = whole.lines().filter(|line| line.contains(speaks) && field(line, "delivered") != "0");
+        admissions.any(|admission| changes.contains(&regency_in(admission)))
     }
 
     fn lose_disk(&mut self, id: u16) {
@@ -256,3 +256,17 @@ impl Life {
         }
     }
 }
+
+/// The group and the regency that a line of the log is about.
+fn regency_in(line: &str) -> [&str; 2] {
+    [field(line, "group"), field(line, "regency")]
+}
+
+/// A line without the field fails the life, so that a change of the log cannot go unnoticed.
+fn field<'a>(line: &'a str, name: &str) -> &'a str {
+    let value = line.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='));
+    value.unwrap_or_else(|| panic!("no {name} in {line}"))
+}
+
+/// What a node logs when it begins to vote, and as the reason of a regency that it has asked for to that end.
+const SELDOM_SAID: [&str; 2] = ["this replica speaks", "a non-voting replica is admitted"];
