@@ -66,9 +66,8 @@ impl Life {
         }
         let has_risen = async || {
             let levels = self.orderers.section(at, "levels").await;
-            Ok(levels
-                .as_array()
-                .is_some_and(|all| all.iter().all(|it| it["level"].as_u64() >= Some(Level::GROUP_MARKS.0.into()))))
+            let lowest = levels.as_array().and_then(|all| all.iter().map(|it| it["level"].as_u64()).min().flatten());
+            Ok(lowest >= Some(u64::from(Level::GROUP_MARKS.0)))
         };
         wait_until("the group has risen", has_risen).await.unwrap();
     }
