@@ -270,4 +270,5 @@ const CLIENTS_PAUSE: Duration = Duration::from_millis(400);
 /// How often somebody joins again until it is given a wrong block.
 const MISLED_WITHIN: usize = 30;
 
-const NEVER_SAID: [&str; 3] = ["no correct replica does this", "still holds its files", "cannot start again"];
+const NEVER_SAID: [&str; 3] =
+    ["no correct replica does this", "still holds its files", "a former group cannot be started"];

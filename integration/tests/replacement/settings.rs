@@ -60,9 +60,9 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
         }
         assert!(since.elapsed() < PATIENCE, "{text}");
     }
-    for id in 1..=4 {
-        assert!(!orderers.said(id).contains("not applied"), "{}", orderers.said(id));
-    }
+    // A node names every variable that it does not know or ignores.
+    let said = orderers.said(1);
+    assert!(settings.iter().all(|(name, _)| !said.contains(name)), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,6 +6,7 @@ mod dependencies;
 mod reference;
 mod skipping;
 mod targets;
+mod words;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;

@@ -216,10 +216,10 @@ async fn wait_for(network: &Network, what: &str, is_so: impl Fn(&Value) -> bool)
 fn assert_no_complaint(network: &Network) {
     for process in &network.processes {
         for line in process.log().lines() {
-            assert!(!COMPLAINTS.iter().any(|words| line.contains(words)), "{}: {line}", process.name());
+            assert!(!NEVER_SAID.iter().any(|words| line.contains(words)), "{}: {line}", process.name());
         }
     }
 }
 
 /// How nodes speak of damage, of lost votes and of each other's misbehaviour.
-const COMPLAINTS: [&str; 6] = [" ERROR ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
+const NEVER_SAID: [&str; 6] = [" ERROR ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
