@@ -15,7 +15,7 @@ use fabric_proto::orderer::deliver_response::Type;
 use frontend_client::message::{Push, body_source};
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response, deliver_response};
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
-use frontend_shim::links::frame::ToFrontend;
+use frontend_shim::links::frame::{Opened, ToFrontend, ToNode};
 use frontend_shim::process::config::Settings;
 use frontend_shim::process::standalone::{Standalone, StandaloneBuilder, StandaloneError};
 use frontend_shim::process::status;
@@ -87,9 +87,45 @@ impl World {
     }
 
     async fn accept(&self, replica: usize) -> FakeNode<TlsStream<TcpStream>> {
+        self.accept_at(replica, 1).await
+    }
+
+    /// As a node with so many blocks. A frontend that has ended may have left a connection waiting.
+    async fn accept_at(&self, replica: usize, height: u64) -> FakeNode<TlsStream<TcpStream>> {
         let config = server_config(&self.network.tls[replica], &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
-        let stream = tls::accept(self.listeners[replica].accept().await.unwrap().0, config).await.unwrap();
-        FakeNode::welcome(stream, replica, vec![self.network.opened()]).await
+        let deadline = tokio::time::Instant::now() + TIMEOUT;
+        loop {
+            let accepted = tokio::time::timeout_at(deadline, self.listeners[replica].accept()).await;
+            if let Ok(stream) = tls::accept(accepted.expect("no session begins").unwrap().0, config.clone()).await {
+                return FakeNode::welcome(stream, replica, vec![Opened { height, ..self.network.opened() }]).await;
+            }
+        }
+    }
+
+    /// The frontend asks every node for this block first, and certifies it. Returns the nodes.
+    async fn go_on_with(&self, running: &Standalone, block: &Unsigned) -> Vec<FakeNode<TlsStream<TcpStream>>> {
+        let mut nodes = futures::future::join_all((0..4).map(|replica| self.accept_at(replica, block.number))).await;
+        for node in &mut nodes {
+            let first = loop {
+                if let ToNode::Subscribe { from, .. } = node.next().await {
+                    break from;
+                }
+            };
+            assert_eq!(first, block.number);
+        }
+        let frontend = running.frontends().remove(0);
+        let source = body_source(frontend.id(), block.number, &flat(4)).index();
+        for (replica, node) in nodes.iter_mut().enumerate() {
+            let body = (replica == source).then(|| block.body.clone());
+            node.send(ToFrontend::Push(Push { body, ..self.network.push(replica, block) })).await;
+        }
+        eventually("one block is certified", || frontend.counters().channels.iter().any(|it| it.certified == 1)).await;
+        let deadline = Instant::now() + TIMEOUT;
+        while self.status().await.channels[0].certified_height != block.number + 1 {
+            assert!(Instant::now() < deadline, "block {} is not the newest", block.number);
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        nodes
     }
 
     fn write(&self, name: &str, content: impl AsRef<[u8]>) {
@@ -272,12 +308,11 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
 #[tokio::test]
 async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() {
     let mut world = world("[[listen]]\nunix = \"clients.sock\"\n").await;
-    let running = world.start_again().await.unwrap();
-    running.stop().await;
-    let running = world.start_again().await.unwrap();
-    let first = running.frontends()[0].clone();
-    eventually("nothing is certified twice", || first.counters().channels[0].certified == 0).await;
-    running.stop().await;
+    for block in world.network.chain(2, 10) {
+        let running = world.start_again().await.unwrap();
+        let _nodes = world.go_on_with(&running, &block).await;
+        running.stop().await;
+    }
     std::fs::write(world.dir.path().join("clients.sock"), b"").unwrap();
     assert!(world.start_again().await.is_err(), "a file is in the way of the socket");
     std::fs::remove_file(world.dir.path().join("clients.sock")).unwrap();
