@@ -109,7 +109,8 @@ groups:
             A node or a link is slower than the rest. `status` gives the reason for the last change.
           manual: docs/troubleshooting.md#the-leader-keeps-changing
       - alert: OrderingNodeMisbehaves
-        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m)
+        # A series begins with its first violation. One that only comes back unchanged after a gap in scraping is not new.
+        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m unless (ordering_misbehaviour == last_over_time(ordering_misbehaviour[1w] offset 10m) unless on (job, instance) up offset 10m == 1))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw node {{ $labels.node }} do what no correct node does: {{ $labels.what }}"

@@ -125,6 +125,27 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrderingNodeMisbehaves",instance="ill"}', value: 1}]
+  - name: OrderingNodeMisbehaves after a gap in scraping, or a restart
+    interval: 1m
+    input_series:
+      - {series: 'up{instance="well"}', values: 1x20 0x19 1x20}
+      - {series: 'ordering_misbehaviour{instance="well",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      # Prometheus itself did not run.
+      - {series: 'up{instance="unwatched"}', values: 1x20 _x20 1x20}
+      - {series: 'ordering_misbehaviour{instance="unwatched",node="2",what="garbage"}', values: 1x20 _x20 1x20}
+      - {series: 'up{instance="first in the gap"}', values: 1x20 0x19 1x20}
+      - {series: 'ordering_misbehaviour{instance="first in the gap",node="2",what="garbage"}', values: _x41 1x20}
+      - {series: 'up{instance="again in the gap"}', values: 1x20 0x19 1x20}
+      - {series: 'ordering_misbehaviour{instance="again in the gap",node="2",what="garbage"}', values: 1x20 stale _x19 2x20}
+      - {series: 'up{instance="restarted"}', values: 1x20 0 1x39}
+      - {series: 'ordering_misbehaviour{instance="restarted",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="OrderingNodeMisbehaves",alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{instance="first in the gap"}', value: 1}
+          - {labels: '{instance="again in the gap"}', value: 1}
+          - {labels: '{instance="restarted"}', value: 1}
   - name: OrderingNodeSendsBadBlocks
     interval: 1m
     input_series:
