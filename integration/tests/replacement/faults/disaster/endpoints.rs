@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use block_store::ledger::Ledger;
 use fabric_proto::common::{self, Block, Envelope, Payload};
 use fabric_proto::orderer::deliver_response::Type;
 use fabric_proto::orderer::{DeliverResponse, SeekInfo, SeekPosition, seek_position};
@@ -26,7 +27,7 @@ use tonic::{Request, Status, Streaming};
 
 use super::sources::{after, with_entry};
 use crate::faults::operators::{Recovery, joining};
-use crate::orderers::Orderers;
+use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_node_keeps_nothing_of_an_endpoint_whose_chain_does_not_lead_to_the_join_block() {
@@ -53,6 +54,27 @@ async fn a_slow_endpoint_does_not_keep_the_others_from_giving_their_blocks() {
     let said = Recovery::new(&orderers, "recovery").take(&orderers, "gather", 4, &join);
     let [slow, quick] = [1, 2].map(|id| said.find(&format!("{} has height 9", orderers.address(id))).expect(&said));
     assert!(quick < slow, "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endpoint_whose_block_cannot_be_checked_for_pruning_does_not_stop_a_recovery() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (chain, pruned) = (chain_up_to(&orderers, 5), orderers.file("pruned"));
+    let ledger = Ledger::open(format!("{pruned}/{CHANNEL}").as_ref()).unwrap();
+    for (number, block) in (0..4).zip(&chain) {
+        ledger.append(number, block.encode_to_vec().into()).unwrap();
+        ledger.certify(number, block.metadata.as_ref().unwrap().metadata[0].clone()).unwrap();
+    }
+    // Block 2 is kept, and the block that it follows is not.
+    ledger.prune(3, b"{}").unwrap();
+    drop(ledger);
+
+    let forged = [chain[0].clone(), chain[1].clone(), after(&orderers, &chain[1], 1)];
+    let _forged = Served::whole(&forged).at(&orderers, 1).await;
+    let _correct = Served::whole(&chain).at(&orderers, 2).await;
+    let sources = format!("{} --ledgers {pruned}", joining(orderers.file("genesis.block")));
+    let said = Recovery::new(&orderers, "recovery").take(&orderers, "gather", 4, &sources);
+    assert!(said.contains("the certified chain ends with block 5"), "{said}");
 }
 
 fn chain_up_to(orderers: &Orderers, newest: u64) -> Vec<Block> {

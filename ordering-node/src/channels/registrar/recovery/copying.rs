@@ -201,9 +201,7 @@ impl StoppedNode {
                     unfinished.push(source);
                 }
                 Ok(Ok(())) => {}
-                Ok(Err(error)) if error.is::<Fork>() || error.is::<LedgerError>() || error.is::<HistoryError>() => {
-                    return Err(error);
-                }
+                Ok(Err(error)) if stops_recovery(&error) => return Err(error),
                 Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
             }
         }
@@ -299,6 +297,14 @@ impl StoppedNode {
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
         Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
     }
+}
+
+/// A fork does, and a failure of our own disk. A block that is pruned or damaged here does not: a source chooses which
+/// ones are looked at, and a later source may repair them. [`check_anchor`] refuses if a needed one is still lost.
+fn stops_recovery(error: &anyhow::Error) -> bool {
+    error.is::<Fork>()
+        || error.is::<LedgerError>()
+        || matches!(error.downcast_ref(), Some(HistoryError::Ledger(cause)) if !cause.is_damage())
 }
 
 /// Anybody can make a block 0, and sign blocks under it. So an empty ledger takes it only with headers that lead from
