@@ -13,12 +13,12 @@ use fabric_proto::common::Block;
 use futures::future::join_all;
 use prost::Message as _;
 use replica_host::disk::presence;
-use tokio::time::timeout;
 
 use super::StoppedNode;
 use super::chain::Chain;
 use super::exchange::check_plain;
 use super::origins::{BlockReader, is_not_found};
+use super::turns::{Filling, take_turns};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{hashes_of, verify};
 use crate::channels::registrar::ledgers::statement;
@@ -140,72 +140,14 @@ impl StoppedNode {
 
     /// Reads from the endpoints and anchor peers in the channel's configuration. They may be down, and may lie.
     pub(super) async fn read_unnamed(&self, chain: &Chain) -> anyhow::Result<()> {
-        let endpoints = self.puller.endpoints(&newest_config(chain)?);
-        let mut slow = self.read_in_turns(chain, &endpoints).await?;
-        let peers = self.unnamed_peers(chain)?;
-        slow.extend(self.read_in_turns(chain, &peers).await?);
-        // An empty or damaged ledger cannot do without them, however slow they are. Nor is one left that gives blocks.
-        let (ledger, mut turn) = (&chain.ledger, LONG_TURN);
-        let mut height = ledger.certified_height();
-        let is_damaged = || !ledger.lost().is_empty() || ledger.first_after_repair().is_some();
-        while !slow.is_empty() && (height == 0 || height < ledger.certified_height() || is_damaged()) {
-            (height, turn) = (ledger.certified_height(), turn.saturating_mul(2));
-            slow = self.read_round(chain, slow, turn).await?;
-        }
-        for name in slow.into_iter().map(Source::name) {
+        let endpoints = answering(chain, self.puller.endpoints(&newest_config(chain)?)).await;
+        // The endpoints' blocks may name further peers.
+        let peers = async { anyhow::Ok(answering(chain, self.unnamed_peers(chain)?).await) };
+        for slow in take_turns(&Unnamed { node: self, chain }, endpoints, peers).await? {
+            let name = slow.name();
             chain.say(format!("left out: {name} is too slow. To wait for it, name it with --orderer or --peer"));
         }
         Ok(())
-    }
-
-    /// A source that answers just in time would keep the others waiting, so each is cut off at the end of its turn. The
-    /// turns grow, because a repair and a proof begin anew in each. Returns the sources that are too slow.
-    async fn read_in_turns<'a>(&self, chain: &Chain, sources: &'a [Source]) -> anyhow::Result<Vec<&'a Source>> {
-        let sources: BTreeMap<&str, &Source> = sources.iter().rev().map(|source| (source.name(), source)).collect();
-        let answers =
-            join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
-        let (mut unfinished, mut turn) = (Vec::new(), TURN_MIN);
-        for ((name, source), answer) in sources.into_iter().zip(answers) {
-            match answer {
-                Ok(_) => unfinished.push(source),
-                Err(error) => chain.say(format!("{name} does not answer: {error:#}")),
-            }
-        }
-        while !unfinished.is_empty() {
-            let height = chain.ledger.certified_height();
-            unfinished = self.read_round(chain, unfinished, turn).await?;
-            if turn == LONG_TURN && chain.ledger.certified_height() == height {
-                break;
-            }
-            turn = LONG_TURN.min(turn * 2);
-        }
-        Ok(unfinished)
-    }
-
-    /// Returns the sources that were cut off.
-    async fn read_round<'a>(
-        &self,
-        chain: &Chain,
-        sources: Vec<&'a Source>,
-        turn: Duration,
-    ) -> anyhow::Result<Vec<&'a Source>> {
-        let mut unfinished = Vec::new();
-        for source in sources {
-            let reading = async {
-                take_genesis(chain, source).await.with_context(|| source.name().to_owned())?;
-                self.read(chain, source.name(), &mut BlockReader::Deliver(source, None)).await
-            };
-            match timeout(turn, reading).await {
-                Err(_) => {
-                    chain.say(format!("{} is not read to its end after {} s", source.name(), turn.as_secs()));
-                    unfinished.push(source);
-                }
-                Ok(Ok(())) => {}
-                Ok(Err(error)) if stops_recovery(&error) => return Err(error),
-                Ok(Err(error)) => chain.say(format!("left out: {}", describe(&error))),
-            }
-        }
-        Ok(unfinished)
     }
 
     /// Gives the operators' folder the certified blocks that it lacks.
@@ -297,6 +239,56 @@ impl StoppedNode {
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
         Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
     }
+}
+
+/// A chain that is read from sources that nobody has named.
+struct Unnamed<'a> {
+    node: &'a StoppedNode,
+    chain: &'a Chain,
+}
+
+impl Filling for Unnamed<'_> {
+    type Source = Source;
+
+    fn height(&self) -> u64 {
+        self.chain.ledger.certified_height()
+    }
+
+    fn is_damaged(&self) -> bool {
+        !self.chain.ledger.lost().is_empty() || self.chain.ledger.first_after_repair().is_some()
+    }
+
+    async fn read(&self, source: &Source) -> anyhow::Result<()> {
+        let read = match take_genesis(self.chain, source).await {
+            Ok(()) => self.node.read(self.chain, source.name(), &mut BlockReader::Deliver(source, None)).await,
+            Err(error) => Err(error.context(source.name().to_owned())),
+        };
+        match read {
+            Err(error) if stops_recovery(&error) => return Err(error),
+            Err(error) => self.chain.say(format!("left out: {}", describe(&error))),
+            Ok(()) => {}
+        }
+        Ok(())
+    }
+
+    fn on_cut_off(&self, source: &Source, turn: Duration) {
+        self.chain.say(format!("{} is not read to its end after {} s", source.name(), turn.as_secs()));
+    }
+}
+
+/// Those that name a newest block, each once. All are asked at the same time.
+async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
+    let sources: BTreeMap<_, _> = sources.into_iter().rev().map(|source| (source.name().to_owned(), source)).collect();
+    let answers =
+        join_all(sources.values().map(async |source| BlockReader::Deliver(source, None).newest().await)).await;
+    let mut found = Vec::new();
+    for ((name, source), answer) in sources.into_iter().zip(answers) {
+        match answer {
+            Ok(_) => found.push(source),
+            Err(error) => chain.say(format!("{name} does not answer: {error:#}")),
+        }
+    }
+    found
 }
 
 /// A fork does, and a failure of our own disk. A block that is pruned or damaged here does not: a source chooses which
@@ -391,9 +383,3 @@ fn folders_of(chain: &Chain, named: &[PathBuf]) -> Vec<PathBuf> {
 async fn lacks_channel(source: &Source) -> bool {
     BlockReader::Deliver(source, None).newest().await.is_err_and(|error| is_not_found(&error))
 }
-
-/// How long a source that the operator has not named is read at first.
-const TURN_MIN: Duration = Duration::from_secs(5);
-
-/// One that gives no block in a turn of this length is left out.
-const LONG_TURN: Duration = Duration::from_secs(600);

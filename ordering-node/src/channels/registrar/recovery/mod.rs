@@ -17,6 +17,7 @@ mod origins;
 mod peer_heights;
 mod proposing;
 mod running;
+mod turns;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
