@@ -156,6 +156,13 @@ impl Puller {
 }
 
 impl Source {
+    /// An orderer with one route.
+    #[cfg(test)]
+    pub(super) fn at(endpoint: Endpoint, asker: EnvelopeFactory) -> Self {
+        let (address, server) = (endpoint.name().to_owned(), Server::Orderer);
+        Self { address, server, routes: vec![(endpoint, asker)], has_fallen_back: Arc::default() }
+    }
+
     /// The same address as that of a peer.
     pub(super) fn of_peer(self) -> Self {
         Self { server: Server::Peer, ..self }

@@ -65,9 +65,7 @@ impl Inner {
         let (mut lowest, mut tops, mut section) = (tip, vec![tip], SECTION_BLOCKS_MIN);
         while lowest.number >= from + section {
             let number = lowest.number - section;
-            let time_max = ANSWER_TIMEOUT + HEADER_TIME_MAX * u32::try_from(section)?;
-            let hashes = timeout(time_max, hashes_of(source, number + 1, lowest)).await;
-            let (hash, _) = hashes.context("its headers come too slowly")??;
+            let (hash, _) = hashes_in_time(source, number + 1, lowest).await?;
             lowest = Tip { number, header_hash: hash[..].try_into()? };
             tops.push(lowest);
             section = SECTION_BLOCKS_MAX.min(2 * section);
@@ -86,7 +84,7 @@ impl Inner {
         let mut checks = spawn_blocking(beginning).await??;
         for top in tops.into_iter().rev() {
             let next = checks.chain.next();
-            let (_, hashes) = hashes_of(source, next, top).await?;
+            let (_, hashes) = hashes_in_time(source, next, top).await?;
             let mut blocks = source.open(Seek::range(next, top.number), ANSWER_TIMEOUT).await?;
             for (number, hash) in (next..).zip(hashes) {
                 let block = timeout(FETCH_TIMEOUT, blocks.next()).await??.context("no block")?;
@@ -102,6 +100,12 @@ impl Inner {
         }
         Ok(())
     }
+}
+
+/// Headers prove nothing until the last has come, so a source could otherwise give false ones drop by drop.
+async fn hashes_in_time(source: &Source, from: u64, top: Tip) -> anyhow::Result<(Bytes, Vec<[u8; 32]>)> {
+    let time_max = ANSWER_TIMEOUT + HEADER_TIME_MAX * u32::try_from((top.number + 1).saturating_sub(from))?;
+    timeout(time_max, hashes_of(source, from, top)).await.context("its headers come too slowly")?
 }
 
 /// What the next block has to fit.
@@ -143,8 +147,23 @@ const SECTION_BLOCKS_MAX: u64 = 65_536;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::convert::Infallible;
+    use std::time::Duration;
+
+    use fabric_proto::orderer::DeliverResponse;
+    use fabric_proto::orderer::deliver_response::Type;
+    use futures::stream;
+    use http_body_util::StreamBody;
+    use hyper::body::{Frame, Incoming};
+    use hyper::server::conn::http2;
+    use hyper::service::service_fn;
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use tokio::net::UnixListener;
+    use tokio::time::sleep;
+
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel, entry};
+    use crate::client::Endpoint;
 
     #[test]
     fn only_the_block_of_the_header_passes_and_only_with_a_certificate() {
@@ -165,5 +184,43 @@ mod tests {
             [theirs(10, &[1, 2, 3]), theirs(10, &[1]), theirs(20, &[1, 2, 3])].map(passes),
             [true, false, false]
         );
+    }
+
+    /// Answers one caller with these blocks, each after a pause.
+    async fn deliver(listener: UnixListener, blocks: Vec<Block>, pause: Duration) {
+        let answer = service_fn(move |_: hyper::Request<Incoming>| {
+            let frames = stream::iter(blocks.clone()).then(move |block| async move {
+                sleep(pause).await;
+                let message = DeliverResponse { r#type: Some(Type::Block(block)) }.encode_to_vec();
+                let framed = [vec![0_u8], (message.len() as u32).to_be_bytes().to_vec(), message].concat();
+                Ok::<_, Infallible>(Frame::data(Bytes::from(framed)))
+            });
+            let body = StreamBody::new(frames.chain(stream::pending()));
+            std::future::ready(Ok::<_, Infallible>(hyper::Response::new(body)))
+        });
+        let (connection, _) = listener.accept().await.unwrap();
+        let server = http2::Builder::new(TokioExecutor::new());
+        let _ = server.serve_connection(TokioIo::new(connection), answer).await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_source_that_gives_each_header_just_in_time_is_given_up() {
+        // A paused clock leaps to the next timer while bytes are in a socket. This keeps the leaps short.
+        tokio::spawn(async {
+            loop {
+                sleep(Duration::from_millis(10)).await;
+            }
+        });
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let theirs = world.ledger();
+        world.grow(&theirs, 9, 9);
+        let block = |number: u64| Block::decode(theirs.read(number).unwrap().unwrap().encoded()).unwrap();
+        for (pause, failure) in [(HEADER_TIME_MAX, None), (ANSWER_TIMEOUT / 2, Some("its headers come too slowly"))] {
+            let socket = folder.path().join(pause.as_millis().to_string());
+            tokio::spawn(deliver(UnixListener::bind(&socket).unwrap(), (1..9).map(block).collect(), pause));
+            let source = Source::at(Endpoint::unix(&socket), world.writer());
+            let error = hashes_in_time(&source, 1, theirs.tip().unwrap()).await.err();
+            assert_eq!(error.map(|error| error.to_string()).as_deref(), failure);
+        }
     }
 }
