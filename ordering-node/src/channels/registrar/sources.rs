@@ -257,9 +257,9 @@ impl Source {
     }
 }
 
-/// Has a server ended Deliver with the status of this name?
-pub(super) fn has_status(error: &anyhow::Error, name: &str) -> bool {
-    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == name)
+/// Has a server ended Deliver with this status?
+pub(super) fn has_status(error: &anyhow::Error, wanted: Status) -> bool {
+    matches!(error.downcast_ref(), Some(ClientError::Status { status, .. }) if status == wanted.as_str_name())
 }
 
 /// The answers at the consenters' own addresses, if they are to replace the `usual` ones: the endpoints may be for

@@ -11,7 +11,7 @@ use blockcutter::config_block::cut_timeout;
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig};
 use fabric_proto::ChannelId;
-use fabric_proto::common::BlockHeader;
+use fabric_proto::common::{BlockHeader, Status};
 use futures::future::join_all;
 use ordering_frontend::extras::Extras;
 use ordering_frontend::limits::MESSAGE_BYTES_MAX;
@@ -216,8 +216,8 @@ impl Probe<'_> {
                 loop {
                     match self.read(source, limit).await {
                         // That is the answer for a block beyond the next one.
-                        Err(error) if has_status(&error, "NOT_FOUND") => is_behind = true,
-                        Err(error) if source.is_peer() && has_status(&error, "FORBIDDEN") => {
+                        Err(error) if has_status(&error, Status::NotFound) => is_behind = true,
+                        Err(error) if source.is_peer() && has_status(&error, Status::Forbidden) => {
                             return Err(error.context(FORBIDDEN));
                         }
                         read => return read,

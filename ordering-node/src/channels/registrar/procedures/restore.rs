@@ -15,6 +15,7 @@ use block_store::group::OrderingGroup;
 use channel_life::recovery::{Testimony, may_be_restored, needs_journal};
 use fabric_channel::{ChannelConfig, consenter_set, name_consenters};
 use fabric_proto::ChannelId;
+use fabric_proto::common::Status;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -224,7 +225,9 @@ async fn naming_configs(
     let answers = join_all(sources.into_iter().map(ask)).await;
     ensure!(
         names(known, keys)
-            || answers.iter().any(|answer| answer.as_ref().err().is_none_or(|error| has_status(error, "FORBIDDEN"))),
+            || answers
+                .iter()
+                .any(|answer| answer.as_ref().err().is_none_or(|error| has_status(error, Status::Forbidden))),
         "the backup does not name this node as a consenter, and no orderer says whether it has become one. Start those \
          that have their disks, or give the newest config block with --join. If it is certainly no consenter, give the \
          backup's joined/{}.block",

@@ -9,7 +9,7 @@ use block_store::consenter_history::HistoryError;
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use block_store::verified_chain::VerifiedChain;
 use fabric_channel::ChannelConfig;
-use fabric_proto::common::Block;
+use fabric_proto::common::{Block, Status};
 use futures::future::join_all;
 use prost::Message as _;
 use replica_host::disk::presence;
@@ -178,7 +178,7 @@ impl StoppedNode {
         self.mend(chain, name, origin).await;
         let is_peer = matches!(origin, BlockReader::Deliver(source, _) if source.is_peer());
         let advise = |error: anyhow::Error| {
-            if is_peer && has_status(&error, "FORBIDDEN") { error.context(FORBIDDEN) } else { error }
+            if is_peer && has_status(&error, Status::Forbidden) { error.context(FORBIDDEN) } else { error }
         };
         let height = self.copy(chain, origin, &chain.ledger).await.map_err(advise).with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));

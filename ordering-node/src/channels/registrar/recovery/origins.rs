@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::block::Slot;
-use fabric_proto::common::Block;
+use fabric_proto::common::{Block, Status};
 use prost::Message as _;
 use tokio::time::timeout;
 
@@ -102,7 +102,7 @@ fn if_found<T>(answer: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
 }
 
 pub(super) fn is_not_found(error: &anyhow::Error) -> bool {
-    has_status(error, "NOT_FOUND")
+    has_status(error, Status::NotFound)
 }
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
