@@ -20,6 +20,7 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 use prost::Message as _;
 use replica_host::tls::HANDSHAKE_TIMEOUT;
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::BlockCatchUp;
@@ -63,6 +64,21 @@ impl BlockCatchUp {
             }
         }
         heard
+    }
+
+    /// The same, unless the channel opens first. Once the group has gone on, a later block of the old orderers would
+    /// contradict its first one.
+    pub(crate) async fn level_until_open(
+        &self,
+        channel: &ChannelId,
+        ledger: &Arc<Ledger>,
+        mut open: watch::Receiver<bool>,
+    ) -> Option<TipAnswers> {
+        tokio::select! {
+            biased;
+            _ = open.wait_for(|open| *open) => None,
+            heard = self.level(channel, ledger) => Some(heard),
+        }
     }
 
     /// On success, this member has no further block that a peer would accept.

@@ -182,13 +182,8 @@ impl Asking {
     async fn turn(&mut self, inner: &Arc<Inner>) -> anyhow::Result<()> {
         let Some(hosted) = inner.hosting.find(self.group) else { return Ok(()) };
         let ledger = Arc::clone(&self.channel.ledger);
-        let mut open = self.channel.open.subscribe();
-        // Once the group has gone on, a later block of the old orderers would contradict its first one.
-        let heard = tokio::select! {
-            biased;
-            _ = open.wait_for(|open| *open) => return Ok(()),
-            heard = hosted.group.catch_up.level(&self.id, &ledger) => heard,
-        };
+        let open = self.channel.open.subscribe();
+        let Some(heard) = hosted.group.catch_up.level_until_open(&self.id, &ledger, open).await else { return Ok(()) };
         if *self.channel.open.borrow() {
             return Ok(());
         }

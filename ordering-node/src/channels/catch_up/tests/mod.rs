@@ -3,6 +3,7 @@
 
 mod just_in_time;
 mod sources;
+mod takeover;
 mod verified_chain;
 pub(crate) mod world;
 
