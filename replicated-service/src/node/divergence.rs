@@ -146,6 +146,7 @@ const LOOK_INTERVAL: Duration = Duration::from_millis(500);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::link::tests::assert_ends_in_time;
 
     #[test]
     fn unconfirmed_checkpoints_are_logged_only_after_ten_seconds_without_a_break() {
@@ -158,5 +159,13 @@ mod tests {
         assert!(!has_lasted(UNCONFIRMED_MAX, 11));
         assert!(!has_lasted(UNCONFIRMED_MAX, 20));
         assert!(has_lasted(UNCONFIRMED_MAX, 21));
+    }
+
+    #[tokio::test]
+    async fn a_member_cannot_draw_out_the_check_for_divergence() {
+        assert_ends_in_time(async |membership: &Membership, key: &SecretKey| {
+            split_of(membership, key).await;
+        })
+        .await;
     }
 }
