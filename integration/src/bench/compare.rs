@@ -10,7 +10,7 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 
 use super::args::{CompareArgs, TargetsArgs, WINDOW_USUAL};
-use super::console::{columns, number};
+use super::console::{columns, number, print};
 use super::table::{Row, SCHEMA, TargetsTable, Unit};
 use super::targets;
 use crate::loadgen::result_files::read_json;
@@ -158,7 +158,7 @@ pub(super) async fn run(args: &CompareArgs) -> anyhow::Result<bool> {
         None => measure_again(args, &before).await?,
     };
     let comparison = compare(&before, &now).context("these two cannot be compared")?;
-    print!("machine: {}\n\n{comparison}", now.machine);
+    print(format!("machine: {}\n\n{comparison}", now.machine))?;
     Ok(comparison.regressions().next().is_none())
 }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use super::args::{LanArgs, PayloadKind, PointArgs};
-use super::console::{columns, number};
+use super::console::{columns, number, print, progress};
 use super::load::{self, Content, Extent, LoadPlan, Outcome, Pace};
 use super::machine::MachineFacts;
 use super::network::{DevProcess, NetworkPlan};
@@ -129,7 +129,7 @@ pub(super) async fn run(args: &LanArgs) -> anyhow::Result<bool> {
         signing,
         throughput,
     };
-    print!("{}", text(&report));
+    print(text(&report))?;
     if let Some(file) = &args.point.json {
         write_json(&report, file)?;
     }
@@ -179,7 +179,7 @@ async fn points(
     let mut measured = Vec::new();
     for &envelope_bytes in grid.sizes {
         for &receivers in grid.receivers {
-            eprintln!("n = {nodes}, blocks of {block_envelopes}, {envelope_bytes} B, {receivers} receivers");
+            progress(format!("n = {nodes}, blocks of {block_envelopes}, {envelope_bytes} B, {receivers} receivers"));
             let outcome = match &network {
                 Ok(network) => point(args, network, envelope_bytes, receivers, grid.seconds).await,
                 Err(error) => Err(anyhow::anyhow!("{error:#}")),

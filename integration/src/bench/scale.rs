@@ -10,7 +10,7 @@ pub(super) mod pruning;
 use serde::{Deserialize, Serialize};
 
 use super::args::{PayloadKind, PointArgs, ScaleArgs, ScaleCurve};
-use super::console::{columns, number};
+use super::console::{columns, number, print, progress};
 use super::lan::conditions;
 use super::load::{self, Extent, LoadPlan, Outcome};
 use super::machine::MachineFacts;
@@ -83,7 +83,7 @@ pub(super) async fn run(args: &ScaleArgs) -> anyhow::Result<bool> {
         seconds: args.point.seconds(),
         curves,
     };
-    print!("{}", text(&report));
+    print(text(&report))?;
     if let Some(file) = &args.point.json {
         write_json(&report, file)?;
     }
@@ -99,7 +99,7 @@ async fn measure(args: &ScaleArgs, curve: ScaleCurve) -> Curve {
     // One network for all lengths: it grows.
     let mut growing = None;
     for &x in values(curve, args.point.quick) {
-        eprintln!("{} {x}", against(curve));
+        progress(format!("{} {x}", against(curve)));
         let outcome = match curve {
             ScaleCurve::Nodes => with_nodes(args, x).await,
             ScaleCurve::Channels => with_channels(args, x).await,

@@ -59,16 +59,16 @@ pub(super) async fn run(args: &TargetsArgs) -> anyhow::Result<bool> {
     if args.list {
         for scenario in scenarios::all() {
             let rows: Vec<&str> = scenario.figures.iter().map(|figure| figure.name.as_str()).collect();
-            println!("{:<18} {}", scenario.name, rows.join(" "));
+            console::print(format!("{:<18} {}\n", scenario.name, rows.join(" ")))?;
         }
         for ratio in ratios::all() {
-            println!("{:<18} from {}", ratio.name, Vec::from_iter(ratio.operands()).join(" "));
+            console::print(format!("{:<18} from {}\n", ratio.name, Vec::from_iter(ratio.operands()).join(" ")))?;
         }
         return Ok(true);
     }
     check_paths(&[&args.json, &args.csv, &args.html, &args.markdown])?;
     let table = measure(args).await?;
-    print!("{}", console::targets(&table));
+    console::print(console::targets(&table))?;
     if let Some(file) = &args.json {
         write_json(&table, file)?;
     }
@@ -96,7 +96,7 @@ pub(super) async fn measure(args: &TargetsArgs) -> anyhow::Result<TargetsTable> 
     for scenario in chosen(args)? {
         if matches!(scenario.system, System::Stock(..)) && programs.is_none() {
             let why = "FABRIC_BIN does not name the folder of Fabric's programs";
-            eprintln!("skipped: {}: {why}", scenario.name);
+            console::progress(format!("skipped: {}: {why}", scenario.name));
             table.skipped.push(format!("{}: {why}", scenario.name));
         } else {
             all.push(Series::new(scenario, args.seconds));
@@ -150,7 +150,11 @@ async fn measure_runs(
                 none => none.insert(Running::start(sharing[0].scenario.system, &args.place, programs).await),
             };
             for series in &mut *sharing {
-                eprintln!("{} {run}/{}", series.scenario.name, args.runs.min(series.scenario.runs_max));
+                console::progress(format!(
+                    "{} {run}/{}",
+                    series.scenario.name,
+                    args.runs.min(series.scenario.runs_max)
+                ));
                 match &network {
                     Ok(network) => match series.load(network, args.seconds).await {
                         Ok(outcomes) => series.take_figures(&outcomes, run, yardsticks.verification_us),
@@ -246,7 +250,7 @@ impl Series {
     }
 
     fn fail(&mut self, run: u32, error: &anyhow::Error) {
-        eprintln!("  failed: {error:#}");
+        console::progress(format!("  failed: {error:#}"));
         self.rows.iter_mut().for_each(|row| row.failures.push(format!("run {run}: {error:#}")));
     }
 
@@ -255,7 +259,7 @@ impl Series {
         for (row, figure) in self.rows.iter_mut().zip(&self.scenario.figures) {
             match (figure.measure.of)(outcomes).filter(|value| value.is_finite()) {
                 Some(value) => {
-                    eprintln!("  {} {} {}", row.name, console::number(value), row.unit);
+                    console::progress(format!("  {} {} {}", row.name, console::number(value), row.unit));
                     row.values.push(value);
                     self.samples.push(Sample { row: row.name.clone(), run, value, verification_us });
                 }

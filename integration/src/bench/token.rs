@@ -15,7 +15,7 @@ use futures::{StreamExt as _, TryStreamExt as _, future, stream};
 use orderer_node::execution::signer::{BLOCKS_SIGNING_MAX, BlockSigner, SignatureStyle};
 
 use super::args::TokenArgs;
-use super::console::{columns, number};
+use super::console::{columns, number, print};
 
 /// Prints a line for a key in a file and one for each latency.
 pub(super) async fn run(args: &TokenArgs) -> anyhow::Result<bool> {
@@ -28,7 +28,7 @@ pub(super) async fn run(args: &TokenArgs) -> anyhow::Result<bool> {
         let name = latency_ms.map_or_else(|| "file".to_owned(), |latency| format!("token of {latency} ms"));
         lines.push([name, format!("{:.2}", 1000.0 / alone), number(together)]);
     }
-    print!("{}", columns(&lines));
+    print(columns(&lines))?;
     Ok(true)
 }
 

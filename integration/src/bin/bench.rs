@@ -1,6 +1,7 @@
 //! `bench`: measures an ordering service that it starts itself. See [`integration::bench`].
 #![forbid(unsafe_code)]
 
+use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
@@ -24,7 +25,7 @@ async fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("bench: {error:#}");
+            let _ = writeln!(std::io::stderr(), "bench: {error:#}");
             ExitCode::from(2)
         }
     }

@@ -77,3 +77,14 @@ fn bench(arguments: &[&str], folder: &Path, json: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command.args(arguments).arg(folder).arg("--json").arg(json).output().unwrap()
 }
+
+#[test]
+fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
+    for (arguments, code) in [("targets --list", 0), ("targets --only idle --json /", 2)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
+        command.args(arguments.split(' ')).stdout(writer.try_clone().unwrap()).stderr(writer);
+        assert_eq!(command.status().unwrap().code(), Some(code), "{arguments}");
+    }
+}

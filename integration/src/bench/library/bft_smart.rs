@@ -19,6 +19,7 @@ use anyhow::{Context as _, ensure};
 use super::measure::{Clients, TIMEOUT};
 use super::{Load, MEMBERS, Row};
 use crate::bench::args::LibraryArgs;
+use crate::bench::console::progress;
 use crate::bench::network::FOLDER_PREFIX;
 use crate::dev_network::run::measurement_folder;
 use crate::ports::free_ports;
@@ -75,7 +76,7 @@ impl BftSmart {
             // Our reads are not signed either.
             let signs = is_signed && !load.is_query;
             let system = if signs { "BFT-SMaRt, signed" } else { "BFT-SMaRt" };
-            eprintln!("{}: {system}", load.name);
+            progress(format!("{}: {system}", load.name));
             let own = folder.path().join(load.name.to_string());
             self.configure(&own, port, signs, is_signed)?;
             let mut clients = self.start_clients(&own, load, first_client)?;

@@ -27,7 +27,7 @@ use clap::ValueEnum as _;
 use self::bft_smart::{BftSmart, Configuration};
 use self::measure::Figures;
 use super::args::{LibraryArgs, LibraryLoad};
-use super::console::{columns, number};
+use super::console::{columns, number, print};
 use super::machine::MachineFacts;
 use super::table::Goal;
 
@@ -81,14 +81,14 @@ pub(super) async fn run(args: &LibraryArgs) -> anyhow::Result<bool> {
     }
     rows.sort_by_key(|row| row.load);
     let (table, is_met) = table(&rows);
-    println!("machine: {}\n\n{table}", MachineFacts::this());
-    loads.iter().for_each(|load| println!("{}: {load}", load.name));
-    println!("{}: {}", ours::NAME, ours::conditions(args));
+    print(format!("machine: {}\n\n{table}\n", MachineFacts::this()))?;
+    loads.iter().try_for_each(|load| print(format!("{}: {load}\n", load.name)))?;
+    print(format!("{}: {}\n", ours::NAME, ours::conditions(args)))?;
     match &theirs {
-        Ok(_) => println!("{}", bft_smart::CONDITIONS),
-        Err(why) => println!("skipped: BFT-SMaRt itself, because {why}"),
+        Ok(_) => print(format!("{}\n", bft_smart::CONDITIONS))?,
+        Err(why) => print(format!("skipped: BFT-SMaRt itself, because {why}\n"))?,
     }
-    println!("{PUBLISHED}");
+    print(format!("{PUBLISHED}\n"))?;
     Ok(is_met)
 }
 

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use super::measure::{Clients, now_ms};
 use super::{Load, MEMBERS, Row};
 use crate::bench::args::{LibraryArgs, LibraryClientsArgs, LibraryMemberArgs};
+use crate::bench::console::progress;
 use crate::bench::network::FOLDER_PREFIX;
 use crate::dev_network::run::measurement_folder;
 use crate::process::Process;
@@ -41,7 +42,7 @@ pub(super) async fn measure(args: &LibraryArgs, loads: &[Load]) -> anyhow::Resul
     }
     let mut rows = Vec::new();
     for &load in loads {
-        eprintln!("{}: {NAME}", load.name);
+        progress(format!("{}: {NAME}", load.name));
         let own = tempfile::tempdir_in(folder.path())?;
         let mut command = itself("library-clients", folder.path())?;
         command.arg(load.name.to_string()).arg(args.clients.to_string()).current_dir(own.path());

@@ -11,7 +11,7 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use nix::sys::signal::Signal;
 
 use crate::bench::args::PruningArgs;
-use crate::bench::console::number;
+use crate::bench::console::{number, print, progress};
 use crate::bench::machine::MachineFacts;
 use crate::client::{Load, LoadPlan};
 use crate::loadgen::usage::{Usage, mib};
@@ -39,7 +39,7 @@ pub(in crate::bench) async fn run(args: &PruningArgs) -> anyhow::Result<bool> {
     );
     let mut network = Network::prepare(&Cutting { message_count_max: 100, ..Cutting::default() }).await?;
     let table = measure(&mut network, args).await;
-    print!("{}", network.judged(table)?);
+    print(network.judged(table)?)?;
     Ok(true)
 }
 
@@ -47,7 +47,7 @@ async fn measure(network: &mut Network, args: &PruningArgs) -> anyhow::Result<St
     let PruningArgs { blocks, block_envelopes, seconds, rate } = *args;
     let since = Instant::now();
     network.lengthen_chain(&[Filler { blocks, envelopes: block_envelopes, data_bytes: DATA_BYTES }])?;
-    eprintln!("the chain is written after {:.1} s", since.elapsed().as_secs_f64());
+    progress(format!("the chain is written after {:.1} s", since.elapsed().as_secs_f64()));
     network.start_all()?;
     network.wait_until_open().await?;
     // No load comes between the two series of starts, so both replay the same journal.
@@ -83,7 +83,7 @@ async fn costs(network: &mut Network) -> anyhow::Result<Costs> {
         times.push(restart(network).await?);
         memory.push(network.node(MEASURED)?.resident_bytes()?);
     }
-    eprintln!("the starts took {times:.0?}");
+    progress(format!("the starts took {times:.0?}"));
     times.sort_unstable();
     memory.sort_unstable();
     Ok(Costs {
