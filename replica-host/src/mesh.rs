@@ -330,9 +330,8 @@ struct PeerState {
     meter: Meter,
     /// Rate-limits the log lines about dialling it.
     dial_pace: LogPace,
-    /// Rate-limit the log lines about a link that comes up, and about one that goes down.
-    up_pace: LogPace,
-    down_pace: LogPace,
+    /// Rate-limits the log lines about a link that comes up and goes down.
+    link_pace: LogPace,
     /// Rate-limits the log lines about what it sends.
     reject_pace: LogPace,
     /// Rate-limits the log lines about a second process of it.
@@ -361,8 +360,7 @@ impl PeerState {
             outbox: Outbox::new(limits.queue_bytes_max, limits.queue_frames_max),
             meter: Meter::default(),
             dial_pace: LogPace::default(),
-            up_pace: LogPace::default(),
-            down_pace: LogPace::default(),
+            link_pace: LogPace::default(),
             reject_pace: LogPace::default(),
             twin_pace: LogPace::default(),
             twins: Mutex::default(),

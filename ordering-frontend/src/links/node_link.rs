@@ -186,10 +186,9 @@ impl NodeLink {
         if release_message.is_none() || !self.is_standalone {
             self.subscriptions.expect_no_report(&self.node);
         }
-        if let Some(held_back) = self.node.session_pace.due() {
-            tracing::info!(held_back, "session with {} stands", self.node.record.name());
-        }
-        let outcome = self.listen(&mut reader, &session.outbox, release_message).await;
+        let listening = self.listen(&mut reader, &session.outbox, release_message);
+        let log = |held_back: u64| tracing::info!(held_back, "session with {} stands", self.node.record.name());
+        let outcome = self.node.session_pace.during(listening, log).await;
         session.end(self).await;
         outcome
     }

@@ -3,7 +3,7 @@
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 /// Lets one line through per interval.
 #[derive(Debug, Default)]
@@ -21,6 +21,29 @@ impl LogPace {
     /// Is a line due? If so, how many were held back since the last one.
     pub fn due(&self) -> Option<u64> {
         self.due_at(Instant::now())
+    }
+
+    /// For a line about a state that holds while `lasting` runs. If the line is not due now, it is written later, so
+    /// that the log does not end on the state before. It is left out only if `lasting` ends first.
+    #[doc(hidden)]
+    pub async fn during<T>(&self, lasting: impl Future<Output = T>, write: impl FnOnce(u64)) -> T {
+        let writing = async {
+            let mut waits = 0;
+            let held_back = loop {
+                if let Some(held_back) = self.due() {
+                    break held_back;
+                }
+                waits += 1;
+                sleep(INTERVAL).await;
+            };
+            write(held_back.saturating_sub(waits));
+            std::future::pending::<T>().await
+        };
+        tokio::select! {
+            biased;
+            ended = writing => ended,
+            ended = lasting => ended,
+        }
     }
 
     fn due_at(&self, now: Instant) -> Option<u64> {
@@ -47,5 +70,14 @@ mod tests {
         assert_eq!((pace.due_at(start), pace.due_at(start)), (None, None));
         assert_eq!(pace.due_at(start + INTERVAL), Some(2));
         assert_eq!(pace.due_at(start + INTERVAL), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_line_that_is_held_back_is_written_later_if_it_still_holds() {
+        let (pace, mut written) = (LogPace::default(), Vec::new());
+        for (state, lasts) in [("first", INTERVAL / 10), ("brief", INTERVAL / 10), ("lasting", INTERVAL * 3)] {
+            pace.during(sleep(lasts), |held_back| written.push((state, held_back))).await;
+        }
+        assert_eq!(written, [("first", 0), ("lasting", 1)]);
     }
 }

@@ -35,7 +35,9 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
             if matches!(end, LinkEnd::Unheard) {
                 return;
             }
-            log_end(&shared, &peer, &end, stood_for.is_some());
+            if stood_for.is_none() {
+                log_failure(&shared, &peer, &end);
+            }
             let mut rest = Duration::ZERO;
             if let Some(time) = stood_for {
                 on_cut(&shared, &peer);
@@ -104,17 +106,25 @@ async fn run_once(
     peer.show_up();
     // Our own link is no reason to dial again.
     up.mark_unchanged();
-    if let Some(held_back) = peer.up_pace.due() {
-        let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
-        tracing::info!(%replica, member, address, held_back, "link stands");
-    }
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::Unheard, None);
     }
-    let end = tokio::select! {
-        end = write_frames(shared, peer, writer, control) => end,
-        end = read_answers(shared, peer, &mut reader) => end,
+    let standing = async {
+        tokio::select! {
+            end = write_frames(shared, peer, writer, control) => end,
+            end = read_answers(shared, peer, &mut reader) => end,
+        }
     };
+    // A peer that cuts every link must not fill the log. A link gets both lines or none, so the last one is true.
+    let (replica, mut is_logged) = (peer.replica, false);
+    let log = |held_back: u64| {
+        is_logged = true;
+        tracing::info!(%replica, member = peer.member(), address = peer.addresses(), held_back, "link stands");
+    };
+    let end = peer.link_pace.during(standing, log).await;
+    if is_logged {
+        tracing::info!(%replica, member = peer.member(), address = peer.addresses(), "link is down: {end}");
+    }
     peer.meter.on_disconnected();
     let heard = shared.events.send(MeshEvent::Disconnected(peer.replica)).await;
     (heard.map_or(LinkEnd::Unheard, |()| end), Some(stands_since.elapsed()))
@@ -268,15 +278,10 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
     }
 }
 
-/// A peer that is down for hours, or cuts every link, must not fill the log. Lost links and failed attempts each have
-/// their own pace, so that neither hides the other.
-fn log_end(shared: &Shared, peer: &PeerState, end: &LinkEnd, stood: bool) {
+/// A peer that is down for hours must not fill the log. Failed attempts have their own pace, so that they hide no link.
+fn log_failure(shared: &Shared, peer: &PeerState, end: &LinkEnd) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
-    if stood {
-        if let Some(held_back) = peer.down_pace.due() {
-            tracing::info!(%replica, member, address, held_back, "link is down: {end}");
-        }
-    } else if shared.is_quiescent.load(Ordering::Relaxed) {
+    if shared.is_quiescent.load(Ordering::Relaxed) {
         tracing::debug!(%replica, member, address, "no link: {end}");
     } else if let Some(held_back) = peer.dial_pace.due() {
         tracing::warn!(%replica, member, address, held_back, "no link: {end}");
