@@ -30,6 +30,7 @@ use bytes::Bytes;
 use channel_life::Signers;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
+use replica_host::log::pace::LogPace;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tracing::{error, info};
@@ -114,6 +115,8 @@ pub struct Channel {
     room: Room,
     known: KnownEnvelopes,
     tracer: Option<Tracer>,
+    /// Rate-limits the warnings about config updates.
+    pub(crate) update_pace: LogPace,
 }
 
 /// What a channel can do for clients now.
@@ -251,6 +254,7 @@ impl Channels {
             room: self.registry.room.clone(),
             known: self.registry.known.clone(),
             tracer: self.recorders().tracer.clone(),
+            update_pace: LogPace::default(),
         })
     }
 

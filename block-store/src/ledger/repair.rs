@@ -165,7 +165,7 @@ impl Ledger {
             let Some(at) = flip else { continue };
             let offset = u64::from(place.offset) + at as u64;
             if let Err(error) = self.flaws().set_back(&*file, &path, &[(offset, record[at])]) {
-                tracing::warn!(%error, "a changed bit of a ledger cannot be set back");
+                replica_host::paced!(warn!(%error, "a changed bit of a ledger cannot be set back"));
             }
         }
     }

@@ -24,6 +24,7 @@ use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, bounds, consenter
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 use mod_smart::settings::GroupSettings;
+use replica_host::log::pace::LogPace;
 
 use crate::admission::Refusal;
 use crate::admission::authentication::Moment;
@@ -67,7 +68,7 @@ pub fn wrap_update(
     moment: Moment,
 ) -> Result<WrappedUpdate, Refusal> {
     let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
-    wrap_update_with((&ChannelLevel::default(), known), config, update, signer, moment)
+    wrap_update_with((&ChannelLevel::default(), known, &LogPace::default()), config, update, signer, moment)
 }
 
 /// The same at the level of its channel, and with what is known of its members.
@@ -80,11 +81,11 @@ pub(crate) fn wrap_update_at(
 ) -> Result<WrappedUpdate, Refusal> {
     let settings = channel.settings().map(|noted| noted.settings.clone()).unwrap_or_default();
     let known = Known { signers: &channel.signers(), settings: &settings };
-    wrap_update_with((channel.level(), known), config, update, signer, moment)
+    wrap_update_with((channel.level(), known, &channel.update_pace), config, update, signer, moment)
 }
 
 fn wrap_update_with(
-    (level, known): (&ChannelLevel, Known<'_>),
+    (level, known, pace): (&ChannelLevel, Known<'_>, &LogPace),
     config: &ChannelConfig,
     update: &Envelope,
     signer: &dyn EnvelopeSigner,
@@ -129,8 +130,15 @@ fn wrap_update_with(
     let (proposed, orderer) = (change.proposed(), signer.creator());
     let authors =
         Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
-    for warning in warnings.into_iter().chain(guard::of_authors(config, &next, authors)) {
-        tracing::warn!("channel {}: after the update to {}: {warning}", config.channel_id(), changes(&change));
+    let warnings: Vec<_> = warnings.into_iter().chain(guard::of_authors(config, &next, authors)).collect();
+    // A client can repeat an update until one is in force. The warnings of the next must not be held back for that.
+    if !warnings.is_empty()
+        && let Some(held_back) = pace.due_about(config.sequence())
+    {
+        let (channel, changes) = (config.channel_id(), changes(&change));
+        for warning in warnings {
+            tracing::warn!(held_back, "channel {channel}: after the update to {changes}: {warning}");
+        }
     }
     let needs_dialling = !consenter_set::is_same(config, &next) || guard::reach::needs_sightings(config, &next);
     Ok(WrappedUpdate {
@@ -154,10 +162,10 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         // The submitter has passed these filters, so the fault is ours and another orderer may take the update.
         let channel = config.channel_id();
         let why = if reject.is_forbidden() { "may not write" } else { "has expired" };
-        tracing::error!(
+        replica_host::paced!(error!(
             "channel {channel}: the identity of this orderer {why}, so no update can be taken \
              (docs/consenters.md#when-certificates-have-expired)"
-        );
+        ));
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {

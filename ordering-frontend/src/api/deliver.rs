@@ -27,7 +27,6 @@ use fabric_proto::common::Status;
 use fabric_proto::orderer::{DeliverResponse, deliver_response};
 use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
-use tracing::error;
 
 use self::access::Access;
 use self::in_flight::InFlight;
@@ -191,7 +190,9 @@ impl<R> Session<R> {
                     Ok(None) => {}
                     Err(error) => {
                         // The client sees that the message ends too early.
-                        error!(client = %self.client.address, %error, "the rest of a block cannot be read");
+                        replica_host::paced!(
+                            error!(client = %self.client.address, %error, "the rest of a block cannot be read")
+                        );
                         return None;
                     }
                 }

@@ -159,7 +159,7 @@ impl Collector {
         if !error.may_pass() {
             return Err(error);
         }
-        tracing::error!("channel {}: {error}; trying again", self.channel.id());
+        replica_host::paced!(error!("channel {}: {error}; trying again", self.channel.id()));
         tokio::time::sleep(LEDGER_RETRY_AFTER).await;
         Ok(())
     }

@@ -220,7 +220,7 @@ async fn off_task<T: Send + 'static>(
     };
     let read = spawn_blocking(reading).await.map_err(std::io::Error::other)?;
     Ok(read.map_err(|error| {
-        tracing::error!(%error, "cannot read blocks for another node");
+        replica_host::paced!(error!(%error, "cannot read blocks for another node"));
         std::io::Error::other(error)
     })?)
 }

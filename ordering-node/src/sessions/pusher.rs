@@ -241,7 +241,7 @@ impl Pusher {
     }
 
     fn log_unreadable(&self, number: u64, error: &LedgerError) {
-        tracing::error!(channel = %self.channel, number, %error, "cannot read a block for a frontend");
+        replica_host::paced!(error!(channel = %self.channel, number, %error, "cannot read a block for a frontend"));
     }
 
     /// Says whether the frontend can be given further blocks.

@@ -15,12 +15,43 @@ pub struct LogPace {
 struct State {
     last: Option<Instant>,
     held_back: u64,
+    subject: u64,
+}
+
+/// Logs as the macro of `tracing` in it does, but at the pace of a [`LogPace`] that all callers of this place share.
+#[doc(hidden)]
+#[macro_export]
+macro_rules! paced {
+    ($level:ident!($($line:tt)+)) => {{
+        static PACE: $crate::log::pace::LogPace = $crate::log::pace::LogPace::new();
+        if let Some(held_back) = PACE.due() {
+            ::tracing::$level!(held_back, $($line)+);
+        }
+    }};
 }
 
 impl LogPace {
+    /// For a static.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn new() -> Self {
+        Self { state: Mutex::new(State { last: None, held_back: 0, subject: 0 }) }
+    }
+
     /// Is a line due? If so, how many were held back since the last one.
     pub fn due(&self) -> Option<u64> {
         self.due_at(Instant::now())
+    }
+
+    /// The same, but the first line about a later subject is always due.
+    #[doc(hidden)]
+    pub fn due_about(&self, subject: u64) -> Option<u64> {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if subject > state.subject {
+            (state.subject, state.last) = (subject, None);
+        }
+        drop(state);
+        self.due()
     }
 
     /// For a line about a state that holds while `lasting` runs. If the line is not due now, it is written later, so
@@ -79,5 +110,11 @@ mod tests {
             pace.during(sleep(lasts), |held_back| written.push((state, held_back))).await;
         }
         assert_eq!(written, [("first", 0), ("lasting", 1)]);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_later_subject_does_not_wait() {
+        let pace = LogPace::new();
+        assert_eq!([1, 1, 2, 1, 2].map(|subject| pace.due_about(subject)), [Some(0), None, Some(1), None, None]);
     }
 }

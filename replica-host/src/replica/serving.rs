@@ -154,7 +154,8 @@ impl Serving {
             Err(error @ JournalError::NotKept { .. }) => tracing::debug!(%to, %from, %error, "asked for decisions"),
             Err(error) if error.is_damage() => damage.note(&error.to_string(), &checkpoints),
             Err(error) => {
-                tracing::error!(%error, %from, member = mesh.ids().of(to), "cannot read decisions for replica {to}")
+                let member = mesh.ids().of(to);
+                crate::paced!(error!(%error, %from, member, "cannot read decisions for replica {to}"));
             }
         });
     }
@@ -166,7 +167,10 @@ impl Serving {
             Ok(Some(chunk)) => mesh.send(to, &Message::Chunk(instance, index, chunk).encode()),
             Ok(None) => tracing::debug!(%to, %instance, index, "asked for a chunk not kept here"),
             Err(error @ CheckpointError::Damaged { .. }) => damage.note(&error.to_string(), &checkpoints),
-            Err(error) => tracing::error!(%error, %instance, member = mesh.ids().of(to), "cannot read a checkpoint for replica {to}"),
+            Err(error) => {
+                let member = mesh.ids().of(to);
+                crate::paced!(error!(%error, %instance, member, "cannot read a checkpoint for replica {to}"));
+            }
         });
     }
 

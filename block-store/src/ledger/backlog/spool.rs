@@ -119,7 +119,9 @@ impl Spool {
     /// A block, unless it is absent or damaged.
     pub fn read(&self, number: u64) -> Option<Bytes> {
         let (Spooled { offset, len, .. }, file) = self.find(number).zip(self.file.as_ref())?;
-        let log = |bad: &BadRecord| tracing::warn!(number, ?bad, "a block that waited cannot be read; check the disk");
+        let log = |bad: &BadRecord| {
+            replica_host::paced!(warn!(number, ?bad, "a block that waited cannot be read; check the disk"))
+        };
         Some(segment::read_record(&**file, offset, len).inspect_err(log).ok()?.payload)
     }
 

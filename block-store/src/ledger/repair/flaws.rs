@@ -62,7 +62,7 @@ impl Flaws {
             file.write_at(offset, &[byte])?;
             file.sync()?;
             let place = format!("{}, offset {offset}", path.display());
-            tracing::warn!("one bit of a ledger had changed, and is set back; check the disk: {place}");
+            replica_host::paced!(warn!("one bit of a ledger had changed, and is set back; check the disk: {place}"));
             (self.repairs, self.last_bit) = (self.repairs + 1, Some(place));
         }
         Ok(())

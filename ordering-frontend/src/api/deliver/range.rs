@@ -182,7 +182,9 @@ impl BlockRange {
     /// checked against the older one. Blocks may reach the ledger earlier, for example after a restart.
     async fn wait_for_config(&mut self, block: &StoredBlock) -> Result<(), Status> {
         let unusable = |why: String| {
-            error!(channel = %self.channel.id(), number = block.number, "no configuration for a block: {why}");
+            replica_host::paced!(
+                error!(channel = %self.channel.id(), number = block.number, "no configuration for a block: {why}")
+            );
             Status::ServiceUnavailable
         };
         let config_block = config_block_of(block).map_err(unusable)?;
@@ -243,8 +245,12 @@ impl BlockRange {
         match reading.await.and_then(|read| read) {
             Ok(Ok(Some(block))) => return Ok(block),
             Ok(Ok(None)) if number < self.channel.ledger().first() => return Err(Status::NotFound),
-            Ok(Ok(None)) => error!(channel = %self.channel.id(), number, "a certified block is not in the ledger"),
-            Ok(Err(error)) => error!(channel = %self.channel.id(), number, %error, "a block cannot be read"),
+            Ok(Ok(None)) => replica_host::paced!(
+                error!(channel = %self.channel.id(), number, "a certified block is not in the ledger")
+            ),
+            Ok(Err(error)) => {
+                replica_host::paced!(error!(channel = %self.channel.id(), number, %error, "a block cannot be read"))
+            }
             // The runtime is going down.
             Err(_) => {}
         }
