@@ -1,6 +1,11 @@
 //! Catch-up: fetches missing decisions with their proofs from other replicas.
 //!
-//! The sources take turns by the clock, whatever they reply. So a faulty one costs one fetch interval.
+//! The sources take turns by the clock, and no reply prolongs the running turn. So a faulty source costs one turn.
+//!
+//! A turn lasts a fetch interval, unless large replies take longer. The next source would then send the same decisions
+//! over the same full link. So turns follow the time of the last reply, and end early if another would come too late.
+
+use std::time::Duration;
 
 use super::dropped::{DropReason, Handled, drop_if};
 use super::{Replica, send};
@@ -18,6 +23,8 @@ use crate::seal::Sealed;
 pub(crate) struct PeerState {
     pub(crate) delivered: InstanceId,
     served: Option<(InstanceId, Time)>,
+    /// From which instance on it was last asked for decisions, and when it was first asked for those.
+    asked: Option<(InstanceId, Time)>,
     /// Replies to its probes.
     pub(crate) probes: Allowance,
     /// Chunks sent to it.
@@ -37,6 +44,8 @@ pub(crate) struct CatchUp {
     source: Option<ReplicaId>,
     /// Those that have had a turn. A reply may take longer than that.
     asked: Voters,
+    /// How long the last reply took, as far as its size explains that.
+    reply_time: Duration,
 }
 
 impl CatchUp {
@@ -55,6 +64,11 @@ impl CatchUp {
         if self.source.is_none() {
             self.due = None;
         }
+    }
+
+    /// Whether the turn would end while another reply is on its way.
+    fn is_ending(&self, now: Time) -> bool {
+        self.due.is_some_and(|due| Duration::from_nanos(due.0.saturating_sub(now.0)) < self.reply_time)
     }
 }
 
@@ -155,8 +169,10 @@ impl Replica {
         drop_if(self.is_installing(), DropReason::Installing)?;
         let before = self.delivered;
         let has_later = decisions.iter().any(|decision| decision.proof.instance() > before);
+        let mut bytes = 0;
         for decision in decisions {
             if decision.proof.instance() == self.delivered.next() {
+                bytes += decision.requests.iter().map(|request| request.bytes().len()).sum::<usize>();
                 self.deliver_learnt(now, decision, actions);
             }
         }
@@ -164,12 +180,25 @@ impl Replica {
         drop_if(self.delivered == before, DropReason::OutsideWindow)?;
         self.open_next(now, actions);
         self.deliver_ready(now, actions);
-        if self.next_source().is_none() {
-            self.catch_up = CatchUp::default();
-        } else if self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered) {
-            self.ask_for_decisions(now, sender, actions);
+        self.time_reply(now, sender, before.next(), bytes);
+        let has_more = self.peers.get(&sender).is_some_and(|peer| peer.delivered > self.delivered);
+        match self.next_source() {
+            None => self.catch_up = CatchUp::default(),
+            Some(next) if self.catch_up.is_ending(now) => self.give_turn(now, next, actions),
+            Some(_) if has_more => self.ask_for_decisions(now, sender, actions),
+            Some(_) => {}
         }
         Ok(())
+    }
+
+    /// Measures a reply that has brought so many new bytes. A faulty source lengthens turns only by as much as it
+    /// really gives, and only until the next reply of a correct one.
+    fn time_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId, bytes: usize) {
+        let asked = self.peers.get(&sender).and_then(|peer| peer.asked);
+        let Some((_, since)) = asked.filter(|(first, _)| *first == from) else { return };
+        let explained = self.limits.fetch_interval * (bytes / BYTES_PER_INTERVAL_MIN) as u32;
+        self.catch_up.reply_time = Duration::from_nanos(now.0.saturating_sub(since.0)).min(explained);
+        self.limit_turn(now);
     }
 
     /// Bodies are made durable before the decision that names them, as in the normal case.
@@ -195,10 +224,25 @@ impl Replica {
 
     fn ask_for_decisions(&mut self, now: Time, peer: ReplicaId, actions: &mut Vec<Action>) {
         self.catch_up.asked.insert(peer);
+        self.limit_turn(now);
+        let (from, asked) = (self.delivered.next(), &mut self.peers.entry(peer).or_default().asked);
+        if asked.is_none_or(|(earlier, _)| earlier != from) {
+            *asked = Some((from, now));
+        }
+        send(peer, Message::FetchDecisions(from), actions);
+    }
+
+    /// Ends the turn no later than one that begins now.
+    fn limit_turn(&mut self, now: Time) {
+        // A false claim keeps a catch-up going for ever. Long turns would then delay the next missed decision.
+        if self.highest_believed() == self.delivered {
+            self.catch_up.reply_time = Duration::ZERO;
+        }
         // A grown decision takes longer to arrive, and each further source would send it again.
-        let turn = self.limits.fetch_interval * self.batch_growth() as u32;
-        self.catch_up.due.get_or_insert(now.after(turn));
-        send(peer, Message::FetchDecisions(self.delivered.next()), actions);
+        let shortest = self.limits.fetch_interval * self.batch_growth() as u32;
+        // Two replies, and a margin.
+        let end = now.after(shortest.max(self.catch_up.reply_time * 5 / 2));
+        self.catch_up.due = Some(self.catch_up.due.map_or(end, |due| due.min(end)));
     }
 
     /// The next peer that reports being ahead, round-robin after the one asked last.
@@ -208,3 +252,7 @@ impl Replica {
         after.or_else(|| ahead().next())
     }
 }
+
+/// A reply counts as taking at most one fetch interval for so many bytes: 2.6 MB/s by default. So a small one never
+/// lengthens a turn, and one of 8 MiB to at most 8 s.
+const BYTES_PER_INTERVAL_MIN: usize = 512 << 10;

@@ -1,6 +1,7 @@
 //! The core in a small deterministic world, one conversation of the protocol in each file.
 
 mod absent_leaders;
+mod catch_up;
 mod checkpoints;
 mod crash_only;
 mod dropped;

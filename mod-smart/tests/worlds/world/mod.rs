@@ -45,10 +45,22 @@ pub struct Node {
     /// How long it takes to save a checkpoint, during which it skips others.
     pub save_time: Duration,
     saving_until: Time,
+    /// The bytes that it can receive in a second from all other nodes together, if that is bounded.
+    pub downlink: Option<u32>,
+    receiving_until: Time,
     /// No commit completes, so none of its actions is performed.
     pub is_disk_stalled: bool,
     /// What becomes of the messages it sends, if it lies.
     pub lie: Option<fn(Message) -> Option<Message>>,
+}
+
+impl Node {
+    /// When a message that is sent now has passed its downlink, behind all earlier ones.
+    fn receive(&mut self, now: Time, bytes: usize) -> Time {
+        let Some(downlink) = self.downlink else { return now };
+        self.receiving_until = self.receiving_until.max(now).after(SECOND * bytes as u32 / downlink);
+        self.receiving_until
+    }
 }
 
 pub struct World {
@@ -162,9 +174,13 @@ impl World {
     }
 
     pub fn post(&mut self, to: ReplicaId, packet: Packet) {
+        self.post_at(self.now, to, packet);
+    }
+
+    fn post_at(&mut self, at: Time, to: ReplicaId, packet: Packet) {
         let delay = Duration::from_micros(100 + self.random(2_000));
         self.counter += 1;
-        self.queue.insert((self.now.after(delay), self.counter), (to, packet));
+        self.queue.insert((at.after(delay), self.counter), (to, packet));
     }
 
     fn tell_itself(&mut self, me: ReplicaId, own: Own) {

@@ -163,7 +163,8 @@ impl World {
         let bytes = message.encode();
         for peer in self.view.replicas().filter(|peer| *peer != me && is_recipient(to, me, *peer)) {
             if !self.cut.contains(&(me, peer)) && self.random(100) >= self.loss_percent {
-                self.post(peer, Packet::Sent(me, self.nodes[me.index()].life, bytes.clone()));
+                let at = self.nodes[peer.index()].receive(self.now, bytes.len());
+                self.post_at(at, peer, Packet::Sent(me, self.nodes[me.index()].life, bytes.clone()));
             }
         }
     }

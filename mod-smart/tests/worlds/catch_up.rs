@@ -1,0 +1,65 @@
+//! Catch-up with replies that take longer than a fetch interval.
+
+use std::time::Duration;
+
+use mod_smart::message::Status;
+use mod_smart::{Client, FrontendId, InstanceId, Limits, Message, ReplicaId, View};
+
+use crate::kit::keys::request;
+use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered};
+
+const LAGGARD: u16 = 2;
+
+/// A group whose laggard is down, and has missed so many decisions of so many bytes. The others' logs have them all.
+fn world_with_laggard(decisions: u64, bytes: usize) -> World {
+    let limits = Limits { batch_requests_max: 1, checkpoint_interval: 10_000, ..Limits::default() };
+    let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, 1);
+    world.crash(LAGGARD);
+    for sequence in 1..=decisions {
+        world.submit(&request(Client::Frontend(FrontendId([9; 32])), 1, sequence, vec![7_u8; bytes]));
+        world.run(Duration::from_millis(10));
+    }
+    world.run(SECOND);
+    world
+}
+
+#[test]
+fn a_laggard_gets_more_than_half_of_what_its_slow_link_carries() {
+    // Twelve replies, each of which takes a third of a second.
+    let mut world = world_with_laggard(240, 64 << 10);
+    world.nodes[usize::from(LAGGARD)].downlink = Some(4_000_000);
+    world.restart(LAGGARD);
+    world.run(7 * SECOND);
+    check_all_delivered(&world, 240);
+}
+
+fn give_no_decisions(message: Message) -> Option<Message> {
+    (!matches!(message, Message::Decisions(_))).then_some(message)
+}
+
+fn only_claim_decisions(message: Message) -> Option<Message> {
+    match message {
+        Message::Status(status) => Some(Message::Status(Status { delivered: InstanceId(1 << 40), ..status })),
+        other => give_no_decisions(other),
+    }
+}
+
+#[test]
+fn a_late_reply_of_an_adversary_does_not_delay_the_next_missed_decision() {
+    let (mut world, adversary, laggard) = (world_with_laggard(1, 4 << 20), ReplicaId(3), ReplicaId(LAGGARD));
+    world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));
+    world.nodes[adversary.index()].lie = Some(only_claim_decisions);
+    world.restart(LAGGARD);
+    world.run(3 * SECOND);
+    let reply = Message::Decisions(world.node(0).disk.decisions(InstanceId(1), 1));
+    world.post(laggard, Packet::Bytes(adversary, reply.encode()));
+    assert!(world.run_until(SECOND, |world| world.delivered(LAGGARD).len() == 1));
+
+    world.nodes[..2].iter_mut().for_each(|node| node.lie = None);
+    world.cut = [0, 1, 3].map(|peer| (ReplicaId(peer), laggard)).into();
+    world.submit_to(&World::request(1, 1), [0, 1, 3]);
+    world.run(Duration::from_millis(100));
+    world.cut.clear();
+    world.run(SECOND);
+    check_all_delivered(&world, 2);
+}
