@@ -36,7 +36,8 @@ pub enum Record {
     Checkpointed(CheckpointVote),
     /// A checkpoint that a quorum signed.
     Stable(StableCheckpoint),
-    /// A checkpoint was requested here. All records that recovery from it needs follow the previous mark.
+    /// A checkpoint was requested here, or a transferred one installed. All records that recovery from it needs follow
+    /// the previous mark.
     Mark(InstanceId),
     /// The disk was lost before this record. The replica is non-voting until it is readmitted.
     Silent(Silence),

@@ -8,6 +8,8 @@
 //! When a checkpoint is stable and matches the local state, the journal is truncated two marks before it. One interval
 //! of decisions remains for replicas that lag a little. That checkpoint is the *base*. It replaces the truncated
 //! records, so it is kept until a newer one is stable and matches, however many are taken meanwhile.
+//!
+//! A transferred state counts as such a checkpoint. Its mark is written once the state is durable.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -340,6 +342,11 @@ impl Replica {
         if manifest.digest() != agreed.digest() {
             return report(self.me, MisbehaviourKind::Diverged, actions);
         }
+        self.truncate(instance, actions);
+    }
+
+    /// Truncates the journal for a checkpoint that is stable and durable here.
+    pub(super) fn truncate(&mut self, instance: InstanceId, actions: &mut Vec<Action>) {
         if let Some(mark) = self.checkpoints.cut(instance) {
             actions.push(Action::Truncate(mark));
         }

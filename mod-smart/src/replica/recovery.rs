@@ -74,7 +74,7 @@ pub enum RecoveryError {
     /// The checkpoint's session windows do not decode.
     #[error("the checkpoint after instance {0} is not readable: {1}")]
     Checkpoint(InstanceId, CodecError),
-    /// A decision is missing between the checkpoint (or the decision before) and this one.
+    /// A decision is missing between the checkpoint (or the decision before) and this decision or mark.
     #[error("the journal goes from instance {delivered} to {found}")]
     Gap {
         /// The last instance read.
@@ -198,6 +198,10 @@ impl Recovered {
                     self.replica.history.stand_on(&stable);
                 }
                 self.replica.checkpoints.learn(stable);
+            }
+            // A transferred state is lost, and no decision may be left to show that. Votes may be gone with it.
+            Record::Mark(found) if found > self.replica.delivered => {
+                return Err(RecoveryError::Gap { delivered: self.replica.delivered, found });
             }
             Record::Mark(instance) => {
                 self.unmarked = None;
@@ -356,8 +360,9 @@ impl Log {
             return delivered;
         }
         let may_be_truncated = first.0 > 1 && self.marks >= 2 && self.second_mark < stable;
-        let first_whole = if may_be_truncated { self.second_mark } else { InstanceId(first.0.saturating_sub(1)) };
-        first_whole.max(self.gap)
+        // Marks of transferred states can precede the first decision.
+        let absent = InstanceId(first.0.saturating_sub(1)).max(self.gap);
+        if may_be_truncated { absent.max(self.second_mark) } else { absent }
     }
 }
 
@@ -385,6 +390,21 @@ mod tests {
         let mut log = Log { marks: 2, second_mark: InstanceId(120), ..Log::default() };
         (101..=135).for_each(|instance| log.decided(InstanceId(instance)));
         assert_eq!([100, 110, 130].map(|stable| log.start(InstanceId(135), InstanceId(stable)).0), [100, 100, 120]);
+    }
+
+    #[test]
+    fn a_journal_that_begins_with_several_transfers_serves_no_decision_before_the_last() {
+        let mut log = Log { marks: 3, second_mark: InstanceId(50), ..Log::default() };
+        (101..=105).for_each(|instance| log.decided(InstanceId(instance)));
+        assert_eq!(log.start(InstanceId(105), InstanceId(100)), InstanceId(100));
+    }
+
+    #[test]
+    fn a_journal_is_refused_without_the_transferred_state_that_it_continues() {
+        let view = View::flat(GroupId([0; 32]), 4).expect("four replicas");
+        let mut recovered = Recovered::new(ReplicaId(1), view, Limits::default(), None).expect("nothing to decode");
+        let replayed = recovered.replay(Record::Mark(InstanceId(150)), &mut Vec::new());
+        assert_eq!(replayed, Err(RecoveryError::Gap { delivered: InstanceId(0), found: InstanceId(150) }));
     }
 
     /// A frontend is evicted when more than `CLIENTS_MAX` others were active since, and its session ends then.

@@ -23,7 +23,6 @@ use crate::id::{Digest, InstanceId, ReplicaId, Time};
 use crate::limits::CHUNKS_SERVED_MAX;
 use crate::message::Message;
 use crate::quorum::View;
-use crate::record::Record;
 use crate::sessions::Sessions;
 
 /// The state transfer in progress, if any.
@@ -214,7 +213,6 @@ impl Replica {
         let installed = self.transfer.installing.take_if(|installing| installing.checkpoint.instance() == instance);
         let Some(Installing { checkpoint, manifest, sessions }) = installed else { return };
         assert!(instance > self.delivered, "nothing is delivered while a state is installed");
-        actions.push(Action::Persist(Record::Stable(checkpoint.clone())));
         self.sessions = sessions;
         self.delivered = instance;
         self.history.stand_on(&checkpoint);
@@ -222,6 +220,9 @@ impl Replica {
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);
         self.checkpoints.install(checkpoint, manifest);
+        // A replica that goes from state to state takes no checkpoint, yet it journals every request.
+        self.mark(instance, actions);
+        self.truncate(instance, actions);
         self.leader_timeout.progressed(now, instance);
         self.catch_up_anew(now, actions);
         self.adopt_proofs();

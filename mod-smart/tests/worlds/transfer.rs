@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::action::MisbehaviourKind;
-use mod_smart::{Action, Event, InstanceId, Limits, Message, ReplicaId, Request, Sealed, View};
+use mod_smart::{Action, Event, InstanceId, Limits, Message, Record, ReplicaId, Request, Sealed, View};
 
-use crate::worlds::world::{CHANGING_PAGE_EVERY, GROUP, Key, Keys, Packet, SECOND, World, load};
+use crate::worlds::world::{CHANGING_PAGE_EVERY, GROUP, Key, Keys, Packet, SECOND, World, check_all_delivered, load};
 
 /// Chunks of a state here: enough that every helper is asked for several.
 const CHUNKS: usize = 12;
@@ -172,6 +172,40 @@ fn a_transfer_ends_while_the_others_order_without_pause() {
     let lag = world.replica(0).delivered().0 - world.replica(3).delivered().0;
     assert!(lag <= 2, "it lags by {lag}");
     world.check_safety();
+}
+
+#[test]
+fn a_replica_that_gets_nothing_but_states_cuts_its_journal_and_keeps_its_promises() {
+    const ROUND: u64 = 60;
+    for restarts in [false, true] {
+        let limits = Limits { batch_requests_max: 2, checkpoint_interval: 5, ..Limits::default() };
+        let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, 1);
+        for node in &mut world.nodes {
+            node.lie =
+                Some(|message| (!matches!(message, Message::Decisions(_) | Message::Offer(_))).then_some(message));
+        }
+        world.submit_to(&World::request(9, 1), [3]);
+        for round in 0..8 {
+            // Clients still reach it.
+            world.cut = (0..3).map(|peer| (ReplicaId(peer), ReplicaId(3))).collect();
+            load(&mut world, round * ROUND + 1..=(round + 1) * ROUND);
+            world.run(SECOND);
+            world.cut.clear();
+            let stable = world.replica(0).base_checkpoint().unwrap().instance();
+            assert!(world.run_until(3 * SECOND, |world| world.replica(3).delivered() == stable), "round {round}");
+            if restarts {
+                world.crash(3);
+                world.restart(3);
+            }
+        }
+        let bodies = world.node(3).disk.journal.iter().filter(|record| matches!(record, Record::Body(_))).count();
+        assert!(bodies as u64 <= 3 * ROUND, "the journal holds {bodies} requests");
+        world.crash(3);
+        world.nodes.iter_mut().for_each(|node| node.lie = None);
+        world.restart(3);
+        world.run(10 * SECOND);
+        check_all_delivered(&world, 8 * ROUND as usize + 1);
+    }
 }
 
 #[test]
