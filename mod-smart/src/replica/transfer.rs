@@ -30,6 +30,8 @@ use crate::sessions::Sessions;
 pub(crate) struct Transfer {
     incoming: Option<Incoming>,
     installing: Option<Installing>,
+    /// The last state that was installed since this replica started.
+    installed: Option<InstanceId>,
     /// See [`Replica::enable_chunk_reuse`].
     reuses_chunks: bool,
 }
@@ -93,6 +95,11 @@ impl Replica {
                 incoming.trust_again(sender);
                 if let Some(earlier) = earlier {
                     incoming.replace(earlier);
+                }
+                // The last state came too late if the replica has not reached the next checkpoint from it.
+                let interval = self.limits.checkpoint_interval;
+                if self.transfer.installed.is_some_and(|last| self.delivered.0 - last.0 < interval) {
+                    incoming.ask_several();
                 }
                 if self.transfer.reuses_chunks && !incoming.is_complete() {
                     let digests = incoming.begin_search();
@@ -215,6 +222,7 @@ impl Replica {
         assert!(instance > self.delivered, "nothing is delivered while a state is installed");
         self.sessions = sessions;
         self.delivered = instance;
+        self.transfer.installed = Some(instance);
         self.history.stand_on(&checkpoint);
         self.instances = self.instances.split_off(&instance.next());
         self.pending.remove_ended(&self.sessions);

@@ -174,6 +174,18 @@ fn a_transfer_ends_while_the_others_order_without_pause() {
     world.check_safety();
 }
 
+/// Each of its chunks is in time, but the others pass several checkpoints meanwhile.
+#[test]
+fn one_slow_helper_does_not_keep_a_replica_going_from_state_to_state() {
+    let mut world = world_with_state(4, 3, 2, 3);
+    world.nodes[0].chunk_delay = Duration::from_millis(700);
+    world.restart(3);
+    load(&mut world, 201..=900);
+    let lag = world.replica(0).delivered().0.saturating_sub(world.replica(3).delivered().0);
+    assert!(lag <= world.limits.checkpoint_interval, "it lags by {lag}");
+    world.check_safety();
+}
+
 #[test]
 fn a_replica_that_gets_nothing_but_states_cuts_its_journal_and_keeps_its_promises() {
     const ROUND: u64 = 60;

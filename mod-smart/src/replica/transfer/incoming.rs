@@ -195,11 +195,17 @@ impl Incoming {
     /// Takes the place of a state that went out of date before it was complete.
     pub(super) fn replace(&mut self, earlier: Self) {
         self.reuse(&earlier.into_received());
+        self.ask_several();
+    }
+
+    /// Has the last chunks asked of so many helpers that one is correct. Otherwise a faulty one could hold back one
+    /// chunk of each state until that is out of date. A first transfer does without, because it multiplies the bytes of a
+    /// small state.
+    pub(super) fn ask_several(&mut self) {
         self.asked_too = Some(BTreeMap::new());
     }
 
-    /// After such a state, the last chunks are asked of so many helpers that one is correct. Otherwise a faulty one could hold
-    /// back one chunk of each state until that is out of date too.
+    /// The further requests for the last chunks, after [`Self::ask_several`].
     pub(super) fn repeated_questions(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
         let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
         let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };

@@ -48,6 +48,8 @@ pub struct Node {
     /// The bytes that it can receive in a second from all other nodes together, if that is bounded.
     pub downlink: Option<u32>,
     receiving_until: Time,
+    /// How long it holds back each chunk that it sends.
+    pub chunk_delay: Duration,
     /// No commit completes, so none of its actions is performed.
     pub is_disk_stalled: bool,
     /// What becomes of the messages it sends, if it lies.

@@ -155,7 +155,9 @@ impl World {
     }
 
     pub(super) fn send(&mut self, me: ReplicaId, to: Recipients, message: Message) {
+        let mut sent = self.now;
         if matches!(message, Message::Chunk(..)) {
+            sent = sent.after(self.nodes[me.index()].chunk_delay);
             *self.chunks_sent.entry(me).or_default() += 1;
         }
         let lie = self.nodes[me.index()].lie;
@@ -163,7 +165,7 @@ impl World {
         let bytes = message.encode();
         for peer in self.view.replicas().filter(|peer| *peer != me && is_recipient(to, me, *peer)) {
             if !self.cut.contains(&(me, peer)) && self.random(100) >= self.loss_percent {
-                let at = self.nodes[peer.index()].receive(self.now, bytes.len());
+                let at = self.nodes[peer.index()].receive(sent, bytes.len());
                 self.post_at(at, peer, Packet::Sent(me, self.nodes[me.index()].life, bytes.clone()));
             }
         }
