@@ -128,7 +128,8 @@ proptest! {
 fn writing_resumes_after_any_last_file_and_reading_begins_at_any_block() {
     let dir = tempfile::tempdir().unwrap();
     let write_below = |height| {
-        let (mut writer, newest) = FabricChainWriter::resume(dir.path()).unwrap();
+        let mut writer = FabricChainWriter::open(dir.path()).unwrap();
+        let (newest, _) = writer.resume(|_, _| true).unwrap();
         writer.file_bytes_max = 3 * stored(&block(0)).len();
         let next = newest.map_or(0, |block| block.header.unwrap().number + 1);
         (next..height).for_each(|number| writer.append(&block(number)).unwrap());

@@ -6,10 +6,12 @@ use std::path::{Path, PathBuf};
 
 use fabric_proto::common::Block;
 use prost::encoding::encode_varint;
+use replica_host::disk::presence;
 
-use super::{FabricBlocks, FabricLedgerError, block_file, count_files};
+use super::{BlockFile, FabricLedgerError, block_file};
 
-/// Appends to the folder of one chain. A file is durable before the next one begins.
+/// Writes the folder of one chain. A file is durable before the next one begins. One that is there already stays until
+/// its replacement is complete in memory, because it may hold the only copy of a block.
 #[derive(Debug)]
 pub struct FabricChainWriter {
     dir: PathBuf,
@@ -20,21 +22,57 @@ pub struct FabricChainWriter {
 }
 
 impl FabricChainWriter {
-    /// Drops the last file, which may be incomplete. Returns the newest block of the others.
-    pub fn resume(dir: &Path) -> Result<(Self, Option<Block>), FabricLedgerError> {
-        let (files, failed) = (count_files(dir), |source| FabricLedgerError::Io { path: dir.to_owned(), source });
-        let number = files.saturating_sub(1);
-        if files == 0 { fs::create_dir_all(dir) } else { fs::remove_file(block_file(dir, number)) }.map_err(failed)?;
-        let mut last_file = FabricBlocks { dir: dir.to_owned(), number: number.saturating_sub(1), file: None };
-        let newest = last_file.try_fold(None, |_, block| block.map(Some))?;
-        Ok((Self { dir: dir.to_owned(), number, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX }, newest))
+    /// Begins with the first file.
+    pub fn open(dir: &Path) -> Result<Self, FabricLedgerError> {
+        fs::create_dir_all(dir).map_err(|source| FabricLedgerError::Io { path: dir.to_owned(), source })?;
+        Ok(Self { dir: dir.to_owned(), number: 0, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX })
     }
 
-    /// The newest whole block in the file that [`Self::resume`] would drop.
-    pub fn newest_to_drop(dir: &Path) -> Result<Option<Block>, FabricLedgerError> {
-        let last_file = FabricBlocks { dir: dir.to_owned(), number: count_files(dir).saturating_sub(1), file: None };
-        let mut whole = last_file.take_while(|block| !matches!(block, Err(FabricLedgerError::Malformed { .. })));
-        whole.try_fold(None, |_, block| block.map(Some))
+    /// Reads the files that are there, to begin with the first that fails, or else with the last, which has room left.
+    /// `follows` judges each block, given the one before it. Returns the newest block that stays, and the file that failed.
+    pub fn resume(
+        &mut self,
+        mut follows: impl FnMut(Option<&Block>, &Block) -> bool,
+    ) -> Result<(Option<Block>, Option<PathBuf>), FabricLedgerError> {
+        let Some(last) = file_numbers(&self.dir)?.pop() else { return Ok((None, None)) };
+        let mut newest = None;
+        while let Some(end) = self.read_through(newest.clone(), &mut follows) {
+            if self.number == last {
+                return Ok((newest, None));
+            }
+            newest = Some(end);
+            self.number += 1;
+        }
+        Ok((newest, Some(block_file(&self.dir, self.number))))
+    }
+
+    /// The last block of the present file. None if that is missing, empty, unreadable or torn, or a block does not follow.
+    fn read_through(
+        &self,
+        mut before: Option<Block>,
+        follows: &mut impl FnMut(Option<&Block>, &Block) -> bool,
+    ) -> Option<Block> {
+        let mut file = BlockFile::open(&self.dir, self.number).ok()??;
+        loop {
+            let block = file.next_block().ok()?.filter(|block| follows(before.as_ref(), block))?;
+            if file.offset == file.len {
+                return Some(block);
+            }
+            before = Some(block);
+        }
+    }
+
+    /// The newest whole block in a folder, whose files may have gaps and damage.
+    pub fn newest_in(dir: &Path) -> Result<Option<Block>, FabricLedgerError> {
+        for number in file_numbers(dir)?.into_iter().rev() {
+            let Some(mut file) = BlockFile::open(dir, number)? else { continue };
+            let blocks = std::iter::from_fn(|| file.next_block().transpose());
+            let mut whole = blocks.take_while(|block| !matches!(block, Err(FabricLedgerError::Malformed { .. })));
+            if let Some(newest) = whole.try_fold(None, |_, block| block.map(Some))? {
+                return Ok(Some(newest));
+            }
+        }
+        Ok(None)
     }
 
     /// Adds the next block.
@@ -47,9 +85,13 @@ impl FabricChainWriter {
         Ok(())
     }
 
-    /// Makes all blocks durable.
+    /// Makes all blocks durable, and deletes the files behind them.
     pub fn finish(mut self) -> Result<(), FabricLedgerError> {
-        self.end_file()
+        self.end_file()?;
+        let mut behind = file_numbers(&self.dir)?.into_iter().filter(|number| *number >= self.number);
+        let deleted = behind.try_for_each(|number| fs::remove_file(block_file(&self.dir, number)));
+        let synced = deleted.and_then(|()| File::open(&self.dir)?.sync_all());
+        synced.map_err(|source| FabricLedgerError::Io { path: self.dir.clone(), source })
     }
 
     fn end_file(&mut self) -> Result<(), FabricLedgerError> {
@@ -58,7 +100,9 @@ impl FabricChainWriter {
         }
         let path = block_file(&self.dir, self.number);
         let write = || -> io::Result<()> {
-            let mut file = File::create(&path)?;
+            // An earlier file may be a link to that of another folder.
+            drop(fs::remove_file(&path));
+            let mut file = File::create_new(&path)?;
             file.write_all(&self.waiting)?;
             file.sync_all()?;
             File::open(&self.dir)?.sync_all()
@@ -68,6 +112,14 @@ impl FabricChainWriter {
         self.number += 1;
         Ok(())
     }
+}
+
+/// In ascending order.
+fn file_numbers(dir: &Path) -> Result<Vec<u32>, FabricLedgerError> {
+    let names = presence::names(dir).map_err(|it| FabricLedgerError::Io { path: it.path, source: it.source })?;
+    let mut numbers: Vec<u32> = names.iter().filter_map(|name| name.strip_prefix("blockfile_")?.parse().ok()).collect();
+    numbers.sort_unstable();
+    Ok(numbers)
 }
 
 fn serialise(block: &Block) -> Vec<u8> {

@@ -178,7 +178,7 @@ async fn an_export_keeps_another_chain_of_the_same_name() {
     let chain = Path::new(&to).join("chains").join(CHANNEL);
     let mut other = FabricBlocks::open(&chain).next().unwrap().unwrap();
     other.header.as_mut().unwrap().data_hash = vec![7; 32].into();
-    let (mut writer, _) = FabricChainWriter::resume(&chain).unwrap();
+    let mut writer = FabricChainWriter::open(&chain).unwrap();
     writer.append(&other).unwrap();
     writer.finish().unwrap();
     says(&export_anyway(&orderers, &to).unwrap_err(), "holds another chain");
@@ -197,12 +197,98 @@ async fn an_export_begins_only_in_an_empty_folder() {
     export_anyway(&orderers, &volume).unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_export_writes_damaged_files_again() {
+    let (orderers, to) = exported_after(3).await;
+    let chain = Path::new(&to).join("chains").join(CHANNEL);
+    let (read, files) = (|| FabricBlocks::open(&chain).collect::<Result<Vec<_>, _>>(), in_three_files(&chain));
+    let (blocks, [first, second, third]) = (read().unwrap(), files.each_ref().map(|file| Some(&file[..])));
+    let (in_data, in_signature) = (flipped(&files[0], 1000), flipped(&files[1], files[1].len() - 30));
+    for (what, damaged) in [
+        ("cut short", [Some(&files[0][..1000]), second, third]),
+        ("empty", [Some(&files[0][..0]), second, third]),
+        ("data", [Some(&in_data[..]), second, third]),
+        ("metadata", [first, Some(&in_signature[..]), third]),
+        ("gap", [first, None, third]),
+        ("twice", [first, first, third]),
+    ] {
+        lay_out(&chain, damaged);
+        let said = export_anyway(&orderers, &to).unwrap();
+        assert!(read().is_ok_and(|found| found == blocks), "{what}: {said}");
+        assert!(!chain.join("blockfile_000002").exists(), "{what}");
+        says(&said, "written again");
+    }
+    lay_out(&chain, [first, second, third]);
+    assert!(!export_anyway(&orderers, &to).unwrap().contains("written again"));
+    assert_eq!(fs::read(chain.join("blockfile_000000")).unwrap(), files[0]);
+    assert_eq!(read().unwrap(), blocks);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_export_keeps_the_blocks_that_its_node_has_lost() {
+    let (orderers, to) = exported_after(3).await;
+    let chain = Path::new(&to).join("chains").join(CHANNEL);
+    let files = in_three_files(&chain);
+    lay_out(&chain, files.each_ref().map(|file| Some(&file[..])));
+    let ledger = block_store::ledger::Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
+    ledger.prune(3, b"{}").unwrap();
+    drop(ledger);
+    let archive = orderers.data(1).join("archive").join(CHANNEL);
+    fs::create_dir_all(&archive).unwrap();
+    for name in ["1.block", "2.block"] {
+        fs::write(archive.join(name), "junk").unwrap();
+    }
+    export_anyway(&orderers, &to).unwrap();
+
+    fs::write(chain.join("blockfile_000000"), flipped(&files[0], 1000)).unwrap();
+    says(&export_anyway(&orderers, &to).unwrap_err(), "copy the export of another node");
+    assert!(!chain.exists());
+    assert_eq!(FabricBlocks::open(&Path::new(&to).join("chains.unfinished").join(CHANNEL)).count(), 4);
+}
+
+/// The four blocks of an exported chain, of which the first file gets two.
+fn in_three_files(chain: &Path) -> [Vec<u8>; 3] {
+    let whole = fs::read(chain.join("blockfile_000000")).unwrap();
+    let after = |start: usize| {
+        let length = prost::decode_length_delimiter(&whole[start..]).unwrap();
+        start + prost::length_delimiter_len(length) + length
+    };
+    let second = after(after(0));
+    let third = after(second);
+    [&whole[..second], &whole[second..third], &whole[third..]].map(<[u8]>::to_vec)
+}
+
+fn lay_out(chain: &Path, files: [Option<&[u8]>; 3]) {
+    fs::remove_dir_all(chain).and_then(|()| fs::create_dir(chain)).unwrap();
+    for (number, bytes) in files.into_iter().enumerate() {
+        if let Some(bytes) = bytes {
+            fs::write(chain.join(format!("blockfile_{number:06}")), bytes).unwrap();
+        }
+    }
+}
+
+fn flipped(bytes: &[u8], at: usize) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    bytes[at] ^= 1;
+    bytes
+}
+
 /// An only consenter that is stopped, and the folder of its export.
 async fn exported_once() -> (Orderers, String) {
+    exported_after(0).await
+}
+
+/// The same with so many blocks after the first.
+async fn exported_after(blocks: usize) -> (Orderers, String) {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1]).await;
     orderers.wait_until_ready(1).await;
+    let mut sent = Vec::new();
+    for _ in 0..blocks {
+        sent.extend(orderers.order(1, 1).await);
+        orderers.check_chain_at(&[1], &sent).await;
+    }
     orderers.stop(1, Signal::SIGTERM).await;
     let to = orderers.file("export");
     export_anyway(&orderers, &to).unwrap();

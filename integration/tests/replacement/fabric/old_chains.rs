@@ -129,7 +129,7 @@ fn is_refused(orderers: &Orderers, chain: &[Block], why: &str) {
 }
 
 fn store(orderers: &Orderers, id: u16, chain: &[Block]) {
-    let (mut writer, _) = FabricChainWriter::resume(&stock_chain(orderers, id)).unwrap();
+    let mut writer = FabricChainWriter::open(&stock_chain(orderers, id)).unwrap();
     chain.iter().for_each(|block| writer.append(block).unwrap());
     writer.finish().unwrap();
 }

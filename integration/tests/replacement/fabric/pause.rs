@@ -53,7 +53,7 @@ async fn pause_with(blocks: u64) -> Duration {
 fn write_chains(orderers: &Orderers, blocks: u64) {
     let msp = LocalMsp::load(&orderers.keys.orderer(1).join("msp"), ORDERER_MSP_ID).unwrap();
     let signer = BlockSigner::new(Arc::new(msp.identity().clone()));
-    let mut writers = [1, 2, 3, 4].map(|id| FabricChainWriter::resume(&stock_chain(orderers, id)).unwrap().0);
+    let mut writers = [1, 2, 3, 4].map(|id| FabricChainWriter::open(&stock_chain(orderers, id)).unwrap());
     let mut block = Block::decode(orderers.raft_genesis(&[1, 2, 3, 4])).unwrap();
     for number in 1..=blocks {
         writers.iter_mut().for_each(|writer| writer.append(&block).unwrap());

@@ -256,14 +256,14 @@ impl<'a> Chain<'a> {
         Ok(found)
     }
 
-    /// [`Self::write`] drops the last file in the folder, so this chain must have the blocks of that file.
+    /// [`Self::write`] replaces what differs from this chain, and that must be no more than damage.
     fn check_replaces(&self, dir: &Path) -> anyhow::Result<()> {
         ensure!(
             block_at(dir, self.ledger.certified_height())?.is_none(),
             "{} has more blocks than this node, and is left as it is",
             dir.display()
         );
-        if let Some(newest) = FabricChainWriter::newest_to_drop(dir)? {
+        if let Some(newest) = FabricChainWriter::newest_in(dir)? {
             ensure!(
                 self.has(&newest)?,
                 "{} holds another chain, and is left as it is: move it out of the export, or name a new folder",
@@ -281,16 +281,15 @@ impl<'a> Chain<'a> {
 
     /// Verifies each block as a peer does.
     fn write(&self, dir: &Path) -> anyhow::Result<()> {
-        let (mut writer, newest) = FabricChainWriter::resume(dir)?;
-        let resumed = newest.map(|newest| self.after(&newest)).transpose();
-        let mut chain = resumed.with_context(|| format!("move {} away", dir.display()))?.unwrap_or_default();
+        let mut writer = FabricChainWriter::open(dir)?;
+        let mut chain = self.resume(&mut writer)?;
         let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
         // A packed ledger needs more than this, so the disk is watched too.
         check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
         for number in chain.next()..height {
-            let block = self.block(number).with_context(|| format!("block {number} cannot be read"))?;
+            let block = self.block(number).with_context(|| format!("block {number} cannot be read ({REMEDY})"))?;
             let verified = chain.verify_trusted(self.id, &block).map_err(anyhow::Error::msg);
-            chain.advance(verified.with_context(|| format!("block {number} is not valid"))?);
+            chain.advance(verified.with_context(|| format!("block {number} is not valid ({REMEDY})"))?);
             writer.append(&block)?;
             check_space(dir, 0)?;
             if progress.is_due() {
@@ -302,10 +301,42 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    /// The chain up to a block that was exported before.
+    /// Reads what an earlier export has left, and returns the chain in the files that stay.
+    fn resume(&self, writer: &mut FabricChainWriter) -> anyhow::Result<VerifiedChain> {
+        let (height, mut number, mut progress) = (self.ledger.certified_height(), 0, Progress::new());
+        let (newest, failed) = writer.resume(|before, exported| {
+            if progress.is_due() {
+                say(self.id, format!("checking the earlier export, at height {number} of {height}"));
+            }
+            let is_sound = number < height && self.is_sound(number, exported, before);
+            number += 1;
+            is_sound
+        })?;
+        if let Some(file) = failed {
+            let file = file.display();
+            say(
+                self.id,
+                format!("{file} is damaged, missing or not this node's: the chain is written again from there"),
+            );
+        }
+        Ok(newest.map(|newest| self.after(&newest)).transpose()?.unwrap_or_default())
+    }
+
+    /// A comparison is cheaper than a verification, and also covers the metadata that no hash or signature does.
+    fn is_sound(&self, number: u64, exported: &Block, before: Option<&Block>) -> bool {
+        let Ok(mut ours) = self.block(number) else {
+            // The export may hold the last copy.
+            let chain = before.and_then(|before| self.after(before).ok());
+            return chain.is_some_and(|chain| chain.verify(self.id, exported).is_ok());
+        };
+        // Fabric's files do not tell absent metadata from empty.
+        ours.metadata.get_or_insert_default();
+        ours == *exported
+    }
+
+    /// The chain up to an exported block that is sound.
     fn after(&self, exported: &Block) -> anyhow::Result<VerifiedChain> {
         let header = exported.header.clone().unwrap_or_default();
-        ensure!(self.has(exported)?, "it holds another chain, or a longer one");
         let (tip, config_block) =
             (Tip { number: header.number, header_hash: header.hash() }, last_config_index(exported)?);
         Ok(VerifiedChain::after(tip, config_block, config_of(&self.ledger, config_block)?))
@@ -333,6 +364,10 @@ const OURS: &str = "made-by-export";
 
 /// Fabric's orderer makes it at its first start.
 const INDEX: &str = "index";
+
+/// For a block that neither the ledger nor the archive can give.
+const REMEDY: &str =
+    "let the node repair its ledger, name a sound archive with --archives, or copy the export of another node";
 
 /// Bounds the blocks in memory that have no certificate.
 const TAIL_BYTES_MAX: u64 = 256 << 20;
