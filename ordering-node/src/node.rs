@@ -5,6 +5,7 @@ mod connections;
 mod deprecated;
 pub(crate) mod folders;
 pub(crate) mod journal_folder;
+pub(crate) mod owned;
 pub(crate) mod services;
 
 use std::path::PathBuf;

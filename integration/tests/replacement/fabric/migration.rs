@@ -273,6 +273,26 @@ fn flipped(bytes: &[u8], at: usize) -> Vec<u8> {
     bytes
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn neither_an_export_nor_a_backup_may_lie_in_what_the_node_owns() {
+    let (orderers, _) = exported_once().await;
+    let (data, link) = (orderers.data(1), Path::new(&orderers.file("link")).to_owned());
+    fs::create_dir_all(data.join("removed")).unwrap();
+    std::os::unix::fs::symlink(data.join("removed"), &link).unwrap();
+    let volume = Path::new(&orderers.file("volume")).to_owned();
+    fs::create_dir(&volume).unwrap();
+    std::os::unix::fs::symlink(&volume, data.join("rehearsal")).unwrap();
+    let mut places = vec![link.join("x"), volume.join("x"), data.join("chains"), data.join("index.stale/x")];
+    // Whatever a node leaves in its folder must be known as its own.
+    places.extend(fs::read_dir(&data).unwrap().map(|entry| entry.unwrap().path().join("x")));
+    for place in places.iter().map(|place| place.to_str().unwrap()) {
+        says(&export_anyway(&orderers, place).unwrap_err(), "which belongs to the node");
+        says(&orderers.command(1, &["restore", "--from", place]).unwrap_err(), "which belongs to the node");
+        assert!(!Path::new(place).exists(), "{place}");
+    }
+    export_anyway(&orderers, data.join("next").to_str().unwrap()).unwrap();
+}
+
 /// An only consenter that is stopped, and the folder of its export.
 async fn exported_once() -> (Orderers, String) {
     exported_after(0).await

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::ErrorKind;
-use std::path::{Component, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
@@ -12,6 +12,7 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 use replica_host::disk::presence;
 
+use crate::node::owned::resolve;
 use crate::operations::DiskSpace;
 
 /// Refuses a folder that the node may delete, or whose files it would take for its own.
@@ -41,14 +42,6 @@ fn is_private(dir: &Path, mounts: &str) -> bool {
     let mounts = mounts.lines().filter_map(|line| line.split(' ').nth(3).zip(line.split(' ').nth(4)));
     let nearest = mounts.filter(|(_, point)| dir.starts_with(point)).max_by_key(|(_, point)| point.len());
     nearest.is_some_and(|(root, _)| root.contains("/systemd-private-"))
-}
-
-/// An absolute path without links. Its end need not exist.
-fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
-    let existing = path.ancestors().find(|it| presence::may_exist(it)).unwrap_or(path);
-    let rest = path.strip_prefix(existing)?;
-    ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
-    Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
 }
 
 /// Writes every block below `end` that the ledger has, and syncs them. Blocks that the folder has already stay. Returns

@@ -22,6 +22,7 @@ use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
 use crate::config::orderer_yaml::group_folders;
 use crate::node::journal_folder;
+use crate::node::owned::check_not_owned;
 use crate::operations::socket::waiting::tell;
 
 /// A folder with `joined`, and maybe `ledger`.
@@ -35,12 +36,7 @@ pub(super) struct Groups(Vec<PathBuf>);
 
 impl Backup {
     pub(super) fn open(dir: &Path, data_dir: &Path) -> anyhow::Result<Self> {
-        let staging = data_dir.join(STAGING);
-        ensure!(
-            !fs::canonicalize(dir).is_ok_and(|dir| fs::canonicalize(&staging).is_ok_and(|it| dir.starts_with(it))),
-            "the backup is in {}, which this command deletes: move it elsewhere",
-            staging.display()
-        );
+        check_not_owned(dir, data_dir).context("move the backup elsewhere")?;
         let backup = Self::of_stopped_node(dir)?;
         ensure!(
             !backup.joins.is_empty(),
@@ -237,8 +233,8 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         let backup = data.path().join(STAGING).join("monday");
         fs::create_dir_all(backup.join(JOINED)).unwrap();
-        let error = Backup::open(&backup, data.path()).err().unwrap().to_string();
-        assert!(error.contains("which this command deletes"), "{error}");
+        let error = Backup::open(&backup, data.path()).err().unwrap();
+        assert!(format!("{error:#}").contains("restoring, which belongs to the node"), "{error:#}");
     }
 
     #[test]

@@ -1,0 +1,58 @@
+//! Keeps an operator's folders out of those that the node fills, renames or deletes.
+
+use std::path::{Component, Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use replica_host::disk::presence;
+
+/// The data folder itself passes, and so does any other name in it. Neither path need exist.
+///
+/// # Errors
+/// `dir` lies in something of the node's, or is reached through it. The caller adds the remedy.
+pub(crate) fn check_not_owned(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    let (absolute, data_dir) = (std::path::absolute(dir)?, std::path::absolute(data_dir)?);
+    // A link that leads out again would go with the folder that holds it.
+    let passed = absolute.ancestors().map(resolve).collect::<anyhow::Result<Vec<_>>>()?;
+    for owned in OWNED.map(|name| data_dir.join(name)) {
+        ensure!(
+            !resolve(&owned).is_ok_and(|owned| passed.iter().any(|place| place.starts_with(&owned))),
+            "{} leads into {}, which belongs to the node and may be renamed or deleted",
+            dir.display(),
+            owned.display()
+        );
+    }
+    Ok(())
+}
+
+/// An absolute path without links. Its end need not exist.
+pub(crate) fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
+    let existing = path.ancestors().find(|it| presence::may_exist(it)).unwrap_or(path);
+    let rest = path.strip_prefix(existing)?;
+    ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
+    Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
+}
+
+/// The names in the data folder that the node or its commands use (docs/backup-and-recovery.md#the-data-folder).
+const OWNED: [&str; 21] = [
+    "archive",
+    "chains",
+    "chains.stale",
+    "evidence",
+    "exported",
+    "groups",
+    "index",
+    "index.stale",
+    "joined",
+    "journal-folder",
+    "ledger",
+    "lock",
+    "pendingops",
+    "rehearsal",
+    "release.toml",
+    "removed",
+    "restoring",
+    "set-aside",
+    "skipped",
+    "status.path",
+    "status.sock",
+];
