@@ -293,6 +293,26 @@ async fn neither_an_export_nor_a_backup_may_lie_in_what_the_node_owns() {
     export_anyway(&orderers, data.join("next").to_str().unwrap()).unwrap();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_does_not_write_beside_another() {
+    let (orderers, to) = exported_once().await;
+    let other = fs::File::options().write(true).open(Path::new(&to).join("made-by-export")).unwrap();
+    other.lock().unwrap();
+    says(&export_anyway(&orderers, &to).unwrap_err(), "another export writes to");
+    other.unlock().unwrap();
+    export_anyway(&orderers, &to).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_to_a_file_asks_for_a_folder() {
+    let (orderers, _) = exported_once().await;
+    let file = orderers.file("plain");
+    fs::write(&file, "").unwrap();
+    for to in [file.clone(), format!("{file}/below")] {
+        says(&export_anyway(&orderers, &to).unwrap_err(), "plain is no folder: name a new folder");
+    }
+}
+
 /// An only consenter that is stopped, and the folder of its export.
 async fn exported_once() -> (Orderers, String) {
     exported_after(0).await

@@ -3,7 +3,7 @@
 //! Whoever orders on a chain that is too short forks it. So Fabric's orderer sees the chains only once all are whole,
 //! and from then on this node does not start.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -98,6 +98,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         if arguments.ahead { Ok(()) } else { obstacles.check() }
     })?;
     check_not_outdated(data_dir, &chains)?;
+    let _lock = claim_target(&arguments.to)?;
     check_target(&arguments.to, &joins.joined, &chains)?;
     let unfinished = open_target(&arguments.to)?;
     for chain in &chains {
@@ -141,15 +142,37 @@ fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Refuses a folder in which the export would destroy something, or pass something on to Fabric's orderer unchecked.
-fn check_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<()> {
-    let names = |dir: &Path| presence::names(dir).map(|all| all.into_iter().filter(|it| !presence::is_foreign(it)));
-    let found: Vec<String> = names(to)?.collect();
+/// Marks a new folder as an export before anything else is in it, so that an interrupted one is known. Returns the mark,
+/// locked against other exports.
+fn claim_target(to: &Path) -> anyhow::Result<File> {
+    if let Some(existing) = to.ancestors().find(|it| presence::may_exist(it)) {
+        ensure!(presence::is_dir(existing)?, "{} is no folder: name a new folder", existing.display());
+    }
+    let found = names(to)?;
     let has = |name: &str| found.iter().any(|it| it == name);
     ensure!(!has(INDEX) && !has(JOINED), "an orderer has used {}: name a new folder", to.display());
     ensure!(found.is_empty() || has(OURS), "{} is neither empty nor an export: name a new folder", to.display());
+    let mark = fs::create_dir_all(to).and_then(|()| File::create(to.join(OURS)));
+    let mark = mark.with_context(|| format!("cannot write to {}", to.display()))?;
+    match mark.try_lock() {
+        Ok(()) => Ok(mark),
+        Err(TryLockError::WouldBlock) => {
+            anyhow::bail!("another export writes to {}: give each node a folder of its own", to.display())
+        }
+        Err(TryLockError::Error(error)) => Err(error).with_context(|| format!("cannot lock {}", to.display())),
+    }
+}
+
+fn names(dir: &Path) -> anyhow::Result<Vec<String>> {
+    Ok(presence::names(dir)?.into_iter().filter(|it| !presence::is_foreign(it)).collect())
+}
+
+/// Refuses a folder in which the export would destroy something, or pass something on to Fabric's orderer unchecked.
+fn check_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) -> anyhow::Result<()> {
     for chains in [CHAINS, UNFINISHED].map(|name| to.join(name)) {
-        if let Some(name) = names(&chains)?.find(|name| joined.iter().all(|(id, _)| id.as_str() != name.as_str())) {
+        if let Some(name) =
+            names(&chains)?.into_iter().find(|name| joined.iter().all(|(id, _)| id.as_str() != name.as_str()))
+        {
             anyhow::bail!(
                 "{} is no channel of this node, and is left as it is: move it out of the export, or name a new folder",
                 chains.join(name).display()
@@ -167,9 +190,6 @@ fn open_target(to: &Path) -> anyhow::Result<PathBuf> {
     let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
     let has_chains = presence::exists(&chains)?;
     let open = || {
-        // The mark comes first, so that an interrupted export is known as one.
-        fs::create_dir_all(to)?;
-        fs::write(to.join(OURS), "")?;
         if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
         sync_dir(to)
     };
