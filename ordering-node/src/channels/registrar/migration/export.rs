@@ -123,6 +123,11 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
     Ok(())
 }
 
+/// Has an export begun in this folder?
+pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
+    presence::exists(&dir.join(OURS)).unwrap_or(false)
+}
+
 /// Fabric's orderer may have gone on with an earlier export.
 fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()> {
     let note = data_dir.join(EXPORTED);

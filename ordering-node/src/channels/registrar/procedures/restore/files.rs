@@ -16,6 +16,7 @@ use replica_host::disk::{OverlayDisk, presence};
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::migration::export::is_export;
 use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
@@ -38,6 +39,13 @@ impl Backup {
     pub(super) fn open(dir: &Path, data_dir: &Path) -> anyhow::Result<Self> {
         check_not_owned(dir, data_dir).context("move the backup elsewhere")?;
         let backup = Self::of_stopped_node(dir)?;
+        // After another migration, an export is a data folder like any other.
+        ensure!(
+            !backup.joins.is_empty() || !is_export(dir),
+            "{} is an export for Fabric's orderer, and no backup: name a copy of `joined` and `ledger`, or leave out --from \
+             and give blocks with --join",
+            dir.display()
+        );
         ensure!(
             !backup.joins.is_empty(),
             "{} holds no joined/*.block: name the folder that `joined` was copied into, or give blocks with --join",
@@ -235,6 +243,14 @@ mod tests {
         fs::create_dir_all(backup.join(JOINED)).unwrap();
         let error = Backup::open(&backup, data.path()).err().unwrap();
         assert!(format!("{error:#}").contains("restoring, which belongs to the node"), "{error:#}");
+    }
+
+    #[test]
+    fn an_export_is_no_backup() {
+        let (export, data) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        fs::write(export.path().join("made-by-export"), "").unwrap();
+        let error = Backup::open(export.path(), data.path()).err().unwrap().to_string();
+        assert!(error.contains("is an export for Fabric's orderer, and no backup"), "{error}");
     }
 
     #[test]
