@@ -1,9 +1,10 @@
 //! The metrics that a node exports.
 
+use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::operations::render;
 
 use super::exposition::Exposition;
-use super::node::well;
+use super::node::{channel, well};
 
 fn exposed() -> Exposition {
     Exposition::parse(&render(&well()))
@@ -111,4 +112,23 @@ fn what_only_the_question_for_all_channels_finds_shows_in_the_metrics() {
     assert_eq!(["mychannel", "other", "lost"].map(ready), [1.0, 0.0, 0.0]);
     snapshot.channels.clear();
     assert_eq!(Exposition::parse(&render(&snapshot)).value("ordering_ready{component=\"channels\"}"), 0.0);
+}
+
+#[test]
+fn a_channel_that_is_joined_and_not_served_has_a_height_and_is_not_open() {
+    let mut snapshot = well();
+    // A channel that is served tells its administrator only of certified blocks.
+    snapshot.channels[0].height = 41;
+    snapshot.channels.extend([
+        ChannelInfo { status: ChannelStatus::Failed, ..channel("failed", 7) },
+        ChannelInfo { relation: ConsensusRelation::Follower, ..channel("followed", 8) },
+        ChannelInfo { status: ChannelStatus::Onboarding, ..channel("onboarding", 9) },
+    ]);
+    let exposed = Exposition::parse(&render(&snapshot));
+    let of_each = |family: &str| {
+        let names = ["mychannel", "failed", "followed", "onboarding"];
+        names.map(|name| exposed.value(&format!("{family}{{channel=\"{name}\"}}")))
+    };
+    assert_eq!(of_each("ledger_blockchain_height"), [42.0, 7.0, 8.0, 9.0]);
+    assert_eq!(of_each("ordering_channel_open"), [1.0, 0.0, 0.0, 0.0]);
 }

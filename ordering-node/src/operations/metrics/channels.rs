@@ -1,6 +1,6 @@
 //! Metrics of this node's channels.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
 use crate::operations::status::{OrderingReport, ServiceReport};
@@ -19,10 +19,13 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         joined().map(|channel| Sample::new(channel.status.metric()).label("channel", &channel.id)),
     );
     let served = || snapshot.node.client_side.channels.iter();
+    // Only a channel that is served has blocks that wait for their certificates, and only its report counts them.
+    let mut heights: BTreeMap<&str, u64> = joined().map(|channel| (channel.id.as_str(), channel.height)).collect();
+    heights.extend(served().map(|channel| (channel.id.as_str(), channel.height)));
     families.gauge(
         "ledger_blockchain_height",
         "Blocks stored.",
-        served().map(|channel| Sample::new(channel.height).label("channel", &channel.id)),
+        heights.iter().map(|(name, height)| Sample::new(height).label("channel", name)),
     );
     families.gauge(
         "ordering_certified_height",
@@ -54,12 +57,12 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         services.iter().map(|service| Sample::holds(service.peer_ahead.is_some()).label("channel", &service.channel)),
     );
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
+    let open = served().filter(|channel| channel.state == "open" && !refusing.contains(&channel.id));
+    let open: BTreeSet<&str> = open.map(|channel| channel.id.as_str()).collect();
     families.gauge(
         "ordering_channel_open",
-        "1 if the channel takes envelopes.",
-        served().map(|channel| {
-            Sample::holds(channel.state == "open" && !refusing.contains(&channel.id)).label("channel", &channel.id)
-        }),
+        "1 if the channel takes envelopes. It takes none at a follower that serves no clients.",
+        heights.keys().map(|name| Sample::holds(open.contains(name)).label("channel", name)),
     );
     consensus(families, snapshot);
     blocks(families, &snapshot.measurements.channels);
