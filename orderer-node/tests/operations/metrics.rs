@@ -1,7 +1,8 @@
 //! The metrics that a node exports.
 
+use frontend_shim::links::counters::NodeCounters;
 use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use orderer_node::operations::render;
+use orderer_node::operations::{render, status};
 
 use super::exposition::Exposition;
 use super::node::{channel, well};
@@ -131,4 +132,22 @@ fn a_channel_that_is_joined_and_not_served_has_a_height_and_is_not_open() {
     };
     assert_eq!(of_each("ledger_blockchain_height"), [42.0, 7.0, 8.0, 9.0]);
     assert_eq!(of_each("ordering_channel_open"), [1.0, 0.0, 0.0, 0.0]);
+}
+
+#[test]
+fn wrong_blocks_in_a_catch_up_show_in_the_metrics_and_the_status_of_a_node_without_a_frontend_too() {
+    let mut snapshot = well();
+    snapshot.node.frontends.clear();
+    let source = |name: &str| NodeCounters { name: name.to_owned(), ..NodeCounters::default() };
+    snapshot.node.groups[0].catch_up.sources =
+        vec![source("node 2 at b:1"), NodeCounters { wrong_bodies: 2, ..source("node 3 at c:1") }];
+    let exposed = Exposition::parse(&render(&snapshot));
+    let wrong_bodies = |node: &str| {
+        let labels = format!("frontend=\"catch-up-01234567\",node=\"{node}\",kind=\"wrong_body\"");
+        exposed.value(&format!("ordering_frontend_faults{{{labels}}}"))
+    };
+    assert_eq!(["node 2 at b:1", "node 3 at c:1"].map(wrong_bodies), [0.0, 2.0]);
+    let shown = status::text(&snapshot.into_status_report());
+    let lines: Vec<_> = shown.lines().filter(|line| line.contains("catch-up")).collect();
+    assert_eq!(lines, ["catch-up from node 3 at c:1: 2 wrong bodies"]);
 }

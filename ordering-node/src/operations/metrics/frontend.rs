@@ -5,14 +5,15 @@ use ordering_frontend::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
 use ordering_frontend::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
-use crate::operations::status::{NodeReport, REFUSED_CONNECTIONS};
+use crate::operations::health::short;
+use crate::operations::status::{GroupReport, NodeReport, REFUSED_CONNECTIONS};
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);
     broadcast(families, &report.traffic);
     deliver(families, &report.traffic);
     envelopes(families, &report.frontends);
-    nodes(families, &report.frontends);
+    nodes(families, &report.frontends, &report.groups);
 }
 
 fn clients(families: &mut Families, report: &NodeReport) {
@@ -113,11 +114,10 @@ fn envelopes(families: &mut Families, frontends: &[FrontendCounters]) {
 }
 
 /// Node names are unique within a group, and groups have a frontend each.
-fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
+fn nodes(families: &mut Families, frontends: &[FrontendCounters], groups: &[GroupReport]) {
     let numbered = || (0_u32..).zip(frontends).flat_map(|(at, it)| it.nodes.iter().map(move |node| (at, node)));
-    let named = |sample: Sample, at: u32, node: &NodeCounters| sample.label("frontend", at).label("node", &node.name);
     let each = |sample: &dyn Fn(&NodeCounters) -> Sample| -> Vec<Sample> {
-        numbered().map(|(at, node)| named(sample(node), at, node)).collect()
+        numbered().map(|(at, node)| sample(node).label("frontend", at).label("node", &node.name)).collect()
     };
     families.gauge(
         "ordering_frontend_session",
@@ -134,10 +134,21 @@ fn nodes(families: &mut Families, frontends: &[FrontendCounters]) {
         "Blocks that the node pushed.",
         each(&|node| Sample::new(node.pushes)),
     );
-    let faults = numbered().flat_map(|(at, node)| {
-        misbehaviour_counts(node).map(|(kind, count)| named(Sample::new(count), at, node).label("kind", kind))
+    // A catch-up reads from the other nodes as a frontend does, and finds the same faults.
+    let sources = groups.iter().flat_map(|group| {
+        let reader = format!("catch-up-{}", short(&group.ordering.group));
+        group.catch_up.sources.iter().map(move |node| (reader.clone(), node))
     });
-    families.counter("ordering_frontend_faults", "Faults that the frontend has seen of the node.", faults);
+    let faults = numbered().map(|(at, node)| (at.to_string(), node)).chain(sources).flat_map(|(reader, node)| {
+        misbehaviour_counts(node).map(|(kind, count)| {
+            Sample::new(count).label("frontend", &reader).label("node", &node.name).label("kind", kind)
+        })
+    });
+    families.counter(
+        "ordering_frontend_faults",
+        "Faults that the frontend, or a group's catch-up, has seen of the node.",
+        faults,
+    );
 }
 
 /// A node's misbehaviour counts, each with its label.

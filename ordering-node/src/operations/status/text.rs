@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use ordering_frontend::channels::settings::ChannelSettings;
-use ordering_frontend::links::counters::FrontendCounters;
+use ordering_frontend::links::counters::{FrontendCounters, NodeCounters};
 use ordering_frontend::process::status::StatusReport;
 use replica_host::log::printable::printable;
 use serde::Deserialize;
@@ -16,8 +16,9 @@ use crate::operations::{CertificateEnd, Component, DiskSpace};
 /// What of the section `block_catch_up` is shown.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Missing {
+struct CatchUp {
     channels: Vec<MissingBlocks>,
+    sources: Vec<NodeCounters>,
 }
 
 #[derive(Deserialize)]
@@ -60,11 +61,8 @@ pub fn text(report: &StatusReport) -> String {
             line(&mut out, format_args!("  {level}"));
         }
     }
-    for missing in section::<Missing>(report, "block_catch_up").iter().flat_map(|missing| &missing.channels) {
-        line(
-            &mut out,
-            format_args!("channel {}: blocks {} to {} are being fetched", missing.channel, missing.from, missing.to),
-        );
+    for catch_up in section::<CatchUp>(report, "block_catch_up") {
+        show_catch_up(&mut out, &catch_up);
     }
     let ended = section::<String>(report, "ended_groups");
     for group in section::<String>(report, "resting_groups") {
@@ -216,6 +214,18 @@ fn show_group(out: &mut String, group: &OrderingReport) {
     }
 }
 
+fn show_catch_up(out: &mut String, catch_up: &CatchUp) {
+    for MissingBlocks { channel, from, to } in &catch_up.channels {
+        line(out, format_args!("channel {channel}: blocks {from} to {to} are being fetched"));
+    }
+    for source in &catch_up.sources {
+        let faults = faults_of(source);
+        if !faults.is_empty() {
+            line(out, format_args!("catch-up from {}: {}", source.name, faults.join(", ")));
+        }
+    }
+}
+
 /// A process has one for each group.
 fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
     let channels: Vec<&str> = frontend.channels.iter().map(|it| it.channel.as_str()).collect();
@@ -232,15 +242,7 @@ fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
         ),
     );
     for node in &frontend.nodes {
-        let faults = [
-            (node.wrong_signatures, "bad signatures"),
-            (node.wrong_headers, "mismatching blocks"),
-            (node.wrong_bodies, "wrong bodies"),
-            (node.silent_bodies, "bodies that did not come"),
-            (node.garbage, "garbled messages"),
-        ];
-        let faults: Vec<_> =
-            faults.iter().filter(|(count, _)| *count > 0).map(|(n, what)| format!("{n} {what}")).collect();
+        let faults = faults_of(node);
         if !node.connected || node.lagging || !faults.is_empty() {
             let state = match (node.connected, node.lagging) {
                 (false, _) => "no session",
@@ -251,6 +253,17 @@ fn show_frontend(out: &mut String, frontend: &FrontendCounters) {
             line(out, format_args!("  {}: {}", node.name, seen.join(", ")));
         }
     }
+}
+
+fn faults_of(node: &NodeCounters) -> Vec<String> {
+    let faults = [
+        (node.wrong_signatures, "bad signatures"),
+        (node.wrong_headers, "mismatching blocks"),
+        (node.wrong_bodies, "wrong bodies"),
+        (node.silent_bodies, "bodies that did not come"),
+        (node.garbage, "garbled messages"),
+    ];
+    faults.iter().filter(|(count, _)| *count > 0).map(|(n, what)| format!("{n} {what}")).collect()
 }
 
 fn show_clients(out: &mut String, report: &StatusReport) {
@@ -305,7 +318,7 @@ fn line(out: &mut String, text: std::fmt::Arguments<'_>) {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use ordering_frontend::links::counters::{ChannelCounters, NodeCounters};
+    use ordering_frontend::links::counters::ChannelCounters;
     use serde_json::json;
 
     use super::*;
