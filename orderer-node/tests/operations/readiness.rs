@@ -196,3 +196,30 @@ async fn a_channel_whose_peers_refuse_the_certificate_does_not_make_a_node_ready
         }
     }
 }
+
+#[tokio::test]
+async fn the_page_and_the_status_say_what_readyz_says() {
+    let served = serve(None, true).await;
+    let of_channel = json!({ "mychannel": "why" });
+    let no_channel = "no channel is joined. Join one with osnadmin; if there were some, check data_dir and its volume";
+    for (section, complaint, expected) in [
+        (None, None, [true, true]),
+        (Some(("refused_by_peers", of_channel.clone())), None, [false, false]),
+        (None, Some(no_channel), [false, false]),
+        (Some(("omissions", of_channel)), None, [true, false]),
+        (Some(("hold_up", json!("why"))), None, [true, false]),
+    ] {
+        let mut snapshot = well();
+        let report = &mut snapshot.node.client_side;
+        report.sections.insert("service".to_owned(), json!([{ "channel": "mychannel", "state": "serving" }]));
+        report.sections.extend(section.map(|(name, content)| (name.to_owned(), content)));
+        report.complaints.extend(complaint.map(str::to_owned));
+        served.change(|told| *told = snapshot.clone());
+        let answer = get("/readyz").send(served.address).await;
+        let (parts, page) = (answer.json()["components"].take(), get("/status.json").send(served.address).await.json());
+        assert_eq!(answer.status == 200, expected[0], "{parts}");
+        assert_eq!(snapshot.into_status_report().sections["readiness"], parts);
+        assert_eq!(page["components"], parts);
+        assert_eq!(json!([page["is_ready"], page["is_fully_ready"]]), json!(expected), "{parts}");
+    }
+}

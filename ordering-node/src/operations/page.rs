@@ -3,8 +3,9 @@
 use ordering_frontend::process::status::StatusReport;
 use serde::Serialize;
 
+use super::readiness::Question;
 use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};
-use super::{Component, DiskSpace, FailedCheck, Snapshot, health, readiness};
+use super::{Component, DiskSpace, FailedCheck, Snapshot, health};
 
 /// The page: it asks for `status.json` every other second.
 pub(super) const PAGE: &str = include_str!("page.html");
@@ -15,6 +16,10 @@ pub(super) struct Told {
     time: String,
     uptime_s: u64,
     failed_checks: Vec<FailedCheck>,
+    /// Does `/readyz` answer 200?
+    is_ready: bool,
+    /// Does `/readyz?all` too? What only that finds wrong with a node that has channels is among the warnings.
+    is_fully_ready: bool,
     components: Vec<Component>,
     participation: Vec<Participation>,
     certificates: Vec<CertificateEnd>,
@@ -25,11 +30,14 @@ pub(super) struct Told {
 
 /// What the page shows of a snapshot.
 pub(super) fn told(snapshot: Snapshot) -> Told {
+    let (is_ready, components) = Question::Any.answer(&snapshot);
     Told {
         time: rfc3339(snapshot.time),
         uptime_s: snapshot.time.duration_since(snapshot.started).unwrap_or_default().as_secs(),
         failed_checks: health(&snapshot),
-        components: readiness(&snapshot),
+        is_ready,
+        is_fully_ready: is_ready && Question::All.answer(&snapshot).0,
+        components,
         participation: participation(&snapshot),
         certificates: certificate_ends(&snapshot),
         disk: snapshot.disk,

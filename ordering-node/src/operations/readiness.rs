@@ -60,7 +60,7 @@ impl Question {
     /// The answer, and the parts that it rests on.
     pub(super) fn answer(&self, snapshot: &Snapshot) -> (bool, Vec<Component>) {
         let are_ready = |parts: &[Component]| parts.iter().all(|part| part.ready);
-        let (mut parts, refused) = (readiness(snapshot), by_channel(snapshot, REFUSED_BY_PEERS));
+        let (mut parts, refused) = (common_parts(snapshot), by_channel(snapshot, REFUSED_BY_PEERS));
         // Among all omissions there may be a graver one.
         if *self != Self::All {
             add_to_channels(&mut parts, refused.clone());
@@ -105,9 +105,14 @@ fn is_set(query: &str, flag: &str) -> bool {
     pairs(query).any(|(key, value)| key == flag && !matches!(value, "false" | "0"))
 }
 
-/// The readiness of each part of the node, with reasons.
+/// The readiness of each part of the node, with reasons, as `/readyz` lists it.
 #[must_use]
 pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
+    Question::Any.answer(snapshot).1
+}
+
+/// What every answer begins with.
+fn common_parts(snapshot: &Snapshot) -> Vec<Component> {
     let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
     let services: BTreeMap<&str, &ServiceReport> = services.iter().map(|it| (it.channel.as_str(), it)).collect();
     let groups = snapshot.node.groups.iter().map(|group| {
