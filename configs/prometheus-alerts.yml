@@ -119,7 +119,8 @@ groups:
             empty one. Otherwise keep the log and tell its operator.
           manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrderingNodeSendsBadBlocks
-        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0
+        # A series can begin above 0, which is no increase. So any count is new unless it was known before, of the same process.
+        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0 or (ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"} > 0 unless (ordering_frontend_faults == last_over_time(ordering_frontend_faults[1d] offset 10m) unless ignoring (frontend, node, kind) (time() - process_start_time_seconds < 600)))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} got {{ $labels.kind }} from {{ $labels.node }}"

@@ -155,6 +155,24 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrderingNodeSendsBadBlocks",instance="ill"}', value: 1}]
+  - name: A fault before the first scrape of its series is new, and one from before a gap in the scrapes is not
+    interval: 1m
+    input_series:
+      - {series: 'ordering_frontend_faults{instance="clean",node="2",kind="wrong_body"}', values: _x32 0x8}
+      - {series: 'ordering_frontend_faults{instance="gap",node="2",kind="wrong_body"}', values: 1x15 stale _x15 1x8}
+      - {series: 'ordering_frontend_faults{instance="born",node="2",kind="wrong_body"}', values: _x32 1x8}
+      - {series: 'ordering_frontend_faults{instance="back",node="2",kind="wrong_body"}', values: 0x15 stale _x15 1x8}
+      - {series: 'ordering_frontend_faults{instance="restarted",node="2",kind="wrong_body"}', values: 1x40}
+      - {series: 'process_start_time_seconds{instance="restarted"}', values: 0x31 1900x8}
+      - {series: 'process_start_time_seconds{instance="clean"}', values: _x32 1900x8}
+      - {series: 'process_start_time_seconds{instance="gap"}', values: 0x40}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 35m
+        exp_samples:
+          - {labels: '{alertname="OrderingNodeSendsBadBlocks",instance="born"}', value: 1}
+          - {labels: '{alertname="OrderingNodeSendsBadBlocks",instance="back"}', value: 1}
+          - {labels: '{alertname="OrderingNodeSendsBadBlocks",instance="restarted"}', value: 1}
   - name: OrderingNodeNotLinked
     interval: 1m
     input_series:

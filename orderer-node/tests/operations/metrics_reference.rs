@@ -198,8 +198,8 @@ same value, so do not add it up over channels.
 | `host` | The address of another consenter, as the channel names it. |
 | `service`, `method`, `code` | A gRPC call, such as `orderer_AtomicBroadcast`, `Deliver`, `OK`. A stream that its \
 client leaves ends as `Canceled`. |
-| `frontend` | The position of the embedded frontend (one for each group), from 0. Faults that a group has seen while it \
-fetched missing blocks have `catch-up-GROUP`. |
+| `frontend` | The number of the embedded frontend (one for each group), from 0. It keeps its number while it runs. \
+Faults that a group has seen while it fetched missing blocks have `catch-up-GROUP`. |
 | `listener` | The position of the listener, from 0. |
 
 ";

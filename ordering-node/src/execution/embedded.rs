@@ -180,6 +180,11 @@ impl EmbeddedFrontend {
         self.0.stop().await;
     }
 
+    /// The ordinary frontend that it is.
+    pub(crate) fn handle(&self) -> FrontendHandle {
+        self.0.clone()
+    }
+
     /// Its counters.
     #[must_use]
     pub fn report(&self) -> FrontendCounters {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric_channel::{Certificate, CertificateError};
@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
 use crate::operations::logging::LogCounts;
 use crate::operations::measurements::Measurements;
-use crate::operations::status::{HUNG_DISK, NodeReport, NodeStatus};
+use crate::operations::status::{FrontendHistory, HUNG_DISK, NodeReport, NodeStatus};
 
 /// A node at one moment.
 #[derive(Clone, Debug)]
@@ -143,6 +143,7 @@ pub struct NodeObserver {
     registrar: Option<Arc<dyn Registrar>>,
     surroundings: Surroundings,
     started: SystemTime,
+    frontends: Mutex<FrontendHistory>,
 }
 
 impl WatchedCertificate {
@@ -187,12 +188,19 @@ impl NodeObserver {
     /// active consenter of.
     #[must_use]
     pub fn new(status: Arc<NodeStatus>, registrar: Option<Arc<dyn Registrar>>, surroundings: Surroundings) -> Self {
-        Self { status, registrar, surroundings, started: SystemTime::now() }
+        Self { status, registrar, surroundings, started: SystemTime::now(), frontends: Mutex::default() }
     }
 
     /// The certificates that the node uses.
     pub(crate) fn certificates(&self) -> Vec<WatchedCertificate> {
         self.status.registrar.renewed(&self.surroundings.certificates)
+    }
+
+    /// Reads the frontends under the lock, or an older reading could bring back one that has ended.
+    fn frontend_history(&self) -> serde_json::Value {
+        let mut history = self.frontends.lock().unwrap_or_else(PoisonError::into_inner);
+        history.note(self.status.registrar.hosting().frontends().iter().map(|it| (it.id(), it.counters())).collect());
+        serde_json::to_value(&*history).unwrap_or_default()
     }
 
     fn channels(&self, node: &NodeReport) -> Vec<ChannelInfo> {
@@ -239,6 +247,7 @@ impl NodeObserver {
 impl Observed for NodeObserver {
     fn snapshot(&self) -> Snapshot {
         let mut node = self.status.node_report();
+        node.client_side.sections.insert(FrontendHistory::SECTION.to_owned(), self.frontend_history());
         if let Some(fault) = self.surroundings.disk_fault() {
             node.client_side.sections.entry(HUNG_DISK.to_owned()).or_insert(fault.into());
         }

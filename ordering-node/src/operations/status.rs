@@ -29,6 +29,7 @@
 //! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 
 mod damage;
+mod frontends;
 mod hangs;
 mod journal;
 mod levels;
@@ -51,6 +52,7 @@ use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
 
 pub(crate) use self::damage::DiskDamage;
+pub(crate) use self::frontends::FrontendHistory;
 pub(crate) use self::hangs::{hung_disk, log_hangs};
 pub use self::journal::JournalReport;
 use self::levels::LevelReport;

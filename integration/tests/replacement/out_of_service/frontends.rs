@@ -162,6 +162,20 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_counters_of_a_frontend_do_not_fall_when_its_last_channel_leaves() {
+    let orderers = four_nodes().await;
+    let (mut frontend, admin) = (frontend_of(&orderers, &orderers.genesis), free_ports(2).unwrap());
+    let listener = |name, port| format!("[{name}]\nlisten_address = '127.0.0.1:{port}'\n");
+    let (operations, more) = (admin + 1, listener("admin", admin) + &listener("operations", admin + 1));
+    reconfigure(&mut frontend, |text| format!("metrics = 'prometheus'\n{text}{more}"));
+    order_through(&frontend, &orderers).await;
+    assert_eq!(delete(admin, CHANNEL).await.status, 204);
+    let metrics = get(operations, "/metrics").await.text();
+    let acknowledged = metrics.lines().find_map(|line| line.strip_prefix("ordering_frontend_acknowledged "));
+    assert_ne!(acknowledged.unwrap(), "0");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
     let (orderers, operations) = (four_nodes().await, free_ports(1).unwrap());
     expire_tls(&orderers.keys, 5);

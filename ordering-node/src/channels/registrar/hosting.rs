@@ -26,6 +26,7 @@ use mod_smart::{GroupId, Limits};
 use ordering_frontend::channels::ChannelState;
 use ordering_frontend::channels::settings::FileSettings;
 use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::links::frontend::FrontendHandle;
 use ordering_frontend::links::router::Router;
 use ordering_frontend::links::trial::OwnNode;
 use ordering_frontend::release::Notice;
@@ -201,6 +202,12 @@ impl Hosting {
     #[must_use]
     pub fn list(&self) -> Vec<Arc<HostedGroup>> {
         self.groups().values().map(|running| Arc::clone(&running.hosted)).collect()
+    }
+
+    /// Every frontend that runs in this process, with or without channels.
+    pub(crate) fn frontends(&self) -> Vec<FrontendHandle> {
+        let embedded = self.list().into_iter().filter_map(|hosted| Some(hosted.frontend.as_ref()?.handle()));
+        embedded.chain(self.relays.list_all()).collect()
     }
 
     /// What sessions of frontends and readers of blocks are served by.

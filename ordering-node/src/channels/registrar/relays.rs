@@ -104,6 +104,11 @@ impl Relays {
         self.running().values().filter(|it| !it.channels.is_empty()).map(|it| it.frontend.clone()).collect()
     }
 
+    /// Also those that may still answer the clients of a channel that has left.
+    pub(super) fn list_all(&self) -> Vec<FrontendHandle> {
+        self.running().values().map(|it| it.frontend.clone()).collect()
+    }
+
     /// Stops the frontends that have had no channel for so long that all their clients have an answer.
     pub(super) async fn stop_idle(&self) {
         self.stop_if(|running| running.channels.is_empty() && running.left_at.elapsed() >= 2 * SUBMIT_TIMEOUT_MAX)

@@ -6,14 +6,15 @@ use ordering_frontend::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
 use crate::operations::health::short;
-use crate::operations::status::{GroupReport, NodeReport, REFUSED_CONNECTIONS};
+use crate::operations::status::{FrontendHistory, GroupReport, NodeReport, REFUSED_CONNECTIONS};
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);
     broadcast(families, &report.traffic);
     deliver(families, &report.traffic);
-    envelopes(families, &report.frontends);
-    nodes(families, &report.frontends, &report.groups);
+    let frontends = FrontendHistory::find_in(&report.client_side.sections, &report.frontends);
+    envelopes(families, &frontends);
+    nodes(families, &frontends, &report.groups);
 }
 
 fn clients(families: &mut Families, report: &NodeReport) {
@@ -71,8 +72,8 @@ fn deliver(families: &mut Families, traffic: &[TrafficSnapshot]) {
     families.counter("deliver_blocks_sent", "Blocks given to Deliver streams.", sent);
 }
 
-fn envelopes(families: &mut Families, frontends: &[FrontendCounters]) {
-    let total = |value: fn(&FrontendCounters) -> u64| [Sample::new(frontends.iter().map(value).sum::<u64>())];
+fn envelopes(families: &mut Families, frontends: &FrontendHistory) {
+    let total = |value: fn(&FrontendCounters) -> u64| [Sample::new(frontends.total(value))];
     families.gauge(
         "ordering_frontend_requests_in_flight",
         "Requests without enough acknowledgements yet.",
@@ -114,8 +115,8 @@ fn envelopes(families: &mut Families, frontends: &[FrontendCounters]) {
 }
 
 /// Node names are unique within a group, and groups have a frontend each.
-fn nodes(families: &mut Families, frontends: &[FrontendCounters], groups: &[GroupReport]) {
-    let numbered = || (0_u32..).zip(frontends).flat_map(|(at, it)| it.nodes.iter().map(move |node| (at, node)));
+fn nodes(families: &mut Families, frontends: &FrontendHistory, groups: &[GroupReport]) {
+    let numbered = || frontends.running().flat_map(|(at, it)| it.nodes.iter().map(move |node| (at, node)));
     let each = |sample: &dyn Fn(&NodeCounters) -> Sample| -> Vec<Sample> {
         numbered().map(|(at, node)| sample(node).label("frontend", at).label("node", &node.name)).collect()
     };

@@ -12,7 +12,7 @@ use replica_host::net::listener::ListenerCounters;
 use replica_host::stages::{self, StageReport};
 use serde::{Deserialize, Serialize};
 
-use super::{JournalReport, OrderingReport};
+use super::{FrontendHistory, JournalReport, OrderingReport};
 use crate::channels::catch_up::CatchUpReport;
 use crate::channels::registrar::HostedGroup;
 use crate::execution::application::ApplicationCounts;
@@ -101,6 +101,7 @@ impl NodeReport {
             }
         }
         let sections = &mut report.sections;
+        sections.remove(FrontendHistory::SECTION);
         let of_groups = |part: fn(&GroupReport) -> serde_json::Result<serde_json::Value>| -> Vec<serde_json::Value> {
             self.groups.iter().filter_map(|group| part(group).ok()).collect()
         };
