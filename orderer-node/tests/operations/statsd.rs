@@ -1,20 +1,23 @@
 //! What a StatsD server gets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use orderer_node::config::{Statsd, StatsdNetwork};
-use orderer_node::operations::push;
+use orderer_node::operations::{Observed, Operations, Snapshot, push};
+use serde_json::json;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::node::{Told, operations};
+use super::node::{Told, operations, well};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A node that sends there until the guard is dropped.
-fn sending(network: StatsdNetwork, address: std::net::SocketAddr, prefix: &str) -> (std::sync::Arc<Told>, DropGuard) {
+fn sending(network: StatsdNetwork, address: std::net::SocketAddr, prefix: &str) -> (Arc<Told>, DropGuard) {
     let (operations, told, _) = operations(false);
     let (stop, prefix) = (CancellationToken::new(), prefix.to_owned());
     let address = address.to_string().parse().unwrap();
@@ -112,4 +115,65 @@ async fn a_server_over_tcp_that_goes_away_is_found_again() {
     };
     let listener = tokio::time::timeout(TIMEOUT, bind_again).await.expect("the port");
     height(&mut accept(&listener).await).await;
+}
+
+/// What a server over TCP gets of this node, until the guard is dropped.
+async fn lines_of(observed: Arc<dyn Observed>) -> (Lines<BufReader<TcpStream>>, DropGuard) {
+    let (listener, stop) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), CancellationToken::new());
+    let address = listener.local_addr().unwrap().to_string().parse().unwrap();
+    // A report that is not sent within the interval costs the connection.
+    let write_interval = Duration::from_secs(1);
+    let statsd = Statsd { network: StatsdNetwork::Tcp, address, write_interval, prefix: String::new() };
+    tokio::spawn(push(statsd, Operations { observed, ..operations(false).0 }, stop.clone()));
+    let (stream, _) = tokio::time::timeout(TIMEOUT, listener.accept()).await.expect("a connection").unwrap();
+    (BufReader::new(stream).lines(), stop.drop_guard())
+}
+
+/// Reads until each of these gauges of `ordering` has come with this value.
+async fn wait_for(lines: &mut Lines<BufReader<TcpStream>>, gauges: &[&str], value: u8) {
+    let mut missing: BTreeSet<_> = gauges.iter().map(|name| format!("ordering.{name}:{value}|g")).collect();
+    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    while !missing.is_empty() {
+        let line = tokio::time::timeout_at(deadline, lines.next_line()).await;
+        let line = line.unwrap_or_else(|_| panic!("{missing:?} did not come"));
+        missing.remove(&line.unwrap().expect("a line"));
+    }
+}
+
+#[tokio::test]
+async fn a_node_that_cannot_report_takes_back_that_its_channels_are_served() {
+    struct Failing(AtomicBool);
+
+    impl Observed for Failing {
+        fn snapshot(&self) -> Snapshot {
+            if self.0.load(Ordering::Relaxed) {
+                // It ends as a report that hangs does, without the wait.
+                std::panic::resume_unwind(Box::new(()));
+            }
+            let (mut snapshot, service) = (well(), json!([{ "channel": "mychannel", "state": "serving" }]));
+            snapshot.node.client_side.sections.insert("service".to_owned(), service);
+            snapshot
+        }
+    }
+
+    let node = Arc::new(Failing(AtomicBool::new(false)));
+    let (mut lines, _sending) = lines_of(node.clone()).await;
+    let gauges = ["healthy", "channel_open.mychannel", "channel_serving.mychannel.serving.none", "ready.disk"];
+    for is_failing in [false, true, false] {
+        node.0.store(is_failing, Ordering::Relaxed);
+        wait_for(&mut lines, &gauges, u8::from(!is_failing)).await;
+    }
+}
+
+#[tokio::test]
+async fn a_part_that_is_listed_only_while_it_is_unready_does_not_stay_unready() {
+    let (_, told, _) = operations(false);
+    let (mut lines, _sending) = lines_of(told.clone()).await;
+    // The process before this one may have left them at 0.
+    wait_for(&mut lines, &["ready.changes", "ready.channels"], 1).await;
+    let troubles = [("hold_up", json!("why")), ("omissions", json!({ "lost": "why" }))];
+    told.0.lock().unwrap().node.client_side.sections.extend(troubles.map(|(name, it)| (name.to_owned(), it)));
+    wait_for(&mut lines, &["ready.changes", "ready.channel_lost"], 0).await;
+    told.0.lock().unwrap().node.client_side.sections.clear();
+    wait_for(&mut lines, &["ready.changes", "ready.channel_lost"], 1).await;
 }

@@ -71,14 +71,14 @@ impl Question {
         match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
             // Only a frontend complains so. Released deployments may wait for an empty node before they join it.
             (Self::Any, _) if snapshot.node.client_side.complaints.iter().any(|it| it == NO_CHANNEL) => {
-                parts.push(not_joined("channels".to_owned(), NO_CHANNEL));
+                parts.push(not_joined(CHANNELS.to_owned(), NO_CHANNEL));
             }
             (Self::Any, Some(services)) => {
                 return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services, &refused), parts);
             }
             // A node that has lost its disk has no channel that could be unready.
             (Self::All, _) if snapshot.channels.is_empty() => {
-                parts.push(not_joined("channels".to_owned(), "no channel is joined"));
+                parts.push(not_joined(CHANNELS.to_owned(), "no channel is joined"));
             }
             // They keep no client away, but an operator from the next node.
             (Self::All, _) => add_to_channels(&mut parts, by_channel(snapshot, OMISSIONS)),
@@ -133,7 +133,7 @@ fn common_parts(snapshot: &Snapshot) -> Vec<Component> {
 /// For each channel, whether it would go on without this node.
 pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let Some(services) = ServiceReport::all_in(&snapshot.node.client_side) else {
-        return vec![Component::new("channels".to_owned(), vec!["this program does not judge them".to_owned()])];
+        return vec![Component::new(CHANNELS.to_owned(), vec!["this program does not judge them".to_owned()])];
     };
     // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
     let omissions = by_channel(snapshot, OMISSIONS);
@@ -151,9 +151,16 @@ fn by_channel(snapshot: &Snapshot, section: &str) -> BTreeMap<String, String> {
     section.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default()
 }
 
-/// The parts as `/readyz?all` finds them.
+/// The parts as `/readyz?all` finds them, and those that it lists only while they are unready. A StatsD server would
+/// otherwise keep their last value beyond the restart that has cured them.
 pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
-    Question::All.answer(snapshot).1
+    let (_, mut parts) = Question::All.answer(snapshot);
+    for name in [CHANGES, CHANNELS] {
+        if parts.iter().all(|part| part.component != name) {
+            parts.push(Component::new(name.to_owned(), Vec::new()));
+        }
+    }
+    parts
 }
 
 fn add_to_channels(parts: &mut Vec<Component>, reasons: BTreeMap<String, String>) {
@@ -190,7 +197,7 @@ fn disk(snapshot: &Snapshot) -> Component {
 /// Listed only while they are held up. That keeps no client away: the channels that need no change go on.
 fn changes(snapshot: &Snapshot) -> Option<Component> {
     let hold_up = String::deserialize(snapshot.node.client_side.sections.get(HOLD_UP)?).ok()?;
-    Some(Component::new("changes".to_owned(), vec![hold_up]))
+    Some(Component::new(CHANGES.to_owned(), vec![hold_up]))
 }
 
 fn token(snapshot: &Snapshot) -> Option<Component> {
@@ -248,3 +255,9 @@ fn unjudged(snapshot: &Snapshot, name: &str) -> Option<String> {
     };
     info.and_then(|info| snapshot.failures.get(&info.id)).cloned().or_else(|| why.map(str::to_owned))
 }
+
+/// The part that stands for the joins, removals and moves.
+const CHANGES: &str = "changes";
+
+/// The part that stands for all channels, if there is none to name.
+const CHANNELS: &str = "channels";

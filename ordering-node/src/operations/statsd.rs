@@ -5,7 +5,7 @@
 //! count. As in Fabric, times are in seconds, whatever the suffix says. Nothing waits for the server: what it does not
 //! take within an interval is lost.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UdpSocket};
@@ -30,8 +30,7 @@ pub async fn push(settings: Statsd, operations: Operations, stop: CancellationTo
         }
         let lines = match snapshots.report().await {
             Ok(snapshot) => told.lines(&metrics::families(&snapshot), &settings.prefix),
-            // As /healthz answers then.
-            Err(_) => vec![format!("{}ordering.healthy:0|g\n", dotted(&settings.prefix))],
+            Err(_) => told.lines_without_report(&settings.prefix),
         };
         let sent = timeout(settings.write_interval, send(&settings, &mut connection, &lines)).await;
         let sent = sent.unwrap_or_else(|_| Err(std::io::ErrorKind::TimedOut.into()));
@@ -102,15 +101,15 @@ fn dotted(prefix: &str) -> String {
 struct Told {
     /// The last values of all counters.
     counters: BTreeMap<String, f64>,
-    /// The series of [`ASSURANCES`].
-    assurances: BTreeSet<String>,
+    /// The series of [`ASSURANCES`], each with the value that it gets when it ends.
+    assurances: BTreeMap<String, u8>,
 }
 
 impl Told {
     /// The lines to send now, each with its newline.
     fn lines(&mut self, families: &Families, prefix: &str) -> Vec<String> {
         let prefix = dotted(prefix);
-        let (mut lines, mut now, mut assurances) = (Vec::new(), BTreeMap::new(), BTreeSet::new());
+        let (mut lines, mut now, mut assurances) = (Vec::new(), BTreeMap::new(), BTreeMap::<String, u8>::new());
         for family in families.list() {
             let name = |sample: &Sample| format!("{prefix}{}", name_of(&family.name, sample));
             match family.kind {
@@ -118,8 +117,8 @@ impl Told {
                     let each =
                         family.samples.iter().map(|(_, sample)| format!("{}:{}|g\n", name(sample), sample.value));
                     lines.extend(each);
-                    if ASSURANCES.contains(&&*family.name) {
-                        assurances.extend(family.samples.iter().map(|(_, sample)| name(sample)));
+                    if let Some((_, last)) = ASSURANCES.iter().find(|(assurance, _)| *assurance == family.name) {
+                        assurances.extend(family.samples.iter().map(|(_, sample)| (name(sample), *last)));
                     }
                     if family.name == VERSION {
                         // Fabric's name has no namespace. The first release gave it one, so both are sent.
@@ -145,10 +144,17 @@ impl Told {
                 }
             }
         }
-        lines.extend(self.assurances.difference(&assurances).map(|name| format!("{name}:0|g\n")));
+        let ended = self.assurances.iter().filter(|(name, _)| !assurances.contains_key(name.as_str()));
+        lines.extend(ended.map(|(name, last)| format!("{name}:{last}|g\n")));
         // What is not there any more is forgotten.
         *self = Self { counters: now, assurances };
         lines
+    }
+
+    /// A node that cannot report on itself assures nothing, as `/healthz` and `/readyz` answer then.
+    fn lines_without_report(&self, prefix: &str) -> Vec<String> {
+        let healthy = format!("{}ordering.healthy", dotted(prefix));
+        self.assurances.keys().chain([&healthy]).map(|name| format!("{name}:0|g\n")).collect()
     }
 
     /// By how much a series has grown since the server was told of it. One that fell has begun again.
@@ -191,8 +197,10 @@ fn with_labels(mut name: String, sample: &Sample) -> String {
 const NAMESPACES: [&str; 7] =
     ["cluster_comm", "consensus_BFT", "consensus_etcdraft", "consensus_smartbft", "go_mem", "grpc_comm", "grpc_server"];
 
-/// Gauges that say that all is well. A server keeps the last value, so a series that ends is set to 0.
-const ASSURANCES: [&str; 2] = ["ordering_channel_open", "ordering_channel_serving"];
+/// Gauges that say that all is well. A server keeps the last value, so a series that ends gets the one given here: a
+/// channel that is gone is not served, and a part that is gone keeps no node from being ready.
+const ASSURANCES: [(&str, u8); 3] =
+    [("ordering_channel_open", 0), ("ordering_channel_serving", 0), ("ordering_ready", 1)];
 
 const VERSION: &str = "fabric_version";
 
