@@ -192,7 +192,7 @@ same value, so do not add it up over channels.
 
 | label | value |
 |---|---|
-| `channel` | A joined channel, or `unknown`. A client cannot create label values. |
+| `channel` | A joined channel, or `unknown` (`UNKNOWN` while a channel has that name). A client cannot create label values. |
 | `group` | The first eight digits of the ordering group's id. |
 | `node` | A consenter id. In `ordering_frontend_*` it has the form `node 4 at HOST:PORT`. |
 | `host` | The address of another consenter, as the channel names it. |

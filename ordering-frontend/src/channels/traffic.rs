@@ -58,7 +58,7 @@ pub(crate) struct BroadcastTimes {
 /// The counts of one channel at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TrafficSnapshot {
-    /// Name of the channel, or [`UNKNOWN`].
+    /// Name of the channel, or [`UNKNOWN`], which is in capitals while a channel has that name.
     pub channel: String,
     /// `broadcast_processed_count`, `broadcast_validate_duration` and `broadcast_enqueue_duration`, for the pairs that
     /// have happened.

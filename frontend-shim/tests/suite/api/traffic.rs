@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use fabric_channel::ChannelConfig;
 use fabric_proto::common::{HeaderType, Status};
 use frontend_shim::channels::traffic::{TrafficSnapshot, UNKNOWN};
 use prost::Message as _;
@@ -52,6 +53,16 @@ async fn envelopes_are_counted_by_channel_type_and_status_and_made_up_channels_t
     assert_eq!((taken.validate_duration.count, taken.enqueue_duration.count), (2, 2));
     assert_eq!((refused.validate_duration.count, refused.enqueue_duration.count), (1, 0), "it was not offered");
     assert!(taken.validate_duration.sum_s > 0.0, "a signature takes time");
+}
+
+#[tokio::test]
+async fn a_channel_that_is_called_unknown_has_a_label_of_its_own() {
+    let server = Server::new(1, Arc::new(Accepting));
+    let config = ChannelConfig::from_config(UNKNOWN, server.channel.config().bundle().config()).unwrap();
+    server.channels.add(config, Arc::clone(server.ledger())).unwrap();
+    let labels: Vec<_> = server.counters.traffic(&server.channels).into_iter().map(|it| it.channel).collect();
+    assert_eq!(labels.iter().filter(|label| *label == UNKNOWN).count(), 1, "{labels:?}");
+    assert_eq!(labels.len(), 3, "requests for other channels are still counted");
 }
 
 #[tokio::test]

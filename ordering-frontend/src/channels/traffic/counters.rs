@@ -172,7 +172,9 @@ impl Counters {
     pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
         let channels = channels.list();
         let known = channels.iter().map(|channel| channel.traffic().snapshot(channel.id().as_str()));
-        known.chain([self.unknown.snapshot(UNKNOWN)]).collect()
+        // No two series may have the same labels, and no channel has capitals in its name.
+        let is_taken = channels.iter().any(|channel| channel.id().as_str() == UNKNOWN);
+        known.chain([self.unknown.snapshot(if is_taken { "UNKNOWN" } else { UNKNOWN })]).collect()
     }
 
     /// The counts now.
