@@ -208,6 +208,25 @@ groups:
           description: >-
             The node has damage on its disk, or has repaired some in the last hour.
           manual: docs/backup-and-recovery.md#damaged-files
+      - alert: OrdererAuditLogFails
+        expr: ordering_audit_failing == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write the audit log of {{ $labels.log }}; orderer status says why"
+          description: >-
+            The node goes on without its audit log, and loses entries once the queue is full. `status` gives the error.
+            Repair the disk or the permissions of the log's folder.
+          manual: docs/audit.md#when-the-disk-is-full-or-slow
+      - alert: OrdererAuditLogLosesEntries
+        expr: increase(ordering_audit_entries_lost[10m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "the audit log of {{ $labels.log }} on {{ $labels.instance }} has lost entries"
+          description: >-
+            Entries came faster than they were written, so the audit log has a gap. Check its disk. In the log `others`,
+            look for a client that floods the node with requests.
+          manual: docs/audit.md#when-the-disk-is-full-or-slow
       - alert: OrdererCertificateEnds
         expr: ordering_certificate_expiry_seconds < 30 * 86400
         labels: {severity: warning}

@@ -265,6 +265,24 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrdererDiskDamaged",instance="ill"}', value: 1}]
+  - name: OrdererAuditLogFails
+    interval: 1m
+    input_series:
+      - {series: 'ordering_audit_failing{instance="well",log="administrators"}', values: 0x14 1 0x14}
+      - {series: 'ordering_audit_failing{instance="ill",log="administrators"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererAuditLogFails",instance="ill"}', value: 1}]
+  - name: OrdererAuditLogLosesEntries
+    interval: 1m
+    input_series:
+      - {series: 'ordering_audit_entries_lost{instance="well",log="administrators"}', values: 7x30}
+      - {series: 'ordering_audit_entries_lost{instance="ill",log="administrators"}', values: 0x12 3x18}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererAuditLogLosesEntries",instance="ill"}', value: 1}]
   - name: OrdererCertificateEnds
     interval: 1m
     input_series:

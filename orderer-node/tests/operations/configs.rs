@@ -119,3 +119,11 @@ fn the_tiles_of_the_dashboard_show_the_present() {
     let tiles = dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat");
     assert_eq!(tiles.map(|tile| tile["targets"][0]["instant"] == true).collect::<Vec<_>>(), [true; 3]);
 }
+
+/// Only Prometheus has a series of a node that is down.
+#[test]
+fn the_dashboard_lists_the_nodes_that_are_down_too() {
+    let dashboard: serde_json::Value = serde_json::from_str(&config("grafana-dashboard.json")).unwrap();
+    let nodes = dashboard["templating"]["list"].as_array().unwrap().iter().find(|it| it["name"] == "instance");
+    assert_eq!(nodes.unwrap()["query"], "label_values(up{job=\"orderer\"}, instance)");
+}
