@@ -126,12 +126,12 @@ fn a_channel_that_is_joined_and_not_served_has_a_height_and_is_not_open() {
         ChannelInfo { status: ChannelStatus::Onboarding, ..channel("onboarding", 9) },
     ]);
     let exposed = Exposition::parse(&render(&snapshot));
-    let of_each = |family: &str| {
-        let names = ["mychannel", "failed", "followed", "onboarding"];
-        names.map(|name| exposed.value(&format!("{family}{{channel=\"{name}\"}}")))
-    };
-    assert_eq!(of_each("ledger_blockchain_height"), [42.0, 7.0, 8.0, 9.0]);
-    assert_eq!(of_each("ordering_channel_open"), [1.0, 0.0, 0.0, 0.0]);
+    let series = |family: &str, name: &str| format!("{family}{{channel=\"{name}\"}}");
+    let heights = ["mychannel", "failed", "followed", "onboarding"].map(|it| series("ledger_blockchain_height", it));
+    assert_eq!(heights.map(|it| exposed.value(&it)), [42.0, 7.0, 8.0, 9.0]);
+    let open = ["mychannel", "failed", "onboarding"].map(|it| series("ordering_channel_open", it));
+    assert_eq!(open.map(|it| exposed.value(&it)), [1.0, 0.0, 0.0]);
+    assert!(!render(&snapshot).contains(&series("ordering_channel_open", "followed")), "a follower is well");
 }
 
 #[test]

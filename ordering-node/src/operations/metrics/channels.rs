@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
+use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 use crate::operations::status::{OrderingReport, ServiceReport};
 use crate::operations::{ChannelMeasurements, Snapshot};
 
@@ -59,10 +60,13 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let refusing: BTreeSet<_> = services.iter().filter(|it| !it.takes_envelopes()).map(|it| &it.channel).collect();
     let open = served().filter(|channel| channel.state == "open" && !refusing.contains(&channel.id));
     let open: BTreeSet<&str> = open.map(|channel| channel.id.as_str()).collect();
+    // Operators alert on 0, so a follower that is not meant to take envelopes has no series.
+    let meant = joined().filter(|it| it.relation != ConsensusRelation::Follower || it.status == ChannelStatus::Failed);
+    let meant: BTreeSet<&str> = meant.map(|it| it.id.as_str()).chain(served().map(|it| it.id.as_str())).collect();
     families.gauge(
         "ordering_channel_open",
-        "1 if the channel takes envelopes. It takes none at a follower that serves no clients.",
-        heights.keys().map(|name| Sample::holds(open.contains(name)).label("channel", name)),
+        "1 if the channel takes envelopes. A follower that serves no clients has no series, unless it has failed.",
+        meant.iter().map(|name| Sample::holds(open.contains(name)).label("channel", name)),
     );
     consensus(families, snapshot);
     blocks(families, &snapshot.measurements.channels);
