@@ -6,10 +6,12 @@ mod replies;
 
 use bytes::Bytes;
 use mod_smart::{Client, InstanceId, Request};
+use sha2::{Digest as _, Sha256};
 
 use self::clock::Clock;
 pub use self::image::Image;
 use self::replies::{Replies, Verdict};
+use crate::checkpoints::trail::Footprint;
 use crate::command::{Call, Change, Command, Operation, Reading};
 use crate::folder::Folders;
 use crate::identity::{Caller, Peer, PublicKey};
@@ -81,6 +83,16 @@ impl<S: Service> Executor<S> {
 
     pub(crate) fn image(&self) -> Image {
         Image::new(self.head.clone(), self.service.snapshot())
+    }
+
+    /// The seed is a hash of the random bytes of all readings so far, so no other history has it.
+    ///
+    /// Neighbouring releases compare the digest, so what it covers must stay.
+    pub(crate) fn footprint(&self) -> Footprint {
+        let Head { membership, delivered, position, clock, .. } = &self.head;
+        let hash = Sha256::new().chain_update(clock.seed()).chain_update(position.to_be_bytes());
+        let digest = hash.chain_update(self.service.state_stamp()).finalize().into();
+        Footprint { position: (membership.number(), *delivered), digest }
     }
 
     pub(crate) fn restore(&mut self, image: Image) -> Result<(), BadState> {

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use mod_smart::{InstanceId, Request, Voters};
 
+use crate::checkpoints::trail::Footprint;
 use crate::command::Reading;
 use crate::executor::{Executor, Image};
 use crate::identity::{Peer, PublicKey};
@@ -121,6 +122,13 @@ impl<S: Service> Server<S> {
     #[must_use]
     pub fn image(&self) -> Image {
         self.executor.image()
+    }
+
+    /// That of its state, if it has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn footprint(&self) -> Option<Footprint> {
+        (self.stage == Stage::Current).then(|| self.executor.footprint())
     }
 
     /// Whether its state is one of this membership. Otherwise that group's decisions are skipped, and it must take no

@@ -47,6 +47,13 @@ pub trait Service: Send + 'static {
     fn storage(&mut self) -> Option<&mut dyn Storage> {
         None
     }
+
+    /// A few bytes that follow from the snapshot, and cost next to nothing. Members compare them between checkpoints,
+    /// so all builds of a service must give the same.
+    #[doc(hidden)]
+    fn state_stamp(&self) -> Bytes {
+        Bytes::new()
+    }
 }
 
 /// State on a service's own disk, such as a database. It has no bound, and a start does not read it.

@@ -9,6 +9,7 @@ mod formats;
 mod responders;
 mod server;
 mod supervisor;
+mod trail;
 
 use bytes::Bytes;
 use mod_smart::{Client, Keyring, ReplicaId, Signature, Signer};

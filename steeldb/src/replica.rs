@@ -166,6 +166,14 @@ impl Service for Replica {
         }
         Some(inner)
     }
+
+    /// It differs from the others' as soon as this replica has refused a commit alone.
+    fn state_stamp(&self) -> Bytes {
+        match &self.inner().core.stage {
+            Stage::Current(engine) => engine.books.stamp.clone(),
+            Stage::Initial | Stage::Former(_) => Bytes::new(),
+        }
+    }
 }
 
 impl Core {

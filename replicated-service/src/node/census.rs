@@ -1,7 +1,7 @@
 //! What the other members say of themselves. Only a node's status goes by it.
 //!
 //! The order shows that a quorum votes, and not that it executes: a replica votes on while its service is filled, waits
-//! for a later state, or hangs.
+//! for a later state, hangs, or has another state than the rest.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::Voters;
+use service_protocol::checkpoints::trail::{Footprint, is_astray};
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
 use tokio::time::Instant;
@@ -39,15 +40,18 @@ pub(super) enum Pace {
 }
 
 impl Standing {
-    pub(super) fn encode(self) -> Bytes {
-        [&self.membership.to_be_bytes()[..], &[self.pace as u8, u8::from(self.is_silent)]].concat().into()
+    pub(super) fn encode(self, footprint: Option<Footprint>) -> Bytes {
+        let (flags, footprint) = ([self.pace as u8, u8::from(self.is_silent)], footprint.map(|it| it.encode()));
+        [&self.membership.to_be_bytes()[..], &flags[..], footprint.as_deref().unwrap_or_default()].concat().into()
     }
 
-    pub(super) fn decode(bytes: &[u8]) -> Option<Self> {
-        let (membership, &[pace, silence @ 0..=1]) = bytes.split_first_chunk::<8>()? else { return None };
+    pub(super) fn decode(bytes: &[u8]) -> Option<(Self, Option<Footprint>)> {
+        let (membership, rest) = bytes.split_first_chunk::<8>()?;
+        let (&[pace, silence @ 0..=1], rest) = rest.split_first_chunk::<2>()? else { return None };
+        let footprint = if rest.is_empty() { None } else { Some(Footprint::decode(rest)?) };
         let paces = [Pace::KeepsUp, Pace::Lags, Pace::Fills, Pace::Unfounded, Pace::Hangs];
         let pace = paces.into_iter().find(|it| *it as u8 == pace)?;
-        Some(Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 })
+        Some((Self { membership: u64::from_be_bytes(*membership), pace, is_silent: silence == 1 }, footprint))
     }
 }
 
@@ -66,6 +70,8 @@ pub(super) struct Shortages {
     pub(super) answers: bool,
     /// A quorum answers, but only with members that say that their services hang.
     pub(super) executors: bool,
+    /// Too few have this member's state, and it is believed that others have another.
+    pub(super) equals: bool,
 }
 
 /// Whom a node finds at the address of its own member.
@@ -87,17 +93,26 @@ pub(super) struct Census(Mutex<Poll>);
 struct Poll {
     /// Since when the members are asked.
     began: Option<Instant>,
-    /// The last answer of each other member, and when it came.
-    answers: BTreeMap<PublicKey, (Instant, Standing)>,
+    /// The last answer of each other member.
+    answers: BTreeMap<PublicKey, Answer>,
     occupant: Occupant,
+}
+
+#[derive(Clone, Copy)]
+struct Answer {
+    at: Instant,
+    standing: Standing,
+    /// Whether its footprint was this member's, if both had one for the same decision.
+    is_alike: Option<bool>,
 }
 
 impl Census {
     pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: Standing) -> Shortages {
         let (poll, view) = (self.lock(), membership.view());
+        let fresh = |key: PublicKey| poll.answers.get(&key).copied().filter(|it| it.at.elapsed() <= LATE);
         let standing = |key: PublicKey| {
-            let fresh = poll.answers.get(&key).filter(|(at, _)| at.elapsed() <= LATE).map(|(_, it)| *it);
-            if key == me { Some(own) } else { fresh.filter(|it| it.membership == membership.number()) }
+            let said = fresh(key).map(|it| it.standing);
+            if key == me { Some(own) } else { said.filter(|it| it.membership == membership.number()) }
         };
         let those = |holds: fn(Option<Standing>) -> bool| -> Voters {
             membership.places().filter(|(_, member)| holds(standing(member.key))).map(|(replica, _)| replica).collect()
@@ -109,11 +124,15 @@ impl Census {
         let is_answered = view.is_quorum(those(|said| said.is_some()));
         let answers = !is_answered && poll.began.is_some_and(|at| at.elapsed() > LATE);
         let executors = is_answered && !view.is_quorum(those(|said| said.is_some_and(|it| it.pace != Pace::Hangs)));
-        Shortages { services, voters, sources, founders, answers, executors }
+        let is_alike = |key: PublicKey| if key == me { Some(true) } else { fresh(key).and_then(|it| it.is_alike) };
+        let [alike, unlike] = [Some(true), Some(false)].map(|verdict| -> Voters {
+            membership.places().filter(|(_, it)| is_alike(it.key) == verdict).map(|(replica, _)| replica).collect()
+        });
+        Shortages { services, voters, sources, founders, answers, executors, equals: is_astray(view, alike, unlike) }
     }
 
-    pub(super) fn note(&self, member: PublicKey, standing: Standing) {
-        self.lock().answers.insert(member, (Instant::now(), standing));
+    pub(super) fn note(&self, member: PublicKey, standing: Standing, is_alike: Option<bool>) {
+        self.lock().answers.insert(member, Answer { at: Instant::now(), standing, is_alike });
     }
 
     pub(super) fn occupant(&self) -> Occupant {
@@ -156,7 +175,7 @@ mod tests {
         }
         census.begin();
         for (key, answer) in keys[1..].iter().zip(answers) {
-            census.note(*key, Standing::decode(&answer.encode()).unwrap());
+            census.note(*key, Standing::decode(&answer.encode(None)).unwrap().0, None);
         }
         tokio::time::advance(age).await;
         census.shortages(&builder.build().unwrap(), keys[0], WELL)

@@ -9,6 +9,7 @@ use anyhow::bail;
 use bytes::Bytes;
 use mod_smart::InstanceId;
 use mod_smart::codec::{CodecError, Reader, Writer};
+use service_protocol::checkpoints::trail::Position;
 use service_protocol::executor::Image;
 use service_protocol::message::{ToClient, ToMember};
 
@@ -33,8 +34,8 @@ pub(super) enum Question {
     Close,
     /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
     Unconfirmed,
-    /// Asks for the member's [`Standing`](super::census::Standing).
-    Standing,
+    /// Asks for the member's [`Standing`](super::census::Standing), and its last footprint up to this position.
+    Standing(Position),
 }
 
 /// What is to be read of a service with a [`Storage`](crate::Storage).
@@ -55,9 +56,6 @@ pub(super) enum Export {
     Checkpoint(Position),
 }
 
-/// A place in the order of all decisions: the number of a membership, and an instance of its group.
-pub(super) type Position = (u64, InstanceId);
-
 pub(super) fn position_of(image: &Image) -> Position {
     (image.membership().number(), image.delivered())
 }
@@ -72,7 +70,7 @@ impl Question {
             Self::Close => (4, [0; 3]),
             Self::Unconfirmed => (5, [0; 3]),
             Self::Open(number, Export::Checkpoint((membership, instance))) => (6, [number, membership, instance.0]),
-            Self::Standing => (7, [0; 3]),
+            Self::Standing((membership, instance)) => (7, [0, membership, instance.0]),
         };
         let mut writer = Writer::with_capacity(25);
         writer.u8(tag);
@@ -94,7 +92,7 @@ impl Question {
             (6, number, membership, instance) => {
                 Self::Open(number, Export::Checkpoint((membership, InstanceId(instance))))
             }
-            (7, ..) => Self::Standing,
+            (7, _, membership, instance) => Self::Standing((membership, InstanceId(instance))),
             (tag, ..) => return Err(CodecError::Tag(tag)),
         };
         reader.finish().map(|()| question)

@@ -2,10 +2,11 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use mod_smart::{Decision, InstanceId, Sealed};
 use replica_host::work_pool::ClientRoom;
+use service_protocol::checkpoints::trail::Trail;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
@@ -104,6 +105,7 @@ pub(super) struct Progress {
     /// The microseconds between that and the agreed time.
     pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: AtomicBool,
+    trail: Mutex<Trail>,
     stop: CancellationToken,
     /// Why the thread has ended.
     ended: watch::Sender<Option<Error>>,
@@ -112,6 +114,10 @@ pub(super) struct Progress {
 impl Progress {
     pub(super) fn has_ended(&self) -> bool {
         self.ended.borrow().is_some()
+    }
+
+    pub(super) fn trail(&self) -> MutexGuard<'_, Trail> {
+        self.trail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -260,7 +266,11 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
     let messages = &mut around.peers;
     match job {
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
-            return Ok(server.deliver(membership, instance, requests.iter().map(Sealed::value), messages));
+            let has_changed = server.deliver(membership, instance, requests.iter().map(Sealed::value), messages);
+            if let Some(footprint) = server.footprint() {
+                around.progress.trail().note(footprint);
+            }
+            return Ok(has_changed);
         }
         Job::Reads(reads) => {
             for (read, _permit) in reads {
@@ -292,6 +302,7 @@ fn restore<S: Service>(
     if !server.needs(&image) {
         return Ok(());
     }
+    *around.progress.trail() = Trail::default();
     if let Some(storage) = server.storage() {
         around.progress.is_filling.store(true, Ordering::Relaxed);
         if around.filler.fill(storage, &image, saving)? == Fill::Outdated {

@@ -14,6 +14,7 @@ use bytes::{Buf as _, Bytes};
 use mod_smart::{InstanceId, Time};
 use replica_host::checkpoint::CheckpointStore;
 use service_protocol::checkpoints::aim::Aim;
+use service_protocol::checkpoints::trail::Position;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::{Member, Membership};
@@ -25,7 +26,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::CancellationToken;
 
-use super::exchange::{CHUNK_BYTES, Export, LEASE, Position, Question, position_of, version_in};
+use super::exchange::{CHUNK_BYTES, Export, LEASE, Question, position_of, version_in};
 use crate::key::SecretKey;
 use crate::link::Link;
 

@@ -65,7 +65,7 @@ impl Offers {
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
                 // The session answers it, so that it waits behind no chunk.
-                Question::Standing => None,
+                Question::Standing(_) => None,
             }
         }
     }

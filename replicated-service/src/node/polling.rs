@@ -86,9 +86,12 @@ async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
 /// Ends when a new connection is due.
 async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
     let mut link = Link::visit(member, &shared.host.key).await?;
-    while let Ok(answer) = timeout(LATE, Question::Standing.ask(&mut link)).await {
-        let Some(standing) = answer?.as_deref().and_then(Standing::decode) else { break };
-        shared.census.note(member.key, standing);
+    let progress = &shared.host.execution.progress;
+    let question = || Question::Standing(progress.trail().end());
+    while let Ok(answer) = timeout(LATE, question().ask(&mut link)).await {
+        let Some((standing, footprint)) = answer?.as_deref().and_then(Standing::decode) else { break };
+        let is_alike = footprint.and_then(|it| progress.trail().is_alike(it));
+        shared.census.note(member.key, standing, is_alike);
         sleep(PAUSE).await;
     }
     // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
@@ -96,7 +99,7 @@ async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::
         match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
             ToClient::Status(status) => {
                 let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
-                shared.census.note(member.key, Standing { membership, pace, is_silent: false });
+                shared.census.note(member.key, Standing { membership, pace, is_silent: false }, None);
             }
             // It knows the question, and was only slow.
             ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,

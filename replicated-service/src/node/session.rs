@@ -240,8 +240,9 @@ impl Session<'_> {
 
     fn on_exchange(&mut self, question: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
-        if question == exchange::Question::Standing {
-            let result = Some(NodeStatus::of(self.shared).standing().encode());
+        if let exchange::Question::Standing(end) = question {
+            let footprint = self.shared.host.execution.progress.trail().up_to(end);
+            let result = Some(NodeStatus::of(self.shared).standing().encode(footprint));
             self.send(&ToClient::Answer { id: EXCHANGE_ID, result });
             return Ok(());
         }

@@ -91,14 +91,14 @@ impl NodeStatus {
 
     /// What it tells the other members.
     pub(super) fn standing(&self) -> Standing {
-        let is_behind = self.repeats_transfers || is_late(self.lag);
+        let is_out_of_step = self.shortages.equals || self.repeats_transfers || is_late(self.lag);
         let pace = if self.is_filling {
             Pace::Fills
         } else if self.lacks_founding {
             Pace::Unfounded
         } else if self.service_stall.is_some() {
             Pace::Hangs
-        } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_behind {
+        } else if self.has_failed || self.service_trouble.is_some() || !self.has_replica || is_out_of_step {
             Pace::Lags
         } else {
             Pace::KeepsUp
@@ -127,6 +127,9 @@ impl NodeStatus {
         } else if self.has_two_histories {
             "too many members have signed another state than a quorum did, as after their return to copies of their \
              folders. Stop all members, delete nothing, and take the data of one that you trust to a new group"
+        } else if self.shortages.equals {
+            "its state differs from that of other members after the same decision: its data is of another history, or \
+             damaged. Start those that are down, delete nothing, and see \"A member that differs\" in the README"
         } else if self.shortages.voters && (self.has_past || self.decisions > 0) && is_late(self.since_decision) {
             // Before its first decision, the members of a new group do not vote either.
             "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \

@@ -152,3 +152,31 @@ async fn a_member_says_that_there_are_two_histories_once_more_than_f_contradict_
     assert!(witness.status().metrics().contains("\nreplicated_service_healthy 0\n"));
     world.end().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_of_an_earlier_history_says_so_without_a_checkpoint_and_completes_no_healthy_quorum() {
+    let mut world = World::of(4, |it| it.checkpoint_interval(10_000)).await;
+    world.until_all_serve().await;
+    world.client().await.invoke("old").await.unwrap();
+    world.stop(4).await;
+    let earlier = world.nodes[&1].status().decisions;
+    for id in 1..=3 {
+        world.stop(id).await;
+        std::fs::remove_dir_all(world.group.data_dir(id)).unwrap();
+    }
+    for id in 1..=3 {
+        world.start(id).await;
+    }
+    assert_eq!(world.client().await.invoke("new").await.unwrap(), "1");
+    // Otherwise they could take decisions of the earlier history from member 4.
+    until("the new history is longer", || world.nodes.values().all(|it| it.status().decisions > earlier + 16)).await;
+
+    world.start(4).await;
+    let trouble = |world: &World, id: u32| world.nodes[&id].status().trouble();
+    let differs = |world: &World, id: u32| trouble(world, id).is_some_and(|it| it.contains("its state differs"));
+    until("it alone says so", || differs(&world, 4) && (1..=3).all(|id| trouble(&world, id).is_none())).await;
+    world.stop(3).await;
+    until("the rest are not healthy", || differs(&world, 4) && (1..=2).all(|id| trouble(&world, id).is_some())).await;
+    assert!(!differs(&world, 1) && !differs(&world, 2), "one member may lie");
+    world.end().await;
+}
