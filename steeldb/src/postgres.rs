@@ -338,6 +338,7 @@ impl Server {
             // It outlives a replica that is killed. So it shares the lock, as its input, and the next start waits for it.
             let arguments = ["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"];
             server.call("initdb", &arguments, server.lock.try_clone()?.into())?;
+            clusters::mark_if_on_trial(folder)?;
         }
         // Each open transaction may hold a snapshot on one connection and run on another.
         let connections = 2 * OPEN_MAX + 32;

@@ -2,7 +2,8 @@
 //!
 //! An empty member's folder asks for new tables, but it may only be a volume that is not mounted. So until the group has
 //! shown the history of the old tables, the new cluster is on trial: it goes with the new member's folder, and a start
-//! with any other folder puts the old cluster back.
+//! with any other folder puts the old cluster back. An operator may have renamed the clusters meanwhile, so the one on
+//! trial has the same mark as that folder.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -17,7 +18,7 @@ use super::{FORMAT_FILE, write_atomically};
 /// deletes it.
 pub(super) const REPLACED: &str = "data.replaced-";
 
-/// The file with two names: that of the cluster which waits, and that of a mark in the new member's folder.
+/// The file with two names: that of the cluster which waits, and that of the trial's mark.
 const TRIAL_FILE: &str = "trial";
 
 /// The file that is there while a cluster is made.
@@ -29,7 +30,7 @@ const FORMER_SETTINGS: &str = "\nlisten_addresses = ''\nfsync = off\nfull_page_w
 /// A start replaces a cluster that has no format, so such a one must be known to hold nothing.
 pub(super) fn check_origin(folder: &Path) -> Result<()> {
     let data = folder.join("data");
-    for name in [FORMAT_FILE, UNFINISHED_FILE, TRIAL_FILE] {
+    for name in [FORMAT_FILE, UNFINISHED_FILE] {
         if folder.join(name).try_exists().with_context(|| format!("cannot read {}", data.display()))? {
             return Ok(());
         }
@@ -71,9 +72,16 @@ pub(super) fn begin_making(folder: &Path) -> Result<()> {
     let data = folder.join("data");
     write_atomically(&folder.join(UNFINISHED_FILE), &[])?;
     if data.exists() {
+        // First, so that what a crash leaves does not pass for a whole cluster.
+        remove(folder, FORMAT_FILE)?;
         fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
     }
     Ok(())
+}
+
+/// Marks the cluster that is being made, if it is on trial.
+pub(super) fn mark_if_on_trial(folder: &Path) -> Result<()> {
+    read_trial(folder)?.map_or(Ok(()), |(_, mark)| write_atomically(&folder.join("data").join(mark), &[]))
 }
 
 /// Whether a start has begun to make a cluster, and not finished it.
@@ -110,26 +118,34 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
 }
 
 /// Puts the old cluster back, unless `member` is the folder for which it was set aside. One on trial has no commit that
-/// is not the others' too.
+/// is not the others' too, and one without a format has passed [`check_origin`]. Any other stays where it is.
 pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
-    let path = folder.join(TRIAL_FILE);
-    let names = match fs::read_to_string(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(()),
-        names => names.with_context(|| format!("cannot read {}", path.display()))?,
+    let Some((aside, mark)) = read_trial(folder)? else { return Ok(()) };
+    let has = |place: &Path, name: &str| {
+        place.join(name).try_exists().with_context(|| format!("cannot read {}", place.display()))
     };
-    let (name, mark) = names.split_once(' ').with_context(|| format!("{} is damaged: delete it", path.display()))?;
-    if member.join(mark).try_exists().with_context(|| format!("cannot read {}", member.display()))? {
+    if has(member, &mark)? {
         return Ok(());
     }
-    let (data, aside) = (folder.join("data"), folder.join(name));
-    if aside.try_exists()? {
-        if data.try_exists()? {
-            fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
-        }
+    let data = folder.join("data");
+    if aside.try_exists()? && (has(&data, &mark)? || !has(folder, FORMAT_FILE)?) {
+        begin_making(folder)?;
+        end_making(folder)?;
         fs::rename(&aside, &data).and_then(|()| sync(folder))?;
         tracing::warn!("the tables in {} are put back, since they were set aside for another folder", aside.display());
     }
     end_trial(folder)
+}
+
+/// The place of the cluster that waits, and the name of the mark.
+fn read_trial(folder: &Path) -> Result<Option<(PathBuf, String)>> {
+    let path = folder.join(TRIAL_FILE);
+    let names = match fs::read_to_string(&path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+        names => names.with_context(|| format!("cannot read {}", path.display()))?,
+    };
+    let (name, mark) = names.split_once(' ').with_context(|| format!("{} is damaged: delete it", path.display()))?;
+    Ok(Some((folder.join(name), mark.to_owned())))
 }
 
 /// From now on the present cluster stays.
@@ -141,7 +157,9 @@ fn remove(folder: &Path, name: &str) -> Result<()> {
     let path = folder.join(name);
     match fs::remove_file(&path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-        removed => removed.and_then(|()| sync(folder)).with_context(|| format!("cannot delete {}", path.display())),
+        removed => removed
+            .and_then(|()| path.parent().map_or(Ok(()), sync))
+            .with_context(|| format!("cannot delete {}", path.display())),
     }
 }
 
@@ -159,6 +177,12 @@ mod tests {
         fs::write(folder.join("data/tables"), tables).unwrap();
     }
 
+    fn make_whole_cluster(folder: &Path, tables: &str) {
+        make_cluster(folder, tables);
+        mark_if_on_trial(folder).unwrap();
+        fs::write(folder.join(FORMAT_FILE), "").unwrap();
+    }
+
     fn tables_for(folder: &Path, member: &Path) -> String {
         undo_other_trial(folder, member).unwrap();
         fs::read_to_string(folder.join("data/tables")).unwrap()
@@ -168,17 +192,36 @@ mod tests {
     fn old_tables_come_back_with_the_old_folder_until_the_trial_has_ended() {
         let machine = tempfile::tempdir().unwrap();
         let [folder, old, new] = ["postgres", "old", "new"].map(|name| machine.path().join(name));
-        make_cluster(&folder, "old");
+        make_whole_cluster(&folder, "old");
         let aside = begin_trial(&folder, &new).unwrap();
-        make_cluster(&folder, "new");
+        make_whole_cluster(&folder, "new");
         assert_eq!(tables_for(&folder, &new), "new");
         assert_eq!(tables_for(&folder, &old), "old");
         assert!(!aside.exists());
 
         begin_trial(&folder, &new).unwrap();
-        make_cluster(&folder, "new");
+        begin_making(&folder).unwrap();
+        make_cluster(&folder, "half");
+        assert_eq!(tables_for(&folder, &old), "old");
+
+        begin_trial(&folder, &new).unwrap();
+        make_whole_cluster(&folder, "new");
         end_trial(&folder).unwrap();
         assert_eq!(tables_for(&folder, &old), "new");
+    }
+
+    #[test]
+    fn old_tables_that_an_operator_has_put_in_the_place_of_the_new_ones_are_not_deleted() {
+        let machine = tempfile::tempdir().unwrap();
+        let [folder, old, new, spare] = ["postgres", "old", "new", "spare"].map(|name| machine.path().join(name));
+        make_whole_cluster(&folder, "old");
+        let (aside, data) = (begin_trial(&folder, &new).unwrap(), folder.join("data"));
+        make_whole_cluster(&folder, "new");
+        for (from, to) in [(&data, &spare), (&aside, &data), (&spare, &aside)] {
+            fs::rename(from, to).unwrap();
+        }
+        assert_eq!(tables_for(&folder, &old), "old");
+        assert!(aside.exists());
     }
 
     #[test]
