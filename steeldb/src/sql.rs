@@ -75,6 +75,9 @@ const OBJECTS: [&str; 15] = [
 /// The parser recurses once for each element of a list, and must not exhaust the stack.
 const TOKENS_MAX: usize = 2000;
 
+/// At each `/*` the parser reads on to the end of the operator signs that follow it, and then goes back.
+const COMMENT_SIGNS_MAX: usize = 200;
+
 /// They tell how one replica stores a table.
 const SIZES: [&str; 4] = ["pg_table_size", "pg_indexes_size", "pg_relation_size", "pg_total_relation_size"];
 
@@ -193,6 +196,10 @@ fn syntax_error(sql: &str) -> Option<Report> {
 }
 
 fn fits_parser(sql: &str) -> bool {
+    let mut signs = sql.split(|it: char| !"~!@#^&|`?+-*/%<>=".contains(it));
+    if signs.any(|run| run.len() > COMMENT_SIGNS_MAX && run.contains("/*")) {
+        return false;
+    }
     let mut follows_literal = false;
     Tokens::new(sql).enumerate().all(|(count, token)| {
         // The parser may take it for a string of its own, without escapes, and find tokens where we count none.
@@ -367,6 +374,15 @@ mod tests {
         ] {
             assert_eq!(split(&format!(";{one}; commit;")), [one, "commit"]);
         }
+    }
+
+    #[test]
+    fn comments_that_would_cost_the_parser_quadratic_time_are_kept_from_it() {
+        let select = |comments: String| fits_parser(&format!("select {comments} 1"));
+        assert!(!select("/*".repeat(500) + &"*/".repeat(500)));
+        assert!(!select("/**/".repeat(500)));
+        assert!(select("/* ".repeat(500) + &"*/ ".repeat(500)));
+        assert!(select(format!("/{}/ '{}',", "*".repeat(120), "=".repeat(500))));
     }
 
     #[test]
