@@ -85,11 +85,12 @@ const HISTORY_FILE: &str = "history";
 /// The ending of its copy beside the member's folder, which is still there if neither folder is mounted.
 const NOTE_ENDING: &str = "history";
 
-const BEGUN_ANEW: &str = "this replica's folder postgres-MEMBER has tables of another history: it is another group's, \
-                          or the group has begun anew. If a folder is the wrong one or was not mounted, stop all \
-                          replicas and correct that. Otherwise dump the tables as \"Dump one replica\" in steeldb's \
-                          README says: they may be in that folder's data.replaced-N. To go on without them, \
-                          stop the replica and move only that folder away";
+const BEGUN_ANEW: &str = "this replica has run in another history: the group has begun anew, or its folder \
+                          postgres-MEMBER is another group's. If a folder is the wrong one or was not mounted, stop \
+                          all replicas and correct that. If both its folders were empty, it goes by the file \
+                          member-MEMBER.history, and has no tables of that history. Otherwise dump them as \"Dump one \
+                          replica\" in steeldb's README says: they may be in postgres-MEMBER/data.replaced-N. To go on \
+                          without them, stop the replica and move only the folder postgres-MEMBER away";
 
 const SILENT: &str = "its PostgreSQL does not answer; see whether its processes are stopped, or its machine lacks \
                       memory or waits for a disk. If that cannot be mended, kill them, and start this replica again";

@@ -42,7 +42,7 @@ fn replicas_that_have_all_lost_their_folders_serve_no_empty_database(group: &mut
     (1..=4).for_each(|member| group.start_replica(member));
     let mut psql = group.connect();
     psql.send("SELECT 1");
-    let refusal = "steeldb: this replica's folder postgres-MEMBER has tables of another history";
+    let refusal = "steeldb: this replica has run in another history";
     group.await_that("all refuse", || (1..=4).all(|member| group.log(member).contains(refusal)));
     for member in 1..=4 {
         group.await_failure(member);

@@ -74,7 +74,7 @@ fn a_group_whose_inner_folders_are_both_empty_is_not_healthy() {
     // At the second start the folders are no longer empty.
     for _ in 0..2 {
         (1..=4).for_each(|member| group.start_replica(member));
-        let says_so = |member| group.http(member, "/healthz").is_some_and(|it| it.contains("begun anew"));
+        let says_so = |member| group.http(member, "/healthz").is_some_and(|it| it.contains("member-MEMBER.history"));
         group.await_that("all say so", || (1..=4).all(says_so));
         (1..=4).for_each(|member| group.end(member, Signal::SIGTERM));
     }
