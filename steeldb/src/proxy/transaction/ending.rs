@@ -69,8 +69,8 @@ impl Transaction {
                 return Err(Report::new(&outcome.code, "too many large transactions commit at once; try again"));
             }
             _ if outcome.code == Outcome::NEVER_APPLIES => {
-                let hint = "A CHECK may depend on a setting of the session, or a NOT NULL domain may hold a null. The \
-                            replicas log the cause.";
+                let hint = "A CHECK may depend on a setting of the session, a NOT NULL domain may hold a null, or a \
+                            value such as a jsonb may be nested too deeply. The replicas log the cause.";
                 return Err(
                     Report::unsupported("the replicas cannot store these rows; nothing is committed").with_hint(hint)
                 );
