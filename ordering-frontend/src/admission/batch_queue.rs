@@ -122,7 +122,7 @@ impl<I, O> Item<I, O> {
 }
 
 fn unless_it_panics<T>(work: impl FnOnce() -> T) -> Option<T> {
-    catch_unwind(AssertUnwindSafe(work)).inspect_err(|_| tracing::error!("a job panicked")).ok()
+    catch_unwind(AssertUnwindSafe(work)).inspect_err(|_| replica_host::paced!(error!("a job panicked"))).ok()
 }
 
 impl<I, O> Clone for BatchQueue<I, O> {

@@ -70,7 +70,8 @@ impl SessionHost {
             Ok::<_, NotTaken>(Some(request))
         };
         let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
-        let Some(request) = checked.ok_or(NotTaken::Panicked)?? else { return Ok(()) };
+        // A check that has panicked proves nothing against the frontend.
+        let Some(request) = checked.transpose()?.flatten() else { return Ok(()) };
         drop(self.inbox.send_timeout(Event::Request(request.sponsored_by(sender.sponsor)), INBOX_WAIT_MAX).await);
         Ok(())
     }
@@ -117,8 +118,6 @@ pub(super) enum NotTaken {
     OtherClient,
     #[error(transparent)]
     Body(#[from] Objection),
-    #[error("the check panicked")]
-    Panicked,
 }
 
 /// Checks the seal of a request, and that it is the frontend's own.

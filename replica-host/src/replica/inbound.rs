@@ -139,7 +139,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                 tracing::debug!(replica = %from, "a message may hold votes of a member whose key is not known yet");
             }
             Some(Err(reject)) => self.misbehaviour.note(from, &format!("message with a {reject}")),
-            None => self.misbehaviour.note(from, "a message whose check panicked"),
+            // The check has panicked, which the pool has logged. Our own bug proves nothing against the sender.
+            None => {}
         }
     }
 

@@ -353,6 +353,32 @@ async fn the_messages_of_a_member_with_two_vote_keys_are_not_checked() {
     assert_eq!(validator.begun.load(Ordering::SeqCst), 0);
 }
 
+/// Has a bug that [`COSTLY`] requests meet.
+struct Flawed;
+
+impl Validator for Flawed {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        assert!(requests.iter().all(|request| request.value().body != COSTLY), "a bug");
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn a_check_that_panics_blames_nobody_and_gives_the_members_share_back() {
+    let (mut world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
+    world.limits.inflight_frames_max = 4;
+    let mut nodes = world.all().await;
+    let (mut heard, seen) = hear(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), Arc::new(Flawed));
+    let send = |body| nodes[1].mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, body)]).encode());
+    // More than the member has credit or threads.
+    for _ in 0..20 {
+        send(COSTLY);
+    }
+    send(&[1; 1000]);
+    assert_eq!(next_sender(&mut heard).await, 1);
+    assert!(seen.read().is_empty(), "{:?}", seen.read());
+}
+
 #[tokio::test]
 async fn a_panic_of_the_application_is_a_fault() {
     let (world, key) = (World::new(4), FrontendKey::generate().unwrap());

@@ -127,7 +127,8 @@ impl Shared {
         while let Some(job) = self.next() {
             // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                tracing::error!(pool = self.name, "a job panicked");
+                // Whoever has sent the input can send it again.
+                crate::paced!(error!(pool = self.name, "a job panicked"));
             }
         }
     }
