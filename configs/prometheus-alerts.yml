@@ -43,6 +43,16 @@ groups:
           description: >-
             Something needs correcting although the channels may be served, such as checkpoints that do not become
             stable, or a block that is too large to be sent. `status` gives the cause and the remedy.
+      - alert: OrdererPanicked
+        # Not `increase`, which misses a panic before the first scrape.
+        expr: ordering_panics > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has met a bug of its own; orderer status names the place"
+          description: >-
+            The process has survived a panic, and has dropped the work that caused it. Keep the log and report the bug.
+            The alert lasts until a restart.
+          manual: docs/troubleshooting.md#other-symptoms
       - alert: OrdererChannelFailed
         expr: min without (state, reason) (ordering_channel_serving{state="stuck"}) == 0
         for: 30s

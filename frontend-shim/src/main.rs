@@ -14,7 +14,7 @@ use mimalloc::MiMalloc;
 use ordering_node::operations::LogSpec;
 use ordering_node::runtime::block_on;
 use ordering_node::stop_signals::ignore_other_signals;
-use replica_host::log::output;
+use replica_host::log::{output, panics};
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -52,6 +52,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    panics::count();
     let arguments = Arguments::parse();
     let outcome = match (arguments.command, arguments.run.config) {
         (Some(Command::Status { socket }), _) => block_on(print_status(socket)),

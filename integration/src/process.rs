@@ -224,7 +224,7 @@ pub fn assert_no_panic(name: &str, log: &str) {
     }
 }
 
-/// The programs keep the hook of the standard library, which prints these words whether or not the panic is caught.
+/// The programs' hook calls that of the standard library, which prints these words whether or not the panic is caught.
 fn first_panic(log: &str) -> Option<String> {
     let lines: Vec<_> = log.lines().skip_while(|line| !line.contains(" panicked at ")).take(LOG_TAIL_LINES).collect();
     (!lines.is_empty()).then(|| lines.join("\n"))

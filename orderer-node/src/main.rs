@@ -13,7 +13,7 @@ use orderer_node::operations::version;
 use orderer_node::{dev, error_text, programs, recover, verify};
 use ordering_node::runtime::block_on;
 use ordering_node::{commands, migration, procedures};
-use replica_host::log::output;
+use replica_host::log::{output, panics};
 use replica_host::net::descriptors;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
@@ -84,6 +84,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    panics::count();
     // Only `orderer` knows where its settings are.
     let needs_socket = |flag: Arg| if flag.get_id() == "socket" { flag.required(true) } else { flag };
     let matches = Arguments::command().mut_subcommands(|command| command.mut_args(needs_socket)).get_matches();

@@ -5,4 +5,6 @@ pub mod library_pace;
 #[doc(hidden)]
 pub mod output;
 pub mod pace;
+#[doc(hidden)]
+pub mod panics;
 pub mod printable;

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey};
+use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey, panics};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -117,6 +117,7 @@ enum Command {
 /// A statement passes through several tasks that each do little, and on one thread none has to wake another.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
+    panics::count();
     // A misspelt level counts as a target, and alone would silence the log. A level that is given replaces this one.
     let wanted = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
     let filter = wanted.and_then(|it| EnvFilter::try_new(format!("warn,{it}")).ok());

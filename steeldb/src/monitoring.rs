@@ -9,7 +9,7 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
-use replicated_service::{Node, NodeStatus};
+use replicated_service::{Node, NodeStatus, panics};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
@@ -17,6 +17,11 @@ const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 const STARTING: &str =
     "it is starting; if its tables were lost, they are first filled from the other members, so keep those running";
+
+/// The family of the panics, up to its value.
+const PANICS: &str = "# HELP steeldb_panics Times that this process has met a bug and gone on.\n\
+                      # TYPE steeldb_panics counter\n\
+                      steeldb_panics";
 
 /// The log leaves out a trouble that ends within so many looks, as those of a start do.
 const LOOKS_MIN: u32 = 40;
@@ -68,7 +73,8 @@ async fn health(State(shown): State<Shown>) -> (StatusCode, String) {
 }
 
 async fn metrics(State(shown): State<Shown>) -> Result<String, StatusCode> {
-    let metrics = shown.borrow().as_ref().map(NodeStatus::metrics);
+    let panics = panics::so_far().unwrap_or_default().count;
+    let metrics = shown.borrow().as_ref().map(|status| format!("{}{PANICS} {panics}\n", status.metrics()));
     metrics.filter(|_| !is_stopping(&shown)).ok_or(StatusCode::SERVICE_UNAVAILABLE)
 }
 

@@ -17,7 +17,7 @@ use orderer_node::operations::{logging, version};
 use orderer_node::{error_text, recover, verify};
 use ordering_node::runtime::block_on;
 use ordering_node::{commands, migration, procedures};
-use replica_host::log::output;
+use replica_host::log::{output, panics};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 /// Keeps memory use flat in a process that runs for months.
@@ -55,6 +55,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
+    panics::count();
     let command = Arguments::parse().command.unwrap_or(Command::Start);
     // A collector that reads the log in this format would drop any other line.
     let format =

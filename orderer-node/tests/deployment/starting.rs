@@ -177,6 +177,7 @@ async fn starts_and_answers_probes(manifests: Manifests) {
     let administrator = authority.issue("administrator").identity();
     let metrics = get("/metrics").send_tls(operations, &authority, Some(&administrator)).await.unwrap();
     assert!(metrics.status == 200 && metrics.text().contains("fabric_version{"), "{}", metrics.text());
+    assert!(metrics.text().contains("\nordering_panics 0\n"), "{}", metrics.text());
     let absent = get("/livez").send_tls(operations, &authority, Some(&administrator)).await.unwrap();
     assert_eq!(absent.status, 404, "what is no route is told apart");
 

@@ -39,6 +39,16 @@ tests:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples: [{labels: '{alertname="OrdererWarns",instance="ill"}', value: 1}]
+  - name: OrdererPanicked
+    interval: 1m
+    input_series:
+      - {series: 'ordering_panics{instance="well"}', values: 0x30}
+      - {series: 'ordering_panics{instance="restarted"}', values: 0x5 2x5 0x18}
+      - {series: 'ordering_panics{instance="ill"}', values: 1x30}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererPanicked",instance="ill"}', value: 1}]
   - name: OrdererChannelFailed
     interval: 1m
     input_series:

@@ -151,3 +151,16 @@ fn wrong_blocks_in_a_catch_up_show_in_the_metrics_and_the_status_of_a_node_witho
     let lines: Vec<_> = shown.lines().filter(|line| line.contains("catch-up")).collect();
     assert_eq!(lines, ["catch-up from node 3 at c:1: 2 wrong bodies"]);
 }
+
+#[test]
+fn panics_have_a_counter_of_their_own_and_leave_the_other_metrics_as_they_are() {
+    let mut snapshot = well();
+    let sections = &mut snapshot.node.client_side.sections;
+    sections.insert("panics".to_owned(), serde_json::json!({ "count": 3, "first_place": "a.rs:1" }));
+    sections.insert("warning_details".to_owned(), serde_json::json!([{ "subject": "bug", "text": "at a.rs:1" }]));
+    assert!(orderer_node::operations::status::text(&snapshot.node.client_side).contains("WARNING: at a.rs:1"));
+    let mut samples = Exposition::parse(&render(&snapshot)).samples;
+    assert_eq!(samples.remove("ordering_panics"), Some(3.0));
+    // So a program that does not count them does not claim to have had none.
+    assert_eq!(samples, exposed().samples);
+}

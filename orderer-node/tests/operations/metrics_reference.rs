@@ -33,6 +33,7 @@ fn with_every_series() -> Snapshot {
     let mut snapshot = well();
     let node = &mut snapshot.node;
     let sections = [
+        ("panics", json!({"count": 0})),
         ("traces", json!({"exported": 0, "dropped": 0})),
         ("audit", json!([{"log": "others", "written": 0, "lost": 0}])),
         ("service", json!([{"channel": "mychannel", "state": "serving"}])),
@@ -127,6 +128,7 @@ const SECTIONS: [Section; 9] = [
             "logging_",
             "process_",
             "ordering_healthy",
+            "ordering_panics",
             "ordering_ready",
             "ordering_warnings",
             "ordering_stage_",

@@ -24,7 +24,8 @@
 //! | `journal`, `disk`, `pruned` | commits and syncs, free space, and the latest statement of each pruning |
 //! | `frontends` | pushes and faults by node, and certified blocks by channel |
 //! | `readiness`, `warnings`, `certificates` | the content of `/readyz`, the warnings, and the expiry of certificates |
-//! | `warning_details` | each warning with its subject: the node, a group, a channel, a weak policy, or its reach |
+//! | `warning_details` | each warning with its subject: the node, a group, a channel, a weak policy, its reach, or a bug |
+//! | `panics` | how many the process has had, and the place of the first, if the program counts them |
 //! | `token`, `audit`, `traces` | whether the token, the audit log and the export of traces work |
 //! | `stages`, `hashed_bytes` | processor time by stage, and the bytes of envelopes, requests and blocks that were hashed |
 
@@ -47,6 +48,7 @@ use std::sync::Arc;
 use fabric_channel::Consenter;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::process::status::{Counters, StatusReport};
+use replica_host::log::panics;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
 use replica_host::stages::StageReport;
@@ -137,6 +139,10 @@ impl NodeStatus {
         if let Some(hold_up) = self.registrar.hold_up() {
             section(&mut client_side.sections, HOLD_UP, &hold_up);
             warnings.push(Warning::of_node(hold_up));
+        }
+        if let Some(panics) = panics::so_far() {
+            section(&mut client_side.sections, warnings::PANICS, &panics);
+            warnings.extend(warnings::of_panics(&panics));
         }
         warnings::add_to(&mut client_side.sections, &warnings);
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();

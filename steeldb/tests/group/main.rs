@@ -71,6 +71,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
         group.http(1, "/metrics")?.split("\nreplicated_service_decisions ").nth(1)?.lines().next()?.parse::<u64>().ok()
     };
     let before = decisions().unwrap();
+    assert!(group.http(1, "/metrics").unwrap().contains(" counter\nsteeldb_panics 0\n"));
     // Only a checkpoint that a quorum has signed truncates a journal, and busy members may leave out different ones.
     group.await_that("the journals no longer have that commit", || {
         [1, 3, 4].into_iter().all(|member| group.stable_checkpoint(member) > Some(before + 50))

@@ -148,6 +148,8 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
     order_through(&frontend, &orderers).await;
     assert_eq!(fs::metadata(frontend.file("frontend.sock")).unwrap().permissions().mode() & 0o777, 0o600);
 
+    assert!(get(operations, "/metrics").await.text().contains("\nordering_panics 0\n"));
+
     assert_eq!(delete(admin, CHANNEL).await.status, 204);
     assert_eq!(get(operations, "/readyz?all").await.status, 503);
     assert_eq!(join(admin, &config).await.status, 201);

@@ -46,14 +46,20 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.summary("go_gc_duration_seconds", never, [(Sample::new(0), Sample::new(0))]);
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
-    // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others.
+    // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others. The
+    // warning of a bug does not end either, and has an alert of its own.
     let warnings = warnings::all_in(&snapshot.node.client_side)
         .into_iter()
-        .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_) | Subject::Reach(_)));
+        .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_) | Subject::Reach(_) | Subject::Bug));
     families.gauge(
         "ordering_warnings",
-        "Lines of `status` that begin with WARNING, except those of a weak BlockValidation policy, and that peers may not reach the node.",
+        "Lines of `status` that begin with WARNING, except those of a weak BlockValidation policy, of panics, and that peers may not reach the node.",
         [Sample::new(warnings.count())],
+    );
+    families.counter(
+        "ordering_panics",
+        "Times that this process has met a bug of its own and gone on. `status` names the place of the first.",
+        warnings::panics_in(&snapshot.node.client_side).map(|panics| Sample::new(panics.count)),
     );
     let ready = full_readiness(snapshot);
     families.gauge(

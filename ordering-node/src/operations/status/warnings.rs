@@ -6,6 +6,7 @@ use std::time::Duration;
 use fabric_proto::ChannelId;
 use mod_smart::ReplicaId;
 use ordering_frontend::process::status::StatusReport;
+use replica_host::log::panics::Panics;
 use replica_host::net::listener::ListenerHandle;
 use serde::Deserialize as _;
 
@@ -86,6 +87,21 @@ pub(super) fn of_backlogs(hosted: &HostedGroup) -> Vec<Warning> {
     full.chain(unkept).chain(stuck).map(warning).collect()
 }
 
+/// `None` if the program does not count them.
+pub(crate) fn panics_in(report: &StatusReport) -> Option<Panics> {
+    Panics::deserialize(report.sections.get(PANICS)?).ok()
+}
+
+pub(super) fn of_panics(panics: &Panics) -> Option<Warning> {
+    let text = format!(
+        "this process has met a bug of its own at {}, and has gone on (panics since its start: {}). Keep the log and \
+         report it (docs/troubleshooting.md#other-symptoms)",
+        panics.first_place.as_ref()?,
+        panics.count
+    );
+    Some(Warning { subject: Subject::Bug, text })
+}
+
 fn doubled_nodes(hosted: &HostedGroup) -> Vec<String> {
     let line = |(replica, sign): (ReplicaId, String)| {
         let id = hosted.group.sessions.group.consenter(replica)?.id;
@@ -122,6 +138,7 @@ const FAILURES_MIN: u64 = 3;
 /// Longer than the two minutes that gRPC clients wait at most before they try again.
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
+pub(super) const PANICS: &str = "panics";
 const LINES: &str = "warnings";
 const DETAILS: &str = "warning_details";
 

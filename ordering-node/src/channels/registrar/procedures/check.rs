@@ -108,11 +108,14 @@ impl CheckArgs {
     }
 }
 
-/// What may keep peers and applications away, but may also be meant.
+/// What may keep peers and applications away, but may also be meant or do no harm.
 fn doubts(node: &Resolved, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
     let is_ours = |channel: &String| channel == config.channel_id().as_str();
     let warnings = warnings::all_in(report).into_iter();
-    let warnings = warnings.filter(|it| matches!(&it.subject, Subject::Reach(channel) if channel.iter().all(is_ours)));
+    let warnings = warnings.filter(|it| match &it.subject {
+        Subject::Reach(channel) => channel.iter().all(is_ours),
+        subject => *subject == Subject::Bug,
+    });
     let (taken, allowed) = (node.grpc.max_recv_message_size, config.batch_size().absolute_max_bytes);
     let is_short = node.embedded_frontend && taken < MESSAGE_BYTES_MAX.min(allowed as usize);
     let short = is_short.then(|| {
@@ -151,7 +154,7 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
             groups.iter().any(|it| it.group.starts_with(digits.as_str())).then(|| warning.to_string())
         }
         Subject::Channel(name) | Subject::WeakPolicy(name) => (name == id.as_str()).then(|| warning.text.clone()),
-        Subject::Reach(_) | Subject::SetAside => None,
+        Subject::Reach(_) | Subject::SetAside | Subject::Bug => None,
     });
     let away = groups.iter().flat_map(|it| &it.members).filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));

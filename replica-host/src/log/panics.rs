@@ -1,0 +1,89 @@
+//! Counts the panics of the process, most of which it survives.
+//!
+//! They are caught in many places, and the runtime swallows those of detached tasks, so only a hook sees them all. The
+//! hook belongs to the whole process: a program calls [`count`], and a library never does.
+
+use std::collections::BTreeMap;
+use std::panic::{set_hook, take_hook};
+use std::sync::{Mutex, MutexGuard, Once, PoisonError};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+
+/// The panics so far.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Panics {
+    /// Caught or not.
+    pub count: u64,
+    /// File and line of the first. Its message is not kept, because it may quote what a client has sent.
+    pub first_place: Option<String>,
+}
+
+/// Counts every panic from now on. The hook that was set before still prints them, but each place only once in ten
+/// seconds: whoever has found an input that panics could otherwise flood the log.
+pub fn count() {
+    HOOKED.call_once(|| {
+        let print = take_hook();
+        set_hook(Box::new(move |info| {
+            let place = info.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
+            // The lock is free again before the printing, which waits if nobody reads the standard error.
+            let is_due = tally().note(place, Instant::now());
+            if is_due {
+                print(info);
+            }
+        }));
+    });
+}
+
+/// `None` if the program does not [`count`] them.
+#[must_use]
+pub fn so_far() -> Option<Panics> {
+    HOOKED.is_completed().then(|| tally().panics.clone())
+}
+
+struct Tally {
+    panics: Panics,
+    /// When each place was last printed. The program's source bounds their number.
+    printed: BTreeMap<String, Instant>,
+}
+
+impl Tally {
+    const fn new() -> Self {
+        Self { panics: Panics { count: 0, first_place: None }, printed: BTreeMap::new() }
+    }
+
+    /// Is it to be printed? This must not panic, because a panic in a hook aborts the process.
+    fn note(&mut self, place: String, now: Instant) -> bool {
+        self.panics.count = self.panics.count.saturating_add(1);
+        self.panics.first_place.get_or_insert_with(|| place.clone());
+        let is_due = self.printed.get(&place).is_none_or(|last| now.saturating_duration_since(*last) >= PRINT_INTERVAL);
+        if is_due {
+            self.printed.insert(place, now);
+        }
+        is_due
+    }
+}
+
+fn tally() -> MutexGuard<'static, Tally> {
+    static TALLY: Mutex<Tally> = Mutex::new(Tally::new());
+    TALLY.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+static HOOKED: Once = Once::new();
+
+const PRINT_INTERVAL: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_at_one_place_is_counted_whole_printed_once_per_interval_and_hides_no_other() {
+        let (mut tally, start) = (Tally::new(), Instant::now());
+        let mut note = |place: &str, seconds| tally.note(place.to_owned(), start + Duration::from_secs(seconds));
+        let printed: Vec<u64> = (0..25).filter(|seconds| note("b.rs:7", *seconds)).collect();
+        assert_eq!(printed, [0, 10, 20]);
+        assert!(note("a.rs:1", 25));
+        assert_eq!(tally.panics, Panics { count: 26, first_place: Some("b.rs:7".to_owned()) });
+    }
+}
