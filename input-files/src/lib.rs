@@ -6,6 +6,8 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
+#[doc(hidden)]
+pub mod console;
 pub mod credentials;
 mod der;
 mod file;

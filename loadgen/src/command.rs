@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use input_files::console::{print, progress};
+
 use super::args::{Cli, Command, CommandLine, LoadgenArgs};
 use super::limits::COOL_DOWN_MAX;
 use super::metrics::timeline::csv;
@@ -39,14 +41,14 @@ pub async fn run(args: &LoadgenArgs) -> anyhow::Result<Report> {
 async fn run_one(args: &LoadgenArgs, cool_down_max: Duration) -> anyhow::Result<Report> {
     check_paths(&[&args.json, &args.csv])?;
     let report = Load::prepare(args).await?.run(cool_down_max).await?;
-    print!("{report}");
+    print(&report)?;
     if let Some(file) = &args.json {
         write_json(&report, file)?;
     }
     if let Some(file) = &args.csv {
         write_text(&csv(&report.timeline), file)?;
     }
-    println!("{}", report.last_line());
+    print(format!("{}\n", report.last_line()))?;
     Ok(report)
 }
 
@@ -61,14 +63,14 @@ pub async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
     check_paths(&[&args.json])?;
     let mut reports = Vec::new();
     for &rate in &args.rates {
-        eprintln!("loadgen: {rate} envelopes/s");
+        progress(format!("loadgen: {rate} envelopes/s"));
         let step = LoadgenArgs { rate: Some(rate), rates: Vec::new(), ..args.clone() };
         reports.push(Load::prepare(&step).await?.run(COOL_DOWN_MAX).await?);
     }
     if let Some(first) = reports.first() {
-        print!("{}", first.conditions);
+        print(&first.conditions)?;
     }
-    print!("{}", table_of_rates(&reports));
+    print(table_of_rates(&reports))?;
     if let Some(file) = &args.json {
         write_json(&reports, file)?;
     }

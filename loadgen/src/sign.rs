@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use fabric_proto::ChannelId;
+use input_files::console::print;
 use orderer_node::client::EnvelopeFactory;
 use orderer_node::dev::NetworkFile;
 
@@ -29,7 +30,7 @@ pub fn sign(args: &SignArgs) -> anyhow::Result<()> {
     });
     let written = replay::write(&args.out, &channel, envelopes)?;
     bar.finish_and_clear();
-    println!("{written} envelopes of channel {channel} in {}", args.out.display());
+    print(format!("{written} envelopes of channel {channel} in {}\n", args.out.display()))?;
     Ok(())
 }
 

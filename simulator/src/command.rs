@@ -4,6 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, Subcommand};
+use input_files::console::{print, progress};
 
 use crate::campaign::{Campaign, Summary};
 use crate::scenarios::Scenario;
@@ -86,9 +87,9 @@ pub fn main() -> ExitCode {
     let result = match (&args.command, &args.scenario, args.seed) {
         (Some(Command::Mutants(arguments)), ..) => mutants::command::run(arguments),
         (None, Some(name), _) => scenarios(name),
-        (None, None, _) if args.lives => Ok(series(&args, lives::WORLDS)),
-        (None, None, _) if args.other_groups => Ok(series(&args, endurance::OTHER_GROUPS)),
-        (None, None, _) if args.endurance => Ok(series(&args, endurance::WORLDS)),
+        (None, None, _) if args.lives => series(&args, lives::WORLDS),
+        (None, None, _) if args.other_groups => series(&args, endurance::OTHER_GROUPS),
+        (None, None, _) if args.endurance => series(&args, endurance::WORLDS),
         (None, None, Some(seed)) => one(&args, seed),
         (None, None, None) => many(&args),
     };
@@ -96,7 +97,7 @@ pub fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("sim: {error:#}");
+            progress(format!("sim: {error:#}"));
             ExitCode::from(2)
         }
     }
@@ -108,25 +109,27 @@ fn one(args: &Args, seed: u64) -> anyhow::Result<bool> {
     let (begun, outcome) = (Instant::now(), run(&options)?);
     let elapsed = begun.elapsed();
     for line in outcome.story {
-        println!("{line}");
+        print(format!("{line}\n"))?;
     }
     let summary = Summary { seeds: 1, counts: outcome.counts, elapsed, ..Summary::default() };
-    println!("hash {:016x}\n{}", outcome.hash, summary.report());
+    print(format!("hash {:016x}\n{}\n", outcome.hash, summary.report()))?;
     if let Some(violation) = &outcome.violation {
-        println!("FAILED {}: {}", violation.property, violation.what);
+        print(format!("FAILED {}: {}\n", violation.property, violation.what))?;
     }
     Ok(outcome.violation.is_none())
 }
 
-fn series(args: &Args, worlds: Worlds) -> bool {
+fn series(args: &Args, worlds: Worlds) -> anyhow::Result<bool> {
     if let Some(seed) = args.seed.filter(|_| args.trace) {
         let story = (worlds.run)(seed, true).story;
-        story[story.len().saturating_sub(args.lines)..].iter().for_each(|line| println!("{line}"));
+        for line in &story[story.len().saturating_sub(args.lines)..] {
+            print(format!("{line}\n"))?;
+        }
     }
     let (from, count) = args.seed.map_or((args.from, args.seeds), |seed| (seed, 1));
     let summary = worlds.series(from..from.saturating_add(count), args.jobs, args.failures, !args.once);
-    println!("{}", summary.report());
-    summary.failures.is_empty()
+    print(format!("{}\n", summary.report()))?;
+    Ok(summary.failures.is_empty())
 }
 
 fn options(args: &Args) -> Options {
@@ -148,25 +151,25 @@ fn many(args: &Args) -> anyhow::Result<bool> {
     let mut told = 0;
     let summary = campaign.run(|so_far| {
         for (seed, failure) in &so_far.failures[told..] {
-            eprintln!("seed {seed} FAILED {failure}");
+            progress(format!("seed {seed} FAILED {failure}"));
         }
         told = so_far.failures.len();
-        eprintln!(
+        progress(format!(
             "{} seeds, {} failures, {:.0} decisions and {:.1} faults per seed, {:.1} seeds/s",
             so_far.seeds,
             so_far.failures.len(),
             so_far.mean(so_far.counts.decisions),
             so_far.mean(so_far.counts.faults_total()),
             so_far.seeds as f64 / so_far.elapsed.as_secs_f64().max(0.001)
-        );
+        ));
     })?;
-    println!("{}", summary.report());
+    print(format!("{}\n", summary.report()))?;
     for (seed, failure) in &summary.failures {
-        println!("seed {seed} FAILED {failure}\n  {}", campaign.replay(*seed));
+        print(format!("seed {seed} FAILED {failure}\n  {}\n", campaign.replay(*seed)))?;
     }
     let averages = summary.check_averages();
     if let Err(low) = &averages {
-        println!("not worth counting: {low}");
+        print(format!("not worth counting: {low}\n"))?;
     }
     Ok(summary.failures.is_empty() && (averages.is_ok() || !args.averages))
 }
@@ -175,7 +178,7 @@ fn many(args: &Args) -> anyhow::Result<bool> {
 fn scenarios(name: &str) -> anyhow::Result<bool> {
     if name == "list" {
         for scenario in Scenario::all() {
-            println!("{:<20} {}", scenario.name, scenario.about);
+            print(format!("{:<20} {}\n", scenario.name, scenario.about))?;
         }
         return Ok(true);
     }
@@ -183,15 +186,15 @@ fn scenarios(name: &str) -> anyhow::Result<bool> {
     anyhow::ensure!(!chosen.is_empty(), "no scenario is called {name}; `--scenario list` names them");
     let mut is_well = true;
     for scenario in chosen {
-        println!("{}: {}", scenario.name, scenario.about);
+        print(format!("{}: {}\n", scenario.name, scenario.about))?;
         let (begun, report) = (Instant::now(), scenario.run()?);
         for (figure, value) in &report.figures {
-            println!("  {figure}: {value}");
+            print(format!("  {figure}: {value}\n"))?;
         }
         for failure in &report.failures {
-            println!("  FAILED {failure}");
+            print(format!("  FAILED {failure}\n"))?;
         }
-        println!("  ({:.1} s)", begun.elapsed().as_secs_f64());
+        print(format!("  ({:.1} s)\n", begun.elapsed().as_secs_f64()))?;
         is_well &= report.failures.is_empty();
     }
     Ok(is_well)

@@ -31,6 +31,7 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
+use input_files::console::progress;
 
 pub use mutant::{Mutant, Replacement};
 pub use tree::Tree;
@@ -133,7 +134,9 @@ fn run_test(tree: &Tree, arguments: &[String]) -> anyhow::Result<Verdict> {
     }
     let text = String::from_utf8_lossy(&output.stdout);
     // A test with real processes can fail for another reason than the mutant, so the table must show the reason.
-    text.lines().skip_while(|line| !line.contains("panicked at")).take(3).for_each(|line| eprintln!("{line:.300}"));
+    for line in text.lines().skip_while(|line| !line.contains("panicked at")).take(3) {
+        progress(format!("{line:.300}"));
+    }
     let failed = text.lines().find_map(failed_test).unwrap_or("the test program itself stopped");
     Ok(Verdict::KilledByTest { test: failed.to_owned(), took })
 }
@@ -149,7 +152,7 @@ fn build<'a>(tree: &Tree, arguments: impl IntoIterator<Item = &'a str>) -> anyho
     let mut output = cargo(tree, arguments.iter().copied())?;
     // Among a hundred builds, rustc may trip over its own cache.
     if String::from_utf8_lossy(&output.stderr).contains("incremental compilation error") {
-        eprintln!("the compiler has failed on its incremental cache, so that is made anew");
+        progress("the compiler has failed on its incremental cache, so that is made anew");
         std::fs::remove_dir_all(target(tree).join("debug/incremental"))
             .context("cannot delete the compiler's cache")?;
         output = cargo(tree, arguments)?;

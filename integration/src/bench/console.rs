@@ -1,26 +1,12 @@
 //! Console output of `bench`.
 
 use std::collections::BTreeSet;
-use std::fmt::{Display, Write as _};
-use std::io::{self, ErrorKind};
+use std::fmt::Write as _;
 
-use anyhow::Context as _;
+pub(super) use input_files::console::{print, progress};
 
 use super::numbers::Spread;
 use super::table::{Row, TargetsTable};
-
-/// Prints a result. A reader that closes the pipe early is no error, so the files of a long run are still written.
-pub(super) fn print(text: impl Display) -> anyhow::Result<()> {
-    match io::Write::write_fmt(&mut io::stdout(), format_args!("{text}")) {
-        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
-        written => written.context("the standard output cannot be written"),
-    }
-}
-
-/// Prints a line on the standard error. A measurement goes on without it.
-pub(super) fn progress(line: impl Display) {
-    let _ = io::Write::write_fmt(&mut io::stderr(), format_args!("{line}\n"));
-}
 
 /// The table as text: a line for each row, and below it what it was measured under.
 pub(super) fn targets(table: &TargetsTable) -> String {

@@ -1,10 +1,10 @@
 //! `bench`: measures an ordering service that it starts itself. See [`integration::bench`].
 #![forbid(unsafe_code)]
 
-use std::io::Write as _;
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use input_files::console::progress;
 use integration::bench::{self, BenchArgs};
 use mimalloc::MiMalloc;
 
@@ -25,7 +25,7 @@ async fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            let _ = writeln!(std::io::stderr(), "bench: {error:#}");
+            progress(format!("bench: {error:#}"));
             ExitCode::from(2)
         }
     }

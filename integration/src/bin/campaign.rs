@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use anyhow::bail;
 use clap::Parser as _;
+use input_files::console::{print, progress};
 use integration::campaign::CampaignArgs;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -20,14 +21,11 @@ async fn main() -> ExitCode {
         outcome = args.run() => outcome,
         signal = stop_signal() => signal.and_then(|()| bail!("interrupted")),
     };
-    match outcome {
-        Ok(figures) => {
-            print!("{figures}");
-            println!("passed in {:.0} s", since.elapsed().as_secs_f64());
-            ExitCode::SUCCESS
-        }
+    let seconds = since.elapsed().as_secs_f64();
+    match outcome.and_then(|figures| Ok(print(format!("{figures}passed in {seconds:.0} s\n"))?)) {
+        Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            eprintln!("campaign: {error:#}");
+            progress(format!("campaign: {error:#}"));
             ExitCode::FAILURE
         }
     }

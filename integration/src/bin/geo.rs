@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use input_files::console::progress;
 use integration::geo::args::GeoArgs;
 use integration::geo::command::run;
 
@@ -13,7 +14,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            eprintln!("geo: {error:#}");
+            progress(format!("geo: {error:#}"));
             ExitCode::from(2)
         }
     }

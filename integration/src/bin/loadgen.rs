@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use input_files::console::progress;
 use integration::loadgen::CommandLine;
 use mimalloc::MiMalloc;
 
@@ -17,7 +18,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 async fn main() -> ExitCode {
     let failures = CommandLine::parse().run().await.unwrap_or_else(|error| vec![format!("{error:#}")]);
     for failure in &failures {
-        eprintln!("loadgen: {failure}");
+        progress(format!("loadgen: {failure}"));
     }
     if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

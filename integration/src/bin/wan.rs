@@ -4,6 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
+use input_files::console::progress;
 use integration::wan::{self, WanArgs};
 
 /// Exits with 1 when something is not as it should be, with 2 when the arguments make no sense or nothing can be said.
@@ -19,12 +20,12 @@ async fn main() -> ExitCode {
         Ok(failures) if failures.is_empty() => ExitCode::SUCCESS,
         Ok(failures) => {
             for failure in failures {
-                eprintln!("wan: {failure}");
+                progress(format!("wan: {failure}"));
             }
             ExitCode::FAILURE
         }
         Err(error) => {
-            eprintln!("wan: {error:#}");
+            progress(format!("wan: {error:#}"));
             ExitCode::from(2)
         }
     }

@@ -2,6 +2,7 @@
 
 use anyhow::Context as _;
 use clap::Parser as _;
+use input_files::console::print;
 use serde_json::json;
 
 use super::args::{GeoArgs, GeoCommand, PlanArgs};
@@ -26,8 +27,8 @@ pub fn run(args: &GeoArgs) -> anyhow::Result<bool> {
         GeoCommand::Leader => named("leader", &conditions)?,
         GeoCommand::Wheat => named("wheat", &conditions)?,
         GeoCommand::Ordering => named("ordering", &conditions)?,
-        GeoCommand::Plan(plan_args) => show(plan(&conditions, plan_args)?, Vec::new()),
-        GeoCommand::Measure(measure_args) => show(measure(&conditions, measure_args)?, Vec::new()),
+        GeoCommand::Plan(plan_args) => show(plan(&conditions, plan_args)?, Vec::new())?,
+        GeoCommand::Measure(measure_args) => show(measure(&conditions, measure_args)?, Vec::new())?,
         GeoCommand::All => all(&conditions)?,
     };
     if let Some(path) = &args.html {
@@ -44,7 +45,7 @@ pub fn run(args: &GeoArgs) -> anyhow::Result<bool> {
 fn named(name: &str, conditions: &Conditions) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for experiment in experiments::ALL.iter().filter(|known| known.name == name) {
-        findings = show((experiment.run)(conditions)?, findings);
+        findings = show((experiment.run)(conditions)?, findings)?;
     }
     Ok(findings)
 }
@@ -53,17 +54,17 @@ fn all(conditions: &Conditions) -> anyhow::Result<Vec<Finding>> {
     let mut findings = Vec::new();
     for experiment in experiments::ALL {
         let finding = (experiment.run)(conditions).with_context(|| experiment.name)?;
-        findings = show(finding, findings);
+        findings = show(finding, findings)?;
     }
     let GeoCommand::Plan(plan_args) = GeoArgs::try_parse_from(["geo", "plan"])?.command else { return Ok(findings) };
     let plan_args: PlanArgs = plan_args;
-    Ok(show(plan(conditions, &plan_args)?, findings))
+    show(plan(conditions, &plan_args)?, findings)
 }
 
-fn show(finding: Finding, mut findings: Vec<Finding>) -> Vec<Finding> {
-    println!("{}", finding.console());
+fn show(finding: Finding, mut findings: Vec<Finding>) -> anyhow::Result<Vec<Finding>> {
+    print(format!("{}\n", finding.console()))?;
     findings.push(finding);
-    findings
+    Ok(findings)
 }
 
 /// A page of findings.

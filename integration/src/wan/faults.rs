@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
+use input_files::console::{print, progress};
 
 use super::args::FaultsArgs;
 use super::layout::Layout;
@@ -53,7 +54,7 @@ pub(super) async fn run(args: &FaultsArgs) -> anyhow::Result<Vec<String>> {
         audit.check_watch(watch).context("what a client was given")?;
     }
     let outcome = judge(args, &network.description, (&clients, &reports), (done, leaders, &audit));
-    print!("{}", page::text(&outcome));
+    print(page::text(&outcome))?;
     if let Some(file) = &args.html {
         write_text(&page::page(&outcome).render(), file)?;
     }
@@ -160,7 +161,7 @@ impl Course<'_> {
             rejoined_s: rejoined.map(|it| it.as_secs_f64()),
             leader: self.network.site(reign.leader as NodeId + 1),
         };
-        eprintln!("{what}: {:.2} s without a block at most, {} leads", fault.outage_s, fault.leader);
+        progress(format!("{what}: {:.2} s without a block at most, {} leads", fault.outage_s, fault.leader));
         self.done.push((wall, fault));
         Ok(())
     }

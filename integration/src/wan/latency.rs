@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::try_join_all;
+use input_files::console::{print, progress};
 
 use super::args::LatencyArgs;
 use super::layout::Layout;
@@ -31,13 +32,13 @@ pub(super) async fn run(args: &LatencyArgs) -> anyhow::Result<Vec<String>> {
     let mut failures = Vec::new();
     let mut setting = String::new();
     for number in 1..=args.runs {
-        eprintln!("run {number} of {}", args.runs);
+        progress(format!("run {number} of {}", args.runs));
         let (description, sites) = measure(args, &layout, &laboratory, &mut failures).await?;
         setting = description;
         runs.push(sites);
     }
     let outcome = LatencyOutcome { conditions: describe(args, &setting), sites: middle(runs) };
-    print!("{}", table(&outcome));
+    print(table(&outcome))?;
     failures.extend(outcome.sites.iter().filter_map(|site| judge(site, args.within)));
     if let Some(file) = &args.json {
         write_json(&outcome, file)?;
@@ -94,7 +95,7 @@ async fn measure(
         let report = plan.start(client, network.folder())?.finish().await?;
         let after = network.reign(&ids).await?;
         judged(client, &report, (before, after))?;
-        eprintln!("{}: p50 {:.1} ms", client.site, report.latency.p50_ms);
+        progress(format!("{}: p50 {:.1} ms", client.site, report.latency.p50_ms));
     }
     Ok((network.description.clone(), sites))
 }

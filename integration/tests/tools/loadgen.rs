@@ -94,6 +94,20 @@ async fn gateways_need_a_quorum_or_any_one_orderer() {
     }
 }
 
+#[test]
+fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
+    let folder = tempfile::tempdir().unwrap();
+    for (msp, code) in [(material::user_msp(), 0), (folder.path().join("absent"), 1)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_loadgen"));
+        command.args(["sign", "-n", "1", "--channel", CHANNEL, "--msp-id", material::PEER_MSP_ID]);
+        command.arg("--msp-dir").arg(&msp).arg("--out").arg(folder.path().join("signed"));
+        command.stdout(writer.try_clone().unwrap()).stderr(writer);
+        assert_eq!(command.status().unwrap().code(), Some(code), "{}", msp.display());
+    }
+}
+
 /// The load is spread evenly.
 fn assert_both_channels(report: &Report) {
     let names: Vec<_> = report.channels.iter().map(|channel| channel.channel.as_str()).collect();

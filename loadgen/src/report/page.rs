@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use input_files::console::print;
 use report_pages::{Axis, BarPart, Chart, Mark, Page, Part, Section, Series, StackedBars, Table};
 
 use super::{ProcessCost, Report};
@@ -31,7 +32,7 @@ pub fn render_report(args: &ReportArgs) -> anyhow::Result<()> {
     let is_measurement = args.out.is_file() && read(&args.out).is_ok();
     ensure!(!is_measurement, "{} holds the figures of a load; name another file with --out", args.out.display());
     write_text(&page(&runs).render(), &args.out)?;
-    println!("{} loads in {}", runs.len(), args.out.display());
+    print(format!("{} loads in {}\n", runs.len(), args.out.display()))?;
     Ok(())
 }
 

@@ -1,6 +1,7 @@
 //! The command that puts the known mistakes back one by one, in a copy of the tree.
 
 use clap::Parser;
+use input_files::console::{print, progress};
 
 use crate::mutants::{self, Budget, Tree, Verdict};
 
@@ -37,24 +38,29 @@ pub fn run(arguments: &Arguments) -> anyhow::Result<bool> {
     }
     for mutant in chosen {
         if arguments.list {
-            println!("{}: {}", mutant.name, mutant.prose);
+            print(format!("{}: {}\n", mutant.name, mutant.prose))?;
             continue;
         }
         match mutants::run(&tree, &mutant, budget)? {
             Verdict::Killed { seeds, why, took } => {
-                println!("| {} | killed | {seeds} seeds, {:.1} s | {why} |", mutant.name, took.as_secs_f64());
+                print(format!("| {} | killed | {seeds} seeds, {:.1} s | {why} |\n", mutant.name, took.as_secs_f64()))?;
             }
             Verdict::KilledByTest { test, took } => {
-                println!("| {} | killed | {:.1} s | test `{test}` |", mutant.name, took.as_secs_f64());
+                print(format!("| {} | killed | {:.1} s | test `{test}` |\n", mutant.name, took.as_secs_f64()))?;
             }
             Verdict::Alive { took } => {
                 alive += 1;
-                println!("| {} | ALIVE | {} seeds, {:.1} s | |", mutant.name, budget.seeds, took.as_secs_f64());
+                print(format!(
+                    "| {} | ALIVE | {} seeds, {:.1} s | |\n",
+                    mutant.name,
+                    budget.seeds,
+                    took.as_secs_f64()
+                ))?;
             }
         }
     }
     if alive > 0 {
-        eprintln!("{alive} mutants are alive");
+        progress(format!("{alive} mutants are alive"));
     }
     Ok(alive == 0)
 }

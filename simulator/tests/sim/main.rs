@@ -168,3 +168,14 @@ fn a_single_seed_reports_the_time_that_it_took() {
     // That is the rate of a time of zero. No world ends within a millisecond.
     assert!(report.contains(" per second)") && !report.contains("(1000.0 per second)"), "{report}");
 }
+
+#[test]
+fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
+    for (arguments, code) in [("--scenario list", 0), ("mutants --list", 0), ("--scenario unknown", 2)] {
+        let (reader, writer) = std::io::pipe().unwrap();
+        drop(reader);
+        let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_simulator"));
+        command.args(arguments.split(' ')).stdout(writer.try_clone().unwrap()).stderr(writer);
+        assert_eq!(command.status().unwrap().code(), Some(code), "{arguments}");
+    }
+}
