@@ -10,10 +10,23 @@ use replica_host::disk::presence;
 /// # Errors
 /// `dir` lies in something of the node's, or is reached through it. The caller adds the remedy.
 pub(crate) fn check_not_owned(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    check_outside(dir, data_dir, &OWNED)
+}
+
+/// The same for a released option, which must go on working wherever it is safe: only what the node deletes is refused.
+pub(crate) fn check_not_deleted(dir: &Path, data_dir: &Path) -> anyhow::Result<()> {
+    // A user may work in a folder without the right to walk there from the root.
+    if resolve(&std::path::absolute(dir)?).is_err() {
+        return Ok(());
+    }
+    check_outside(dir, data_dir, &DELETED)
+}
+
+fn check_outside(dir: &Path, data_dir: &Path, names: &[&str]) -> anyhow::Result<()> {
     let (absolute, data_dir) = (std::path::absolute(dir)?, std::path::absolute(data_dir)?);
     // A link that leads out again would go with the folder that holds it.
     let passed = absolute.ancestors().map(resolve).collect::<anyhow::Result<Vec<_>>>()?;
-    for owned in OWNED.map(|name| data_dir.join(name)) {
+    for owned in names.iter().map(|name| data_dir.join(name)) {
         ensure!(
             !resolve(&owned).is_ok_and(|owned| passed.iter().any(|place| place.starts_with(&owned))),
             "{} leads into {}, which belongs to the node and may be renamed or deleted",
@@ -31,6 +44,9 @@ pub(crate) fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
     ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
     Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
 }
+
+/// A start empties `removed`, a restore deletes `restoring`, and a folder in `ledger` goes with the channel of its name.
+const DELETED: [&str; 3] = ["ledger", "removed", "restoring"];
 
 /// The names in the data folder that the node or its commands use (docs/backup-and-recovery.md#the-data-folder).
 const OWNED: [&str; 21] = [

@@ -298,6 +298,25 @@ async fn a_command_neither_works_without_a_volume_nor_hides_that_from_the_next_s
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_operators_folder_may_lie_in_the_data_folder_but_not_in_what_the_node_deletes() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.genesis = orderers.bft_genesis(&[1]);
+    orderers.start_and_join(&[1]).await;
+    orderers.order(1, 1).await;
+    orderers.kill(1);
+    let place = |name: &str| orderers.data(1).join(name);
+    let gather = |name: &str| orderers.command(1, &["recover", "gather", "--folder", place(name).to_str().unwrap()]);
+    for name in ["removed/x", "restoring/x", &format!("ledger/{CHANNEL}/x")] {
+        let said = gather(name).unwrap_err();
+        assert!(said.contains("name another folder with --folder"), "{said}");
+        assert!(!place(name).exists(), "{name}");
+    }
+    for name in ["recovery", "archive/recovery", "set-aside/recovery"] {
+        gather(name).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn no_command_joins_the_configured_genesis_block_of_a_removed_channel() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.bft_genesis(&[1]);

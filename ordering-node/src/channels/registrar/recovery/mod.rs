@@ -46,6 +46,7 @@ use super::stopped::{LoadedKeys, is_left_to_start, lock, lock_if_used, read_join
 use super::store::JoinStore;
 use crate::config::Resolved;
 use crate::node::folders;
+use crate::node::owned::check_not_deleted;
 
 /// A step of the procedure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -130,6 +131,7 @@ impl Request {
 impl StoppedNode {
     /// Checks and locks the data folder, and loads the keys.
     pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
+        check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
         let locked = lock_if_used(&config.data_dir)?;
         folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
         let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;
