@@ -136,7 +136,7 @@ fn writing_resumes_after_any_last_file_and_reading_begins_at_any_block() {
         writer.finish().unwrap();
         next
     };
-    assert_eq!([2, 8].map(write_below), [0, 0]);
+    assert_eq!([2, 8].map(write_below), [0, 2]);
     fs::write(block_file(dir.path(), 2), [0; 50]).unwrap();
     assert_eq!(write_below(13), 6);
     assert_eq!(fs::read(block_file(dir.path(), 4)).unwrap(), stored(&block(12)));

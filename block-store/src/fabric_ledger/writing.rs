@@ -11,7 +11,7 @@ use replica_host::disk::presence;
 use super::{BlockFile, FabricLedgerError, block_file};
 
 /// Writes the folder of one chain. A file is durable before the next one begins. One that is there already stays until
-/// its replacement is complete in memory, because it may hold the only copy of a block.
+/// its replacement is durable, because it may hold the only copy of a block.
 #[derive(Debug)]
 pub struct FabricChainWriter {
     dir: PathBuf,
@@ -28,37 +28,39 @@ impl FabricChainWriter {
         Ok(Self { dir: dir.to_owned(), number: 0, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX })
     }
 
-    /// Reads the files that are there, to begin with the first that fails, or else with the last, which has room left.
-    /// `follows` judges each block, given the one before it. Returns the newest block that stays, and the file that failed.
+    /// Reads the files that are there, to go on before the first block that fails, or else at their end. `follows`
+    /// judges each block, given the one before it. Returns the newest block that stays, and the file that failed.
     pub fn resume(
         &mut self,
         mut follows: impl FnMut(Option<&Block>, &Block) -> bool,
     ) -> Result<(Option<Block>, Option<PathBuf>), FabricLedgerError> {
         let Some(last) = file_numbers(&self.dir)?.pop() else { return Ok((None, None)) };
         let mut newest = None;
-        while let Some(end) = self.read_through(newest.clone(), &mut follows) {
+        while self.read_through(&mut newest, &mut follows).is_some() {
             if self.number == last {
                 return Ok((newest, None));
             }
-            newest = Some(end);
+            self.waiting.clear();
             self.number += 1;
         }
         Ok((newest, Some(block_file(&self.dir, self.number))))
     }
 
-    /// The last block of the present file. None if that is missing, empty, unreadable or torn, or a block does not follow.
+    /// Takes the blocks of the present file for as long as they follow. None if one does not, or the file is missing,
+    /// empty, unreadable or torn.
     fn read_through(
-        &self,
-        mut before: Option<Block>,
+        &mut self,
+        newest: &mut Option<Block>,
         follows: &mut impl FnMut(Option<&Block>, &Block) -> bool,
-    ) -> Option<Block> {
+    ) -> Option<()> {
         let mut file = BlockFile::open(&self.dir, self.number).ok()??;
         loop {
-            let block = file.next_block().ok()?.filter(|block| follows(before.as_ref(), block))?;
+            let block = file.next_block().ok()?.filter(|block| follows(newest.as_ref(), block))?;
+            put_slice(&mut self.waiting, &serialise(&block));
+            *newest = Some(block);
             if file.offset == file.len {
-                return Some(block);
+                return Some(());
             }
-            before = Some(block);
         }
     }
 
@@ -98,13 +100,14 @@ impl FabricChainWriter {
         if self.waiting.is_empty() {
             return Ok(());
         }
-        let path = block_file(&self.dir, self.number);
+        let (path, draft) = (block_file(&self.dir, self.number), self.dir.join(DRAFT));
         let write = || -> io::Result<()> {
             // An earlier file may be a link to that of another folder.
-            drop(fs::remove_file(&path));
-            let mut file = File::create_new(&path)?;
+            drop(fs::remove_file(&draft));
+            let mut file = File::create_new(&draft)?;
             file.write_all(&self.waiting)?;
             file.sync_all()?;
+            fs::rename(&draft, &path)?;
             File::open(&self.dir)?.sync_all()
         };
         write().map_err(|source| FabricLedgerError::Io { path, source })?;
@@ -138,6 +141,9 @@ fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     encode_varint(bytes.len() as u64, out);
     out.extend_from_slice(bytes);
 }
+
+/// A file until it is whole. Fabric reads only names that begin with `blockfile_`.
+const DRAFT: &str = "draft";
 
 /// As Fabric's.
 const FILE_BYTES_MAX: usize = 64 << 20;

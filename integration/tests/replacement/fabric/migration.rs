@@ -1,11 +1,13 @@
 //! `orderer rehearse` and `orderer export`, on Fabric's files and without its programs.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
 use blockcutter::command::{Command, encode};
+use fabric_proto::common::Block;
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
 use integration::binary;
 use integration::client::broadcast;
 use integration::material::{self, Cutting};
@@ -138,8 +140,9 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let archive = orderers.data(4).join("archive").join(CHANNEL);
     fs::create_dir_all(&archive).unwrap();
     fs::write(archive.join("1.block"), &blocks[2]).unwrap();
-    says(&export(&orderers, &[]).unwrap_err(), "block 1 is not valid");
-    assert!(!chain.exists());
+    let anew = orderers.file("anew");
+    says(&orderers.command(4, &["export", "--to", &anew]).unwrap_err(), "block 1 is not valid");
+    assert!(!Path::new(&anew).join("chains").exists());
     fs::write(archive.join("1.block"), &blocks[1]).unwrap();
     for _ in 0..2 {
         export(&orderers, &["--abandon-waiting"]).unwrap();
@@ -178,9 +181,7 @@ async fn an_export_keeps_another_chain_of_the_same_name() {
     let chain = Path::new(&to).join("chains").join(CHANNEL);
     let mut other = FabricBlocks::open(&chain).next().unwrap().unwrap();
     other.header.as_mut().unwrap().data_hash = vec![7; 32].into();
-    let mut writer = FabricChainWriter::open(&chain).unwrap();
-    writer.append(&other).unwrap();
-    writer.finish().unwrap();
+    write_over(&chain, std::slice::from_ref(&other));
     says(&export_anyway(&orderers, &to).unwrap_err(), "holds another chain");
     assert!(FabricBlocks::open(&chain).map(Result::unwrap).eq([other]));
 }
@@ -244,6 +245,84 @@ async fn a_repeated_export_keeps_the_blocks_that_its_node_has_lost() {
     says(&export_anyway(&orderers, &to).unwrap_err(), "copy the export of another node");
     assert!(!chain.exists());
     assert_eq!(FabricBlocks::open(&Path::new(&to).join("chains.unfinished").join(CHANNEL)).count(), 4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_export_keeps_a_block_whose_archived_copy_has_changed() {
+    let (orderers, to) = exported_after(3).await;
+    let chain = Path::new(&to).join("chains").join(CHANNEL);
+    let (blocks, files) = (blocks_in(&chain), in_three_files(&chain));
+    let archive = archived_below(&orderers, 3, &blocks);
+    let (mut in_data, mut in_header) = (blocks[1].clone(), blocks[1].clone());
+    let (entry, header) = (&mut in_data.data.as_mut().unwrap().data[0], in_header.header.as_mut().unwrap());
+    *entry = flipped(entry, entry.len() - 1).into();
+    header.data_hash = flipped(&header.data_hash, 0).into();
+    for damaged in [in_data, in_header] {
+        fs::write(archive.join("1.block"), damaged.encode_to_vec()).unwrap();
+        // With one file, the block is also the newest of the export.
+        for earlier in [files.each_ref().map(|file| Some(&file[..])), [Some(&files[0][..]), None, None]] {
+            lay_out(&chain, earlier);
+            export_anyway(&orderers, &to).unwrap();
+            assert_eq!(blocks_in(&chain), blocks);
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_export_keeps_the_certificates_of_another_node_unless_they_are_damaged() {
+    let (orderers, to) = exported_among(&[1, 2, 3, 4], 4).await;
+    let chain = Path::new(&to).join("chains").join(CHANNEL);
+    let ours = blocks_in(&chain);
+    // Two nodes may have the same signatures by chance. In the opposite order they are sure to differ.
+    let mut theirs = ours.clone();
+    for block in &mut theirs[1..] {
+        let metadata = block.metadata.as_mut().unwrap();
+        let mut slot = parse_signatures_slot(metadata).unwrap();
+        slot.signatures.reverse();
+        metadata.metadata[0] = signatures_slot(slot.value, slot.signatures);
+    }
+
+    // Peers would take both blocks, but the node has a better one.
+    let mut surplus = parse_signatures_slot(theirs[1].metadata.as_ref().unwrap()).unwrap();
+    let mut wrong = surplus.signatures[0].clone();
+    wrong.signature = flipped(&wrong.signature, 10).into();
+    surplus.signatures.push(wrong);
+    for (slot, bytes) in [(0, signatures_slot(surplus.value, surplus.signatures)), (2, vec![1].into())] {
+        let mut damaged = theirs.clone();
+        damaged[1].metadata.as_mut().unwrap().metadata[slot] = bytes;
+        write_over(&chain, &damaged);
+        says(&export_anyway(&orderers, &to).unwrap(), "written again");
+        assert_eq!(blocks_in(&chain), ours, "slot {slot}");
+    }
+
+    fs::write(archived_below(&orderers, 4, &ours).join("2.block"), "junk").unwrap();
+    fs::remove_dir_all(&chain).unwrap();
+    says(&export_anyway(&orderers, &to).unwrap_err(), "copy the export of another node");
+    write_over(&Path::new(&to).join("chains.unfinished").join(CHANNEL), &theirs);
+    export_anyway(&orderers, &to).unwrap();
+    assert_eq!(blocks_in(&chain), theirs);
+}
+
+fn blocks_in(chain: &Path) -> Vec<Block> {
+    FabricBlocks::open(chain).map(Result::unwrap).collect()
+}
+
+fn write_over(chain: &Path, blocks: &[Block]) {
+    let mut writer = FabricChainWriter::open(chain).unwrap();
+    blocks.iter().for_each(|block| writer.append(block).unwrap());
+    writer.finish().unwrap();
+}
+
+/// Prunes the ledger of node 1, which has these blocks, and returns its archive.
+fn archived_below(orderers: &Orderers, first: usize, blocks: &[Block]) -> PathBuf {
+    let ledger = block_store::ledger::Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
+    ledger.prune(first as u64, b"{}").unwrap();
+    let archive = orderers.data(1).join("archive").join(CHANNEL);
+    fs::create_dir_all(&archive).unwrap();
+    for (number, block) in blocks[..first].iter().enumerate() {
+        fs::write(archive.join(format!("{number}.block")), block.encode_to_vec()).unwrap();
+    }
+    archive
 }
 
 /// The four blocks of an exported chain, of which the first file gets two.
@@ -320,9 +399,14 @@ async fn exported_once() -> (Orderers, String) {
 
 /// The same with so many blocks after the first.
 async fn exported_after(blocks: usize) -> (Orderers, String) {
+    exported_among(&[1], blocks).await
+}
+
+/// The same for node 1 of these consenters.
+async fn exported_among(consenters: &[u16], blocks: usize) -> (Orderers, String) {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
-    orderers.genesis = orderers.bft_genesis(&[1]);
-    orderers.start_and_join(&[1]).await;
+    orderers.genesis = orderers.bft_genesis(consenters);
+    orderers.start_and_join(consenters).await;
     orderers.wait_until_ready(1).await;
     let mut sent = Vec::new();
     for _ in 0..blocks {

@@ -14,7 +14,7 @@ use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use channel_life::takeover;
 use fabric_proto::ChannelId;
-use fabric_proto::common::Block;
+use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
 use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
@@ -303,7 +303,13 @@ impl<'a> Chain<'a> {
     /// The hash of a block covers all before it.
     fn has(&self, block: &Block) -> anyhow::Result<bool> {
         let number = block.header.as_ref().map_or(0, |header| header.number);
-        Ok(number < self.ledger.certified_height() && self.block(number)?.header == block.header)
+        // Our copy of the block may be the damaged one.
+        let is_named_by_next = || {
+            let next = self.block(number + 1).ok().and_then(|next| next.header);
+            next.zip(block.header.as_ref()).is_some_and(|(next, header)| next.previous_hash == header.hash()[..])
+        };
+        Ok(number < self.ledger.certified_height()
+            && (is_named_by_next() || self.block(number)?.header == block.header))
     }
 
     /// Verifies each block as a peer does.
@@ -328,14 +334,15 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    /// Reads what an earlier export has left, and returns the chain in the files that stay.
+    /// Reads what an earlier export has left, and returns the chain of the blocks that stay.
     fn resume(&self, writer: &mut FabricChainWriter) -> anyhow::Result<VerifiedChain> {
         let (height, mut number, mut progress) = (self.ledger.certified_height(), 0, Progress::new());
+        let mut chain = VerifiedChain::default();
         let (newest, failed) = writer.resume(|before, exported| {
             if progress.is_due() {
                 say(self.id, format!("checking the earlier export, at height {number} of {height}"));
             }
-            let is_sound = number < height && self.is_sound(number, exported, before);
+            let is_sound = number < height && self.is_sound(number, exported, before, &mut chain);
             number += 1;
             is_sound
         })?;
@@ -346,27 +353,39 @@ impl<'a> Chain<'a> {
                 format!("{file} is damaged, missing or not this node's: the chain is written again from there"),
             );
         }
-        Ok(newest.map(|newest| self.after(&newest)).transpose()?.unwrap_or_default())
+        Ok(newest.map(|newest| self.after(&newest, &chain)).transpose()?.unwrap_or_default())
     }
 
-    /// A comparison is cheaper than a verification, and also covers the metadata that no hash or signature does.
-    fn is_sound(&self, number: u64, exported: &Block, before: Option<&Block>) -> bool {
-        let Ok(mut ours) = self.block(number) else {
-            // The export may hold the last copy.
-            let chain = before.and_then(|before| self.after(before).ok());
-            return chain.is_some_and(|chain| chain.verify(self.id, exported).is_ok());
-        };
-        // Fabric's files do not tell absent metadata from empty.
-        ours.metadata.get_or_insert_default();
-        ours == *exported
+    /// A comparison is cheaper than a verification, and also covers the metadata that no hash or signature does. But a
+    /// block that differs may have another node's certificate, or ours may be the damaged one.
+    fn is_sound(&self, number: u64, exported: &Block, before: Option<&Block>, chain: &mut VerifiedChain) -> bool {
+        let mut ours = self.block(number).ok();
+        if let Some(ours) = &mut ours {
+            // Fabric's files do not tell absent metadata from empty.
+            ours.metadata.get_or_insert_default();
+        }
+        if ours.as_ref() == Some(exported) {
+            return true;
+        }
+        // Nobody signs block 0, so only the comparison vouches for it.
+        let Some(Ok(so_far)) = before.map(|before| self.after(before, chain)) else { return false };
+        *chain = so_far;
+        let Ok(verified) = chain.verify(self.id, exported) else { return false };
+        let do_all_signatures_count = verified.encoded() == exported.encode_to_vec();
+        // Without a valid block of ours the export holds the last copy, and what peers take is good enough.
+        ours.is_none_or(|ours| {
+            (do_all_signatures_count && unsigned(&ours) == unsigned(exported)) || chain.verify(self.id, &ours).is_err()
+        })
     }
 
-    /// The chain up to an exported block that is sound.
-    fn after(&self, exported: &Block) -> anyhow::Result<VerifiedChain> {
+    /// The chain up to an exported block that is sound. `earlier` spares reading a configuration for each block.
+    fn after(&self, exported: &Block, earlier: &VerifiedChain) -> anyhow::Result<VerifiedChain> {
         let header = exported.header.clone().unwrap_or_default();
         let (tip, config_block) =
             (Tip { number: header.number, header_hash: header.hash() }, last_config_index(exported)?);
-        Ok(VerifiedChain::after(tip, config_block, config_of(&self.ledger, config_block)?))
+        let known = earlier.config().filter(|_| earlier.config_block() == config_block).cloned();
+        let config = known.map_or_else(|| config_of(&self.ledger, config_block), Ok)?;
+        Ok(VerifiedChain::after(tip, config_block, config))
     }
 
     fn block(&self, number: u64) -> anyhow::Result<Block> {
@@ -380,6 +399,11 @@ impl<'a> Chain<'a> {
     fn archived(&self, number: u64) -> PathBuf {
         self.archive.join(format!("{number}.block"))
     }
+}
+
+/// What all nodes have alike: a block without its first slot, that of the signatures.
+fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>) {
+    (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
 
 /// In the node's data folder: where its channels went.
