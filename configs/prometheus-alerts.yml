@@ -119,8 +119,9 @@ groups:
             A node or a link is slower than the rest. `status` gives the reason for the last change.
           manual: docs/troubleshooting.md#the-leader-keeps-changing
       - alert: OrderingNodeMisbehaves
-        # A series begins with its first violation. One that only comes back unchanged after a gap in scraping is not new.
-        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m unless (ordering_misbehaviour == last_over_time(ordering_misbehaviour[1w] offset 10m) unless on (job, instance) up offset 10m == 1))
+        # A series begins with its first violation. One that only comes back unchanged after a gap in scraping is not new,
+        # unless another process has counted it.
+        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m unless (ordering_misbehaviour == last_over_time(ordering_misbehaviour[1w] offset 10m) unless on (job, instance) up offset 10m == 1)) or (ordering_misbehaviour and on (job, instance) process_start_time_seconds != last_over_time(process_start_time_seconds[1w] offset 10m))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw node {{ $labels.node }} do what no correct node does: {{ $labels.what }}"
@@ -130,7 +131,7 @@ groups:
           manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrderingNodeSendsBadBlocks
         # A series can begin above 0, which is no increase. So any count is new unless it was known before, of the same process.
-        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0 or (ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"} > 0 unless (ordering_frontend_faults == last_over_time(ordering_frontend_faults[1d] offset 10m) unless ignoring (frontend, node, kind) (time() - process_start_time_seconds < 600)))
+        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0 or (ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"} > 0 unless (ordering_frontend_faults == last_over_time(ordering_frontend_faults[1d] offset 10m) unless on (job, instance) process_start_time_seconds != last_over_time(process_start_time_seconds[1w] offset 10m)))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} got {{ $labels.kind }} from {{ $labels.node }}"

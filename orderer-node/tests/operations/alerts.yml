@@ -156,6 +156,35 @@ tests:
           - {labels: '{instance="first in the gap"}', value: 1}
           - {labels: '{instance="again in the gap"}', value: 1}
           - {labels: '{instance="restarted"}', value: 1}
+  - name: The counts of a new process are new, even if they equal those of the last
+    interval: 1m
+    input_series:
+      - {series: 'up{instance="long down"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{instance="long down"}', values: 0x20 stale _x19 2430x20}
+      - {series: 'ordering_misbehaviour{instance="long down",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{instance="long down",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'up{instance="between scrapes"}', values: 1x60}
+      - {series: 'process_start_time_seconds{instance="between scrapes"}', values: 0x40 2430x20}
+      - {series: 'ordering_misbehaviour{instance="between scrapes",node="2",what="garbage"}', values: 1x60}
+      - {series: 'ordering_frontend_faults{instance="between scrapes",node="2",kind="garbage"}', values: 1x60}
+      - {series: 'up{instance="scraped late"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{instance="scraped late"}', values: 0x20 stale _x19 1300x20}
+      - {series: 'ordering_misbehaviour{instance="scraped late",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{instance="scraped late",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'up{instance="same process"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{instance="same process"}', values: 0x20 stale _x19 0x20}
+      - {series: 'ordering_misbehaviour{instance="same process",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{instance="same process",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname=~"OrderingNodeMisbehaves|OrderingNodeSendsBadBlocks",alertstate="firing"})
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{instance="long down"}', value: 2}
+          - {labels: '{instance="between scrapes"}', value: 2}
+          - {labels: '{instance="scraped late"}', value: 2}
+      - expr: count by (instance) (ALERTS{alertname=~"OrderingNodeMisbehaves|OrderingNodeSendsBadBlocks",alertstate="firing"})
+        eval_time: 55m
+        exp_samples: []
   - name: OrderingNodeSendsBadBlocks
     interval: 1m
     input_series:
