@@ -117,6 +117,7 @@ pub struct Channel {
     tracer: Option<Tracer>,
     /// Rate-limits the warnings about config updates.
     pub(crate) update_pace: LogPace,
+    read_pace: LogPace,
 }
 
 /// What a channel can do for clients now.
@@ -255,6 +256,7 @@ impl Channels {
             known: self.registry.known.clone(),
             tracer: self.recorders().tracer.clone(),
             update_pace: LogPace::default(),
+            read_pace: LogPace::default(),
         })
     }
 
@@ -438,6 +440,13 @@ impl Channel {
     #[must_use]
     pub const fn tentative(&self) -> &TentativeBlocks {
         &self.tentative
+    }
+
+    /// Rate-limits the errors about blocks that a reader cannot be given.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn read_pace(&self) -> &LogPace {
+        &self.read_pace
     }
 
     /// The cache that all channels of the process share.

@@ -26,6 +26,7 @@ use frontend_client::message::{Bodies, Push, body_source};
 use frontend_client::misbehaviour::Misbehaviour;
 use frontend_client::tally::{Certified, Tally};
 use mod_smart::{FrontendId, ReplicaId, Voters};
+use replica_host::log::pace::LogPace;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -52,6 +53,7 @@ pub(crate) struct Collector {
     usual_body_bytes: usize,
     /// When to look again whether nodes need credit.
     credit_due: Instant,
+    error_pace: LogPace,
     stats: Arc<CollectorStats>,
 }
 
@@ -114,6 +116,7 @@ impl Collector {
             received_bytes,
             usual_body_bytes,
             credit_due,
+            error_pace: LogPace::default(),
             stats,
         })
     }
@@ -159,7 +162,7 @@ impl Collector {
         if !error.may_pass() {
             return Err(error);
         }
-        replica_host::paced!(error!("channel {}: {error}; trying again", self.channel.id()));
+        replica_host::paced!(self.error_pace, error!("channel {}: {error}; trying again", self.channel.id()));
         tokio::time::sleep(LEDGER_RETRY_AFTER).await;
         Ok(())
     }

@@ -241,7 +241,10 @@ impl Pusher {
     }
 
     fn log_unreadable(&self, number: u64, error: &LedgerError) {
-        replica_host::paced!(error!(channel = %self.channel, number, %error, "cannot read a block for a frontend"));
+        replica_host::paced!(
+            self.joined.served.read_pace(),
+            error!(channel = %self.channel, number, %error, "cannot read a block for a frontend")
+        );
     }
 
     /// Says whether the frontend can be given further blocks.

@@ -18,13 +18,17 @@ struct State {
     subject: u64,
 }
 
-/// Logs as the macro of `tracing` in it does, but at the pace of a [`LogPace`] that all callers of this place share.
+/// Logs as the macro of `tracing` in it does, but at the pace of the given [`LogPace`], or else of one that all callers
+/// of this place share.
 #[doc(hidden)]
 #[macro_export]
 macro_rules! paced {
     ($level:ident!($($line:tt)+)) => {{
         static PACE: $crate::log::pace::LogPace = $crate::log::pace::LogPace::new();
-        if let Some(held_back) = PACE.due() {
+        $crate::paced!(PACE, $level!($($line)+));
+    }};
+    ($pace:expr, $level:ident!($($line:tt)+)) => {{
+        if let Some(held_back) = $pace.due() {
             ::tracing::$level!(held_back, $($line)+);
         }
     }};
@@ -101,6 +105,16 @@ mod tests {
         assert_eq!((pace.due_at(start), pace.due_at(start)), (None, None));
         assert_eq!(pace.due_at(start + INTERVAL), Some(2));
         assert_eq!(pace.due_at(start + INTERVAL), None);
+    }
+
+    #[test]
+    fn a_place_that_is_given_a_pace_goes_by_that_alone() {
+        let paces = [LogPace::new(), LogPace::new()];
+        for pace in [&paces[0], &paces[0], &paces[1]] {
+            crate::paced!(pace, trace!("a line"));
+        }
+        let later = Instant::now() + INTERVAL;
+        assert_eq!(paces.map(|pace| pace.due_at(later)), [Some(1), Some(0)]);
     }
 
     #[tokio::test(start_paused = true)]
