@@ -131,9 +131,9 @@ fn wrap_update_with(
     let authors =
         Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
     let warnings: Vec<_> = warnings.into_iter().chain(guard::of_authors(config, &next, authors)).collect();
-    // A client can repeat an update until one is in force. The warnings of the next must not be held back for that.
+    // A client can repeat an update until one is in force. The warnings of another must not be held back for that.
     if !warnings.is_empty()
-        && let Some(held_back) = pace.due_about(config.sequence())
+        && let Some(held_back) = pace.due_about((config.sequence(), &warnings))
     {
         let (channel, changes) = (config.channel_id(), changes(&change));
         for warning in warnings {

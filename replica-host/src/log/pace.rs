@@ -1,5 +1,6 @@
 //! Rate-limits a log line that others can trigger.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -15,7 +16,8 @@ pub struct LogPace {
 struct State {
     last: Option<Instant>,
     held_back: u64,
-    subject: u64,
+    /// The hashes of the subjects of the last interval, each with the time of its line. The oldest comes first.
+    subjects: Vec<(u64, Instant)>,
 }
 
 /// Logs as the macro of `tracing` in it does, but at the pace of the given [`LogPace`], or else of one that all callers
@@ -39,7 +41,7 @@ impl LogPace {
     #[doc(hidden)]
     #[must_use]
     pub const fn new() -> Self {
-        Self { state: Mutex::new(State { last: None, held_back: 0, subject: 0 }) }
+        Self { state: Mutex::new(State { last: None, held_back: 0, subjects: Vec::new() }) }
     }
 
     /// Is a line due? If so, how many were held back since the last one.
@@ -47,15 +49,21 @@ impl LogPace {
         self.due_at(Instant::now())
     }
 
-    /// The same, but the first line about a later subject is always due.
+    /// The same, but only a line about the same subject holds one back. Strangers must not be able to vary the subject.
     #[doc(hidden)]
-    pub fn due_about(&self, subject: u64) -> Option<u64> {
+    pub fn due_about(&self, subject: impl Hash) -> Option<u64> {
+        let (subject, now) = (BuildHasherDefault::<DefaultHasher>::default().hash_one(subject), Instant::now());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if subject > state.subject {
-            (state.subject, state.last) = (subject, None);
+        state.subjects.retain(|(_, at)| now - *at < INTERVAL);
+        if state.subjects.iter().any(|(recent, _)| *recent == subject) {
+            state.held_back += 1;
+            return None;
         }
-        drop(state);
-        self.due()
+        if state.subjects.len() == SUBJECTS_MAX {
+            state.subjects.remove(0);
+        }
+        state.subjects.push((subject, now));
+        Some(std::mem::take(&mut state.held_back))
     }
 
     /// For a line about a state that holds while `lasting` runs. If the line is not due now, it is written later, so
@@ -94,6 +102,9 @@ impl LogPace {
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
+/// Beyond it the oldest is forgotten: a line too many is better than one that is lost.
+const SUBJECTS_MAX: usize = 32;
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -127,8 +138,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn only_a_later_subject_does_not_wait() {
+    async fn only_a_subject_that_is_repeated_waits() {
         let pace = LogPace::new();
-        assert_eq!([1, 1, 2, 1, 2].map(|subject| pace.due_about(subject)), [Some(0), None, Some(1), None, None]);
+        let due = |subject: u64| pace.due_about(subject);
+        assert_eq!([2, 2, 1, 2, 1].map(due), [Some(0), None, Some(1), None, None]);
+        sleep(INTERVAL).await;
+        assert_eq!([2, 1, 2].map(due), [Some(2), Some(0), None]);
+        assert!((3..100).all(|subject| due(subject).is_some()));
     }
 }
