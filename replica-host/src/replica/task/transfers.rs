@@ -1,7 +1,7 @@
 //! Counts the state transfers that a replica needs in a row (docs/internals/recovery.md#state-transfer).
 //!
-//! Each transfer brings a recent state, so a replica that lives on them never seems far behind. Only the status goes by
-//! the count.
+//! Each transfer brings a recent state, so a replica that lives on them never seems far behind. The consensus does not go
+//! by the count. The status does, and an ordering node refuses Broadcast while transfers repeat.
 
 use std::time::{Duration, Instant};
 

@@ -291,8 +291,9 @@ async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
     found
 }
 
-/// A fork does, and a failure of our own disk. A block that is pruned or damaged here does not: a source chooses which
-/// ones are looked at, and a later source may repair them. [`check_anchor`] refuses if a needed one is still lost.
+/// A fork does, and a failure of our own disk. So does damage where a verified block is to be stored, because the chain
+/// would end too early without it. A pruned or damaged block below the one that is checked does not: a source chooses
+/// which ones are looked at, and a later source may repair them. [`check_anchor`] refuses if a needed one is still lost.
 fn stops_recovery(error: &anyhow::Error) -> bool {
     error.is::<Fork>()
         || error.is::<LedgerError>()
