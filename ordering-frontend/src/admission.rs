@@ -192,7 +192,7 @@ impl Validation {
             }
             None => Err(Refusal::new(Status::BadRequest, "channel does not exist")),
             Some(channel) => match lack.filter(|_| header_type != CONFIG_UPDATE) {
-                Some(lack) => Err(Refusal::new(Status::ServiceUnavailable, &*lack.reason)),
+                Some(lack) => Err(reject_paused(channel, &lack.reason)),
                 None => examine(channel, &envelope, rules).map(|contents| (Arc::clone(channel), contents)),
             },
         };
@@ -243,15 +243,15 @@ fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<C
             Ok(Contents::Update(Box::new(wrap_update_at(channel, &channel.config(), envelope, signer, rules.moment)?)))
         }
         // Every other number is a normal message.
-        _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel.config(), envelope, rules.moment)?))),
+        _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel, envelope, rules.moment)?))),
     }
 }
 
 impl Ordinary {
-    fn examine(config: Arc<ChannelConfig>, envelope: &Envelope, moment: Moment) -> Result<Self, Refusal> {
+    fn examine(channel: &Channel, envelope: &Envelope, moment: Moment) -> Result<Self, Refusal> {
+        let config = channel.config();
         if filters::is_in_maintenance(&config) {
-            let info = "normal transactions are rejected: maintenance mode";
-            return Err(Refusal::new(Status::ServiceUnavailable, info));
+            return Err(reject_paused(channel, "normal transactions are rejected: maintenance mode"));
         }
         let unverified = Stage::VerifyClient
             .within(|| filters::begin(&config, envelope, moment.expiry_unix_s()))
@@ -304,6 +304,13 @@ fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     }
 }
 
+/// For a pause that no ordinary envelope gets past. It must not hide the verdict's code from `orderer restore`. Anybody
+/// may get this answer, so it leaves out the verdict's cause.
+fn reject_paused(channel: &Channel, info: &str) -> Refusal {
+    let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
+    Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
+}
+
 /// [`SubmitError`] is released, and has no variant for a blocked channel. Its verdict has the cause and the remedy.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
@@ -343,10 +350,13 @@ mod tests {
     use block_store::ledger::Ledger;
     use channel_life::recovery::Testimony;
     use channel_life::serving::Reason;
+    use fabric_channel::Bundle;
     use fabric_proto::common::{self, Block, ChannelHeader, Header, Payload};
+    use fabric_proto::orderer::{ConsensusType, consensus_type};
     use prost::Message as _;
 
     use super::*;
+    use crate::channels::room::Lack;
 
     fn unsigned(channel: &Channel) -> Bytes {
         let (header_type, channel_id) = (HeaderType::EndorserTransaction, channel.id().to_string());
@@ -385,6 +395,43 @@ mod tests {
         channel.set_verdict(&Verdict::Waiting(Reason::NotVoting.into()));
         let Refusal { info, .. } = check_ready(&channel, false).unwrap_err();
         assert_eq!(Testimony::of_refusal(&info), Testimony::DoesNotVote, "{info}");
+    }
+
+    /// Every envelope gets this text while the channel is served.
+    fn check_code_precedes(text: &str, channels: &Channels, channel: &Channel) {
+        let refusal = |verdict: Verdict| {
+            channel.set_verdict(&verdict);
+            let rules = Rules { signer: None, moment: Moment::at(SystemTime::now()) };
+            judge_all(channels, vec![unsigned(channel)], rules).remove(0).verdict.unwrap_err()
+        };
+        assert_eq!(refusal(Verdict::Serving), Refusal::new(Status::ServiceUnavailable, text));
+        let Refusal { status, info } = refusal(Verdict::Waiting(Reason::TooFewVote.into()));
+        assert_eq!(
+            (status, Testimony::of_refusal(&info)),
+            (Status::ServiceUnavailable, Testimony::TooFewVote),
+            "{info}"
+        );
+        assert!(info.contains(text), "{info}");
+    }
+
+    #[tokio::test]
+    async fn a_nearly_full_disk_does_not_hide_from_a_restore_that_too_few_vote() {
+        let (_folder, channels, channel) = joined();
+        channels.room().close(Lack { reason: "there is no space".to_owned(), is_urgent: false });
+        check_code_precedes("there is no space", &channels, &channel);
+    }
+
+    #[tokio::test]
+    async fn maintenance_does_not_hide_from_a_restore_that_too_few_vote() {
+        let (_folder, channels, channel) = joined();
+        let mut tree = channel.config().bundle().tree().clone();
+        let orderer = tree.root.as_mut().unwrap().groups.get_mut("Orderer").unwrap();
+        let value = &mut orderer.values.get_mut("ConsensusType").unwrap().value;
+        let (consensus, state) = (ConsensusType::decode(value.clone()).unwrap(), consensus_type::State::Maintenance);
+        *value = ConsensusType { state: state.into(), ..consensus }.encode_to_vec().into();
+        let bundle = Bundle::from_tree(channel.id().as_str(), tree).unwrap();
+        channel.install_config(ChannelConfig::from_bundle(bundle).unwrap());
+        check_code_precedes("normal transactions are rejected: maintenance mode", &channels, &channel);
     }
 
     #[test]
