@@ -311,16 +311,29 @@ async fn check_votes(
          repeat this. If they are lost, damaged or an old copy, or if a node stays SILENT, recover the channel \
          (docs/disaster-recovery.md), and restore any others with --leave-out"
     );
-    let line = if heard.iter().any(|(_, said)| *said == Testimony::NoComplaint) {
-        "the others report no lack of votes, which nodes of 0.2.0 or earlier never do"
-    } else {
-        "WARNING: no orderer tells whether the others vote. If too few do, only a recovery brings the channel back"
-    };
-    say(channel.channel_id(), line);
+    let named: Vec<_> = sources.iter().zip(heard).map(|(source, (_, said))| (source.name(), said)).collect();
+    say(channel.channel_id(), describe_votes(&named));
     Ok(())
 }
 
-/// Each with the member at whose address it was given.
+/// For answers that do not stop the command, each with its source. A complaint that was outnumbered may still be true.
+fn describe_votes(heard: &[(&str, Testimony)]) -> String {
+    let complaints = heard.iter().filter_map(|(source, said)| match said {
+        Testimony::DoesNotVote => Some(format!("{source} says that it does not vote")),
+        Testimony::TooFewVote => Some(format!("{source} says that too few consenters vote")),
+        Testimony::NoComplaint | Testimony::Unclear => None,
+    });
+    let doubt = match complaints.reduce(|all, next| format!("{all}, and {next}")) {
+        Some(complaints) => complaints,
+        None if heard.iter().any(|(_, said)| *said == Testimony::NoComplaint) => {
+            return "the others report no lack of votes, which nodes of 0.2.0 or earlier never do".to_owned();
+        }
+        None => "no orderer tells whether the others vote".to_owned(),
+    };
+    format!("WARNING: {doubt}. If too few of the others vote, only a recovery brings the channel back")
+}
+
+/// In the order of the sources, each with the member at whose address it was given.
 async fn testimonies(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
     let ask = async |source: &Source| {
         let is_there = |member: &ReplicaId| group.consenter(*member).is_some_and(|it| it.address() == source.name());
@@ -337,3 +350,18 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// An orderer that is down costs each channel some seconds.
 const CHECKED_AT_ONCE: usize = 16;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_complaint_that_does_not_stop_a_restore_is_a_warning_with_its_source() {
+        let beside_content = |said| describe_votes(&[("content:7050", Testimony::NoComplaint), ("other:7050", said)]);
+        for line in [Testimony::DoesNotVote, Testimony::TooFewVote].map(beside_content) {
+            assert!(line.starts_with("WARNING: other:7050 says") && !line.contains("content:7050"), "{line}");
+        }
+        assert!(beside_content(Testimony::Unclear).starts_with("the others report no lack of votes"));
+        assert!(describe_votes(&[("other:7050", Testimony::Unclear)]).starts_with("WARNING: no orderer tells"));
+    }
+}
