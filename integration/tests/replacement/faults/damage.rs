@@ -229,6 +229,25 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_that_cannot_be_opened_for_a_lost_file_counts_as_damaged_until_it_opens() {
+    let (mut orderers, _) = lone().await;
+    order_blocks(&orderers, 1, 1).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    // It is listed and cannot be read, as on a failing disk. An opening would get over that for a file of the chain.
+    let lost = ledger_dir(&orderers, 1).join("damaged-0-blocks-000000.seg");
+    std::os::unix::fs::symlink(orderers.file("nowhere"), &lost).unwrap();
+    orderers.start_again(1).await;
+    let damaged = |value: u8| format!("ordering_ledger_damaged{{channel=\"{CHANNEL}\"}} {value}");
+    orderers.wait_for_page(1, "/metrics", &damaged(1)).await;
+    let told = orderers.section(1, "damage").await.to_string();
+    assert!(told.contains("damaged-0-blocks-000000.seg") && told.contains("copy the ledger"), "{told}");
+
+    fs::remove_file(lost).unwrap();
+    orderers.wait_for_page(1, "/metrics", &damaged(0)).await;
+    order_blocks(&orderers, 1, 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_ordered_behind_them() {
     let (mut orderers, second) = lone().await;
     let has_risen = async || Ok(orderers.section(1, "levels").await[0]["level"] == 5);

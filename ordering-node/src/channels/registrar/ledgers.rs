@@ -94,9 +94,19 @@ impl Inner {
     /// Opens the ledger of a channel with every block that is intact. The others are repaired in the background.
     pub(super) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Arc<Ledger>> {
         self.close_ledger(id);
-        let ledger = Ledger::open_mending(&self.ledger_dir(id)).map_err(|error| match error {
-            LedgerError::Damaged { .. } => anyhow::anyhow!("{error}; {REMEDY}"),
-            error => error.into(),
+        let opened = Ledger::open_mending(&self.ledger_dir(id));
+        if opened.as_ref().is_err_and(LedgerError::is_damage) {
+            self.open_ledgers.too_damaged().insert(id.clone());
+        } else {
+            self.open_ledgers.too_damaged().remove(id);
+        }
+        let ledger = opened.map_err(|error| match error {
+            error if !error.is_damage() => anyhow::Error::new(error),
+            // An error of the system must stay among the causes, or the opening is not tried again.
+            error @ LedgerError::Io { .. } => {
+                anyhow::Error::new(error).context(format!("its ledger cannot be read ({REMEDY})"))
+            }
+            error => anyhow::anyhow!("{error}; {REMEDY}"),
         })?;
         let ledger = Arc::new(if self.hosting.level() >= Level::COMPACT { ledger.with_packing() } else { ledger });
         self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
@@ -191,6 +201,7 @@ impl Inner {
     /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
     fn retire_ledger(&self, id: &ChannelId) {
         self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        self.open_ledgers.too_damaged().remove(id);
         let ledger = self.open_ledgers.all().remove(id);
         if let Some(ledger) = ledger {
             ledger.retire();

@@ -37,11 +37,19 @@ use crate::tasks::{spawn, spawn_blocking};
 
 /// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.
 #[derive(Debug, Default)]
-pub(in crate::channels::registrar) struct OpenLedgers(Mutex<BTreeMap<ChannelId, Arc<Ledger>>>);
+pub(in crate::channels::registrar) struct OpenLedgers {
+    open: Mutex<BTreeMap<ChannelId, Arc<Ledger>>>,
+    /// The channels whose ledgers were too damaged to be opened, at the last attempt.
+    too_damaged: Mutex<BTreeSet<ChannelId>>,
+}
 
 impl OpenLedgers {
     pub(super) fn all(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Arc<Ledger>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn too_damaged(&self) -> MutexGuard<'_, BTreeSet<ChannelId>> {
+        self.too_damaged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -53,14 +61,15 @@ impl Registrar {
 
     /// The damage and the repairs of each channel's ledger, whatever this node's role in it is.
     pub(crate) fn damage(&self) -> Vec<(ChannelId, DamageReport)> {
-        let unopened = |entry: &Entry| match entry {
-            Entry::Failed { why, .. } if why.contains(REMEDY) => {
+        let too_damaged = self.0.open_ledgers.too_damaged().clone();
+        let unopened = |id: &ChannelId, entry: &Entry| match entry {
+            Entry::Failed { why, .. } if too_damaged.contains(id) => {
                 Some(DamageReport { damage: Some(why.clone()), ..DamageReport::default() })
             }
             _ => None,
         };
         // A ledger may wait for its disk, and must not keep these locks meanwhile.
-        let entries: Vec<_> = self.0.entries().iter().map(|(id, entry)| (id.clone(), unopened(entry))).collect();
+        let entries: Vec<_> = self.0.entries().iter().map(|(id, entry)| (id.clone(), unopened(id, entry))).collect();
         let open = self.0.open_ledgers.all().clone();
         let report = |(id, unopened): (ChannelId, Option<DamageReport>)| {
             let report = open.get(&id).map(|ledger| ledger.damage_report()).or(unopened)?;
