@@ -145,9 +145,8 @@ pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
 /// Why it cannot.
 pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<(), String> {
     let (identity, mut counts) = (roll::validate(config, serialized)?, false);
-    changing::for_each_element(config, &mut |element| {
-        let is_of_orderers = element.key.contains(" /Channel/Orderer");
-        counts = counts || is_of_orderers && element.policy.is_some_and(|policy| policy.has_use_for(&identity));
+    changing::for_each_of_orderers(config, &mut |element| {
+        counts = counts || element.policy.is_some_and(|policy| policy.has_use_for(&identity));
     });
     counts
         .then_some(())

@@ -268,6 +268,13 @@ pub(super) fn for_each_element<'a>(config: &'a ChannelConfig, visit: &mut dyn Fn
     }
 }
 
+/// Visits the group `/Channel/Orderer`, and all that lies in it.
+pub(super) fn for_each_of_orderers<'a>(config: &'a ChannelConfig, visit: &mut dyn FnMut(Element<'a>)) {
+    if let Some(orderer) = config.bundle().tree().group("Orderer") {
+        walk(config.bundle().policies(), ("/Channel/Orderer", orderer), 1, visit);
+    }
+}
+
 fn walk<'a>(
     policies: &'a PolicyTree,
     (path, group): (&str, &'a Group),

@@ -11,7 +11,7 @@ use fabric_channel::authoring::edit::{
     BatchEdit, ConsenterEdit, ConsenterSelector, remove_consenter, replace_consenter, set_endpoints, set_group_mark,
 };
 use fabric_channel::config_transaction::EnvelopeSigner as _;
-use fabric_channel::config_tree::{ConfigTree, Group};
+use fabric_channel::config_tree::{ConfigTree, Group, Value};
 use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck};
 use fabric_proto::Envelope;
 use fabric_proto::common::OrdererAddresses;
@@ -327,6 +327,17 @@ fn neither_a_node_nor_a_client_passes_for_an_administrator_of_the_orderers() {
     let passes = |holder: &Holder| guard::check_administrator(&model.config, &holder.creator()).is_ok();
     let client = model.authorities[0].enrol("client");
     assert_eq!([&model.administrators[0], &model.nodes[0].signs_as, &client].map(passes), [true, false, false]);
+}
+
+#[test]
+fn the_right_to_change_the_global_addresses_makes_no_administrator_of_the_orderers() {
+    let model = Model::new(Kind::Bft);
+    let config = model.edited(|tree| {
+        let addresses = Value { mod_policy: "/Channel/Writers".to_owned(), ..Value::default() };
+        group(tree, &[]).values.insert("OrdererAddresses".to_owned(), addresses);
+    });
+    let passes = |holder: &Holder| guard::check_administrator(&config, &holder.creator()).is_ok();
+    assert_eq!([&model.administrators[0], &model.nodes[0].signs_as].map(passes), [true, false]);
 }
 
 #[test]
