@@ -467,31 +467,43 @@ async fn a_write_that_fails_is_the_verdict_storage_until_its_cause_is_gone() {
     let in_the_way = world.dir.path().join("data/channels/ch1/blocks-000001.seg");
     std::fs::create_dir(&in_the_way).unwrap();
     let source = body_source(running.frontends()[0].id(), 1, &flat(4)).index();
-    nodes[source].send(ToFrontend::Push(Push { body: Some(block.body), ..pushes[source].clone() })).await;
 
-    // The nodes repeat their signatures, because the frontend would give up silent ones.
-    let mut wait_for = async |key: &str, value: &str| {
+    // The nodes keep talking throughout, because the frontend would give up silent ones.
+    let mut sender = nodes.remove(source);
+    {
+        let push = ToFrontend::Push(Push { body: Some(block.body), ..pushes[source].clone() });
+        let (mut sending, deadline) = (Box::pin(sender.send(push)), Instant::now() + TIMEOUT);
+        while tokio::time::timeout(Duration::from_millis(50), &mut sending).await.is_err() {
+            assert!(Instant::now() < deadline, "the block is not read");
+            for node in &mut nodes {
+                node.send(ToFrontend::Pong(0)).await;
+            }
+        }
+    }
+    nodes.insert(source, sender);
+    let mut wait_for = async |key: &str, value: &str, height_min: u64| {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             for (node, push) in nodes.iter_mut().zip(&pushes) {
                 node.send(ToFrontend::Push(push.clone())).await;
             }
-            let service = world.status().await.sections["service"][0].clone();
-            if service[key] == value {
+            let report = world.status().await;
+            let (service, height) = (report.sections["service"][0].clone(), report.channels[0].certified_height);
+            if service[key] == value && height >= height_min {
                 return service;
             }
-            assert!(Instant::now() < deadline, "its {key} is not {value}: {service}");
+            assert!(Instant::now() < deadline, "no {key} {value} from height {height_min} on: {service} at {height}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let service = wait_for("reason", "storage").await;
+    let service = wait_for("reason", "storage", 1).await;
     assert_eq!(service["state"], "stuck");
     let why = world.unready("/readyz").await.unwrap_or_default();
     assert!(why.contains("channel ch1: cannot write") && why.contains("blocks-000001.seg"), "{why}");
 
     std::fs::remove_dir(&in_the_way).unwrap();
-    wait_for("state", "serving").await;
-    assert_eq!(world.status().await.channels[0].certified_height, 2);
+    // The fault ends a moment before the height is published.
+    wait_for("state", "serving", 2).await;
     assert_eq!(world.unready("/readyz").await, None);
     running.stop().await;
 }
