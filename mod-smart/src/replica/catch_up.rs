@@ -12,7 +12,7 @@ use super::{Replica, send};
 use crate::action::Action;
 use crate::allowance::Allowance;
 use crate::id::{Digest, InstanceId, ReplicaId, Time};
-use crate::limits::BODIES_SERVED_BYTES_MAX;
+use crate::limits::{BODIES_PER_MESSAGE_BYTES_MAX, BODIES_SERVED_BYTES_MAX};
 use crate::message::{DecidedBatch, Message};
 use crate::quorum::Voters;
 use crate::record::{Decided, Record};
@@ -168,6 +168,9 @@ impl Replica {
     ) -> Handled {
         drop_if(self.is_installing(), DropReason::Installing)?;
         let before = self.delivered;
+        if let Some(from) = decisions.first().map(|first| first.proof.instance()).filter(|from| *from <= before) {
+            self.time_overtaken_reply(now, sender, from);
+        }
         let has_later = decisions.iter().any(|decision| decision.proof.instance() > before);
         let mut bytes = 0;
         for decision in decisions {
@@ -194,11 +197,26 @@ impl Replica {
     /// Measures a reply that has brought so many new bytes. A faulty source lengthens turns only by as much as it
     /// really gives, and only until the next reply of a correct one.
     fn time_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId, bytes: usize) {
-        let asked = self.peers.get(&sender).and_then(|peer| peer.asked);
-        let Some((_, since)) = asked.filter(|(first, _)| *first == from) else { return };
-        let explained = self.limits.fetch_interval * (bytes / BYTES_PER_INTERVAL_MIN) as u32;
-        self.catch_up.reply_time = Duration::from_nanos(now.0.saturating_sub(since.0)).min(explained);
+        let Some(waited) = self.waited_for(now, sender, from) else { return };
+        let intervals = bytes.min(BODIES_PER_MESSAGE_BYTES_MAX) / BYTES_PER_INTERVAL_MIN;
+        self.catch_up.reply_time = waited.min(self.limits.fetch_interval * intervals as u32);
         self.limit_turn(now);
+    }
+
+    /// Measures a reply that begins with a delivered decision, or a faulty member could keep turns long by overtaking
+    /// every correct reply. It can only shorten them. It earns no further request, or two sources would go on sending
+    /// the same decisions.
+    fn time_overtaken_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId) {
+        if let Some(waited) = self.waited_for(now, sender, from).filter(|waited| *waited < self.catch_up.reply_time) {
+            self.catch_up.reply_time = waited;
+            self.limit_turn(now);
+        }
+    }
+
+    /// How long ago this peer was first asked for these decisions, if they are the last that it was asked for.
+    fn waited_for(&self, now: Time, peer: ReplicaId, from: InstanceId) -> Option<Duration> {
+        let (first, since) = self.peers.get(&peer)?.asked?;
+        (first == from).then_some(Duration::from_nanos(now.0.saturating_sub(since.0)))
     }
 
     /// Bodies are made durable before the decision that names them, as in the normal case.
@@ -254,5 +272,5 @@ impl Replica {
 }
 
 /// A reply counts as taking at most one fetch interval for so many bytes: 2.6 MB/s by default. So a small one never
-/// lengthens a turn, and one of 8 MiB to at most 8 s.
+/// lengthens a turn, and a full one, or any larger, to at most 8 s.
 const BYTES_PER_INTERVAL_MIN: usize = 512 << 10;

@@ -6,7 +6,7 @@ use mod_smart::message::Status;
 use mod_smart::{Client, FrontendId, InstanceId, Limits, Message, ReplicaId, View};
 
 use crate::kit::keys::request;
-use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered};
+use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, load_every};
 
 const LAGGARD: u16 = 2;
 
@@ -62,4 +62,33 @@ fn a_late_reply_of_an_adversary_does_not_delay_the_next_missed_decision() {
     world.cut.clear();
     world.run(SECOND);
     check_all_delivered(&world, 2);
+}
+
+/// It is asked only for the first decision, so none of its later replies is timed.
+fn claim_one_decision(message: Message) -> Option<Message> {
+    match message {
+        Message::Status(status) => Some(Message::Status(Status { delivered: InstanceId(1), ..status })),
+        other => give_no_decisions(other),
+    }
+}
+
+#[test]
+fn an_adversary_that_overtakes_every_reply_does_not_keep_the_turns_long() {
+    let (mut world, adversary, laggard) = (world_with_laggard(1, 4 << 20), ReplicaId(3), ReplicaId(LAGGARD));
+    load_every(&mut world, 1..=200, Duration::from_millis(10));
+    world.run(SECOND);
+    world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));
+    world.nodes[adversary.index()].lie = Some(claim_one_decision);
+    world.restart(LAGGARD);
+    world.run(3 * SECOND);
+    // This stretches a turn to four seconds.
+    let reply = Message::Decisions(world.node(0).disk.decisions(InstanceId(1), 1));
+    world.post(laggard, Packet::Bytes(adversary, reply.encode()));
+    assert!(world.run_until(SECOND, |world| world.delivered(LAGGARD).len() == 1));
+
+    world.nodes[..2].iter_mut().for_each(|node| node.lie = None);
+    world.front_runner = Some(adversary);
+    // Ten replies, a fetch interval apart.
+    world.run(3 * SECOND);
+    check_all_delivered(&world, 201);
 }

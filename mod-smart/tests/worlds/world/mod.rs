@@ -81,6 +81,8 @@ pub struct World {
     pub early_proposals: u64,
     /// Whether the hosts look for the chunks of a transfer in their own states.
     pub reuses_chunks: bool,
+    /// An adversary that sends the same decisions just before any other node does.
+    pub front_runner: Option<ReplicaId>,
     pub loss_percent: u64,
     pub cut: BTreeSet<(ReplicaId, ReplicaId)>,
     /// Chunks that were sent, by who sent them.
@@ -130,6 +132,7 @@ impl World {
             proposes_early: false,
             early_proposals: 0,
             reuses_chunks: true,
+            front_runner: None,
             loss_percent: 0,
             cut: BTreeSet::new(),
             chunks_sent: BTreeMap::new(),

@@ -165,6 +165,10 @@ impl World {
         let bytes = message.encode();
         for peer in self.view.replicas().filter(|peer| *peer != me && is_recipient(to, me, *peer)) {
             if !self.cut.contains(&(me, peer)) && self.random(100) >= self.loss_percent {
+                if let Some(adversary) = self.front_runner.filter(|_| matches!(message, Message::Decisions(_))) {
+                    self.counter += 1;
+                    self.queue.insert((self.now, self.counter), (peer, Packet::Bytes(adversary, bytes.clone())));
+                }
                 let at = self.nodes[peer.index()].receive(sent, bytes.len());
                 self.post_at(at, peer, Packet::Sent(me, self.nodes[me.index()].life, bytes.clone()));
             }
