@@ -1,13 +1,17 @@
 //! `orderer recover` without a step.
 
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::common::{Block, BlockData};
 use integration::client::broadcast;
 use integration::folder;
+use mod_smart::{GroupId, InstanceId, Record};
 use prost::Message as _;
+use replica_host::disk::DirDisk;
+use replica_host::journal::{Journal, JournalOptions};
 
 use super::check::CHECK;
 use super::renew::{RENEW, sign_and_wrap};
@@ -262,6 +266,23 @@ async fn a_step_with_the_wrong_journal_folder_or_join_block_does_no_harm() {
     fs::remove_file(orderers.data(1).join(format!("joined/{CHANNEL}.block"))).unwrap();
     fs::remove_dir_all(orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     gather(&orderers, 1, &right).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_journal_that_continues_a_lost_state_counts_as_a_lost_disk() {
+    let (orderers, _) = after_a_disaster().await;
+    let (wal, lost) = (orderers.environment(2)["ORDERER_CONSENSUS_WALDIR"].clone(), InstanceId(1_500_000));
+    for entry in fs::read_dir(wal).unwrap().map(Result::unwrap).filter(|entry| entry.file_name().len() == 64) {
+        let name = entry.file_name().into_string().unwrap();
+        let group = GroupId(std::array::from_fn(|at| u8::from_str_radix(&name[2 * at..2 * at + 2], 16).unwrap()));
+        let disk = Arc::new(DirDisk::open(entry.path()).unwrap());
+        let (mut journal, _) = Journal::open(disk, group, JournalOptions::default(), lost).unwrap();
+        journal.append(&Record::Mark(lost)).unwrap();
+        journal.commit().unwrap();
+    }
+    let folder = orderers.file("recovery");
+    let said = orderers.command(2, &["recover", "gather", "--folder", &folder, "--channel", CHANNEL]).unwrap();
+    assert!(said.contains("counts as one that lost its disk"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

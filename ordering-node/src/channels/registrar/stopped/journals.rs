@@ -162,7 +162,11 @@ impl Journals<'_> {
             if let Record::Body(request) = &record {
                 execution.on_held(request.value());
             }
-            recovered.replay(record, &mut actions)?;
+            // It does not continue the checkpoint, as when a newer state is lost. A start takes that for damage too.
+            if recovered.replay(record, &mut actions).is_err() {
+                execution.tail.lost_journal = Some(journal.to_owned());
+                return Ok(());
+            }
             actions.drain(..).try_for_each(|action| execution.perform(action))?;
         }
         // Its first event makes a replica deliver again what it had delivered tentatively.
