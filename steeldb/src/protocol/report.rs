@@ -27,6 +27,17 @@ const LETTERS: &[u8] = b"VDHPpqWstcdnR";
 /// PostgreSQL's source files that write tables, temporary files and the status of transactions, or number those.
 const STORAGE_SOURCES: [&str; 6] = ["md.c", "fd.c", "buffile.c", "slru.c", "varsup.c", "multixact.c"];
 
+/// The classes and codes of a lack of resources, an operator's doing, a failing system, and damage.
+const TROUBLES: [&str; 5] = ["53", "57", "58", "XX001", "XX002"];
+
+/// PostgreSQL's routines whose errors say nothing of the server: RAISE takes any code, and the other misses a file for
+/// any number that is no tablespace. A plain `RAISE;` keeps the routine of the error that it passes on.
+const OBEDIENT_ROUTINES: [&str; 2] = ["exec_stmt_raise", "pg_tablespace_location"];
+
+/// The one function of ours that raises a replica's own trouble. Clusters keep the text with which they were set up, so
+/// only the error's context can mark it.
+const TROUBLE_FUNCTION: &str = "steeldb.rank_new_objects()";
+
 const FIELD_CHARACTERS_MAX: usize = 4096;
 
 impl Report {
@@ -119,28 +130,45 @@ impl Report {
         matches!(&self.code[..], "23001" | "23503" | "23505" | "23P01")
     }
 
-    /// Whether it comes of one replica's timing or resources, so that no other could confirm it.
+    /// Whether it may come of one replica's timing or resources, so that no other could confirm it. This goes by the
+    /// code alone, as proxies of release 23865a62 do.
     pub fn is_circumstantial(&self) -> bool {
-        self.is_conflict() || self.is_own_trouble() || self.code == "55P03"
+        self.is_conflict() || self.is_among(&TROUBLES) || self.code == "55P03"
     }
 
     /// Whether it comes of a full disk or memory, of damage, or of an operator.
     pub fn is_own_trouble(&self) -> bool {
-        ["53", "57", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
+        self.is_genuine(&TROUBLES)
     }
 
     /// Whether it comes of a disk that is full, failing or damaged.
     pub fn is_of_disk(&self) -> bool {
-        ["53100", "58", "XX001", "XX002"].iter().any(|class| self.code.starts_with(class))
+        self.is_genuine(&["53100", "58", "XX001", "XX002"])
     }
 
     /// Whether a file is missing, or a table or an index is corrupt.
     pub fn is_damage(&self) -> bool {
-        matches!(&self.code[..], "58P01" | "XX001" | "XX002")
+        self.is_genuine(&["58P01", "XX001", "XX002"])
     }
 
     pub fn is_lack_of_room(&self) -> bool {
-        self.code.starts_with("53")
+        self.is_genuine(&["53"])
+    }
+
+    pub(crate) fn is_deadlock(&self) -> bool {
+        self.is_genuine(&["40P01"])
+    }
+
+    /// Whether it is of these classes, and not just because a statement has asked for it. Every replica would meet
+    /// that, and all would stop.
+    fn is_genuine(&self, classes: &[&str]) -> bool {
+        let is_asked_for = self.routine().is_some_and(|routine| OBEDIENT_ROUTINES.contains(&routine));
+        let is_ours = self.field(b'W').is_some_and(|context| context.contains(TROUBLE_FUNCTION));
+        self.is_among(classes) && (is_ours || !is_asked_for)
+    }
+
+    fn is_among(&self, classes: &[&str]) -> bool {
+        classes.iter().any(|class| self.code.starts_with(class))
     }
 
     /// Appends it as an ErrorResponse.
@@ -180,3 +208,40 @@ impl std::fmt::Display for Report {
 }
 
 impl std::error::Error for Report {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What it passes for: own trouble, that of a disk, damage, and a lack of room.
+    fn troubles(code: &str, routine: &str, context: &str) -> [bool; 4] {
+        let report = Report::parse(format!("VERROR\0C{code}\0Mfailed\0W{context}\0R{routine}\0\0").as_bytes());
+        assert_eq!(report.code, code);
+        assert!(report.is_circumstantial(), "proxies of release 23865a62 go by the code");
+        [report.is_own_trouble(), report.is_of_disk(), report.is_damage(), report.is_lack_of_room()]
+    }
+
+    #[test]
+    fn an_error_that_a_statement_asks_for_is_no_trouble_of_the_replica() {
+        let context = "PL/pgSQL function fail() line 1 at RAISE";
+        for code in ["53100", "53200", "57014", "58000", "58P01", "XX001", "XX002"] {
+            assert_eq!(troubles(code, "exec_stmt_raise", context), [false; 4], "{code}");
+        }
+        assert_eq!(troubles("58P01", "pg_tablespace_location", ""), [false; 4]);
+    }
+
+    #[test]
+    fn a_real_fault_is_the_trouble_of_the_replica_also_within_a_function() {
+        let context = "PL/pgSQL function fill() line 1 at SQL statement";
+        assert_eq!(troubles("53100", "mdextend", context), [true, true, false, true]);
+        assert_eq!(troubles("58P01", "mdopenfork", context), [true, true, true, false]);
+    }
+
+    #[test]
+    fn the_end_of_its_object_identifiers_is_the_trouble_of_the_replica() {
+        let function = "steeldb.rank_new_objects()";
+        assert!(include_str!("../postgres/setup/schema.sql").contains(&format!("CREATE FUNCTION {function}")));
+        let context = format!("PL/pgSQL function {function} line 14 at RAISE\nSQL function \"settle\" statement 3");
+        assert_eq!(troubles("58000", "exec_stmt_raise", &context), [true, true, false, false]);
+    }
+}

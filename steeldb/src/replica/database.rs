@@ -150,7 +150,7 @@ impl Database {
         match applying.await.map_err(anyhow::Error::downcast::<Report>) {
             Ok(()) => Ok(None),
             // A full disk or memory is this replica's own. It must stop, because its verdict would differ.
-            Err(Ok(report)) if report.is_own_trouble() || report.code == "40P01" => Err(report.into()),
+            Err(Ok(report)) if report.is_own_trouble() || report.is_deadlock() => Err(report.into()),
             Err(Ok(report)) => self.roll_back().await.map(|()| Some(report)),
             Err(Err(error)) => Err(error),
         }

@@ -6,7 +6,7 @@ use steeldb::messages::{
     Action, Answer, Finish, IsFresh, Operation, Outcome, Question, RowOrder, Step, Transcript, Verdict,
 };
 
-use crate::support::Group;
+use crate::support::{Group, PROXY};
 
 /// Runs a transaction as a proxy of that release does, and gives the first value of its last answer.
 pub fn transact(group: &Group, script: &[&str]) -> String {
@@ -78,6 +78,27 @@ pub fn a_faulty_client_gets_one_verdict_from_all(group: &Group) {
     });
     assert_eq!(holder.code("COMMIT"), "40001");
     assert_eq!(holder.ok("SELECT balance, (SELECT count(*) FROM notes) FROM accounts WHERE k = 2"), "55|1");
+}
+
+pub fn an_error_that_a_statement_asks_for_stops_no_replica(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE FUNCTION fail() RETURNS int LANGUAGE plpgsql AS 'BEGIN RAISE disk_full; END'");
+    for (sql, code, verdict) in
+        [("SELECT fail()", "53100", Verdict::Refuted), ("SELECT pg_tablespace_location(1)", "58P01", Verdict::Conflict)]
+    {
+        assert_eq!(psql.code(sql), code);
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let client = group.connect_directly().await;
+            let order =
+                async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+            let transaction = order(Action::Begin(())).await.transaction;
+            let script = vec![Step::run("DELETE FROM notes WHERE k < 0"), Step::run(sql)];
+            let finish = Finish { transaction, script, digest: Bytes::new(), commit: true };
+            assert_eq!(order(Action::Finish(finish)).await.verdict(), verdict, "{sql}");
+        });
+    }
+    assert!(!group.log(PROXY).contains("trouble with its disk"));
+    psql.ok("DROP FUNCTION fail");
 }
 
 /// Results are in checkpoints, so a replica whose result differs would stop.
