@@ -9,7 +9,8 @@
 //! of decisions remains for replicas that lag a little. That checkpoint is the *base*. It replaces the truncated
 //! records, so it is kept until a newer one is stable and matches, however many are taken meanwhile.
 //!
-//! A transferred state counts as such a checkpoint. Its mark is written once the state is durable.
+//! A transferred state counts as such a checkpoint. Its mark is written once the state is durable, so a crash can leave
+//! it without one. That only delays truncation, which counts the marks that were written.
 
 use std::collections::{BTreeMap, BTreeSet};
 
