@@ -1,6 +1,8 @@
 //! Sources that are forged, forked, pruned or found late. No node runs: the test signs the blocks.
 
+use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use block_store::ledger::Ledger;
@@ -74,6 +76,46 @@ async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_high
     recovery.take(&orderers, "propose", 2, "");
     (1..=3).for_each(|id| drop(recovery.take(&orderers, "sign", id, "")));
     assert!(recovery.take(&orderers, "apply", 1, "").contains("stored recovery block 5"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_named_source_is_never_changed_and_is_refused_if_it_holds_something_else() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let source = orderers.file("source");
+    let dir = PathBuf::from(&source).join(CHANNEL);
+    let [ledgers, blocks] = ["--ledgers", "--blocks"].map(|option| format!("{join} {option} {source}"));
+    let is_refused = |options: &str, words: &str| recovery.is_refused(&orderers, ("gather", 1, options), words);
+    let contents = || -> BTreeMap<_, _> {
+        let paths = fs::read_dir(&dir).unwrap().map(|entry| entry.unwrap().path());
+        paths.map(|path| (path.clone(), fs::read(path).unwrap())).collect()
+    };
+
+    fs::create_dir_all(&dir).unwrap();
+    is_refused(&ledgers, "holds no ledger");
+    for (name, of_ledgers, of_blocks) in [
+        ("blockfile_000000", "holds Fabric's block files", "holds Fabric's block files"),
+        ("newest.block", "holds no ledger", "holds no file named NUMBER.block"),
+    ] {
+        fs::write(dir.join(name), &orderers.genesis).unwrap();
+        is_refused(&ledgers, of_ledgers);
+        is_refused(&blocks, of_blocks);
+        assert_eq!(contents().into_keys().collect::<Vec<_>>(), [dir.join(name)]);
+        fs::remove_file(dir.join(name)).unwrap();
+    }
+    assert!(!recovery.folder.join(CHANNEL).join("update.pb").exists());
+
+    // An archive to which nothing was written yet, and a ledger without blocks, are what they claim to be.
+    recovery.take(&orderers, "gather", 1, &blocks);
+    drop(Ledger::open(&dir).unwrap());
+    fs::remove_file(dir.join("lock")).unwrap();
+    // An opening for writing would cut this off as a torn tail.
+    let segment = dir.join("blocks-000000.seg");
+    fs::write(&segment, [fs::read(&segment).unwrap(), vec![1; 3]].concat()).unwrap();
+    let before = contents();
+    let said = recovery.take(&orderers, "gather", 1, &ledgers);
+    assert!(said.contains(&format!("{} has height 0", dir.display())), "{said}");
+    assert_eq!(contents(), before);
 }
 
 /// A new block after this one, which so many consenters have signed.

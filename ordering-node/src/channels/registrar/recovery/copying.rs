@@ -16,8 +16,7 @@ use replica_host::disk::presence;
 
 use super::StoppedNode;
 use super::chain::Chain;
-use super::exchange::check_plain;
-use super::origins::{BlockReader, is_not_found};
+use super::origins::{BlockReader, is_not_found, open_named_ledger};
 use super::turns::{Filling, take_turns};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{hashes_of, verify};
@@ -62,8 +61,7 @@ impl StoppedNode {
         chain.say(format!("this node has height {}", chain.ledger.certified_height()));
         let mut ledgers = vec![("the folder".to_owned(), chain.exchange.ledger()?)];
         for dir in folders_of(chain, &self.request.ledgers) {
-            check_plain(&dir)?;
-            ledgers.push((dir.display().to_string(), Ledger::open_mending(&dir)?));
+            ledgers.push((dir.display().to_string(), open_named_ledger(&dir)?));
         }
         let mut origins: Vec<_> = ledgers.iter().map(|(name, it)| (name.clone(), BlockReader::Ledger(it))).collect();
         for dir in folders_of(chain, &self.request.blocks) {

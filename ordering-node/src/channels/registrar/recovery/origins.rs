@@ -1,18 +1,21 @@
 //! The places that may hold certified blocks: Deliver services, ledgers and block files.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
-use block_store::ledger::Ledger;
+use anyhow::{Context as _, ensure};
+use block_store::ledger::{Ledger, LedgerError, LedgerOptions};
 use bytes::Bytes;
 use fabric_proto::block::Slot;
 use fabric_proto::common::{Block, Status};
 use prost::Message as _;
+use replica_host::disk::{OverlayDisk, presence};
 use tokio::time::timeout;
 
-use super::exchange::read_file;
+use super::exchange::{check_plain, read_file};
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::client::{Content, DeliverClient, Position, Seek};
@@ -31,7 +34,16 @@ impl BlockReader<'_> {
         let entries = std::fs::read_dir(dir).and_then(Iterator::collect::<std::io::Result<Vec<_>>>);
         let entries = entries.with_context(|| format!("cannot read {}", dir.display()))?;
         let numbered = |path: PathBuf| Some((path.file_name()?.to_str()?.strip_suffix(".block")?.parse().ok()?, path));
-        Ok(Self::Files(entries.iter().filter_map(|entry| numbered(entry.path())).collect()))
+        let files: BTreeMap<u64, PathBuf> = entries.iter().filter_map(|entry| numbered(entry.path())).collect();
+        if files.is_empty() {
+            // An archive may be empty. Other files may hold blocks that the operator counts on.
+            ensure!(
+                names_unless_fabric(dir)?.iter().all(presence::is_foreign),
+                "{} holds no file named NUMBER.block: name the blocks so, give a ledger with --ledgers, or leave it out",
+                dir.display()
+            );
+        }
+        Ok(Self::Files(files))
     }
 
     /// The number of its newest block. None if it has no block.
@@ -84,6 +96,40 @@ impl BlockReader<'_> {
         }
         Ok(block)
     }
+}
+
+/// Opens a ledger that the operator has named. It may be the last copy, so repairs stay in memory.
+pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<Ledger> {
+    check_plain(dir)?;
+    // Any other folder would open as an empty ledger.
+    let is_of_ledger = |name: &String| name == "pruned" || Path::new(name).extension().is_some_and(|it| it == "seg");
+    ensure!(
+        names_unless_fabric(dir)?.iter().any(is_of_ledger),
+        "{} holds no ledger (blocks-*.seg): name a copy of the folder `ledger` of a node or `channels` of a standalone \
+         frontend, give files named NUMBER.block with --blocks, or leave it out",
+        dir.display()
+    );
+    // A guided recovery would take a busy disk for another operator's turn, and wait.
+    let disk = OverlayDisk::open(dir).map_err(|error| match error.source.kind() {
+        ErrorKind::ResourceBusy => LedgerError::InUse { dir: dir.to_owned() },
+        _ => error.into(),
+    })?;
+    let ledger = Ledger::open_mending_on(Arc::new(disk), dir, LedgerOptions::default())?;
+    ledger.take_back_set_aside()?;
+    Ok(ledger)
+}
+
+/// The names in a source's folder. Refuses one with Fabric's block files, even beside an empty ledger that an earlier
+/// release has made there.
+fn names_unless_fabric(dir: &Path) -> anyhow::Result<Vec<String>> {
+    let names = presence::names(dir)?;
+    ensure!(
+        !names.iter().any(|name| name.starts_with("blockfile_")),
+        "{} holds Fabric's block files, which a recovery does not read: name a node that serves these blocks with --peer \
+         or --orderer, or a copy of a node's folder `ledger` with --ledgers, or leave it out",
+        dir.display()
+    );
+    Ok(names)
 }
 
 async fn number_at(source: &Source, position: Position) -> anyhow::Result<u64> {
