@@ -113,7 +113,8 @@ pub(super) fn is_left_to_start(configured: &JoinBlock, notes: &Notes) -> bool {
 pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> {
     JoinStore::open(&data_dir.join(JOINED)).map_err(|error| {
         let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
-        anyhow::Error::new(error).context(if is_busy { "stop the node first" } else { "the data folder" })
+        let remedy = "stop the node first, or wait for another command that works on its data folder";
+        anyhow::Error::new(error).context(if is_busy { remedy } else { "the data folder" })
     })
 }
 
