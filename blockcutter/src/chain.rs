@@ -181,6 +181,11 @@ impl Chain {
         Ok(blocks)
     }
 
+    /// Is this one of its recent envelopes, in a block or in the open cut?
+    pub(crate) fn has_ordered(&self, digest: &EnvelopeDigest) -> bool {
+        self.ordered.contains(digest)
+    }
+
     /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must [link](Self::link) the
     /// blocks, and [copy](Self::copy_newest) what stays open.
     pub(crate) fn on_digested(

@@ -17,6 +17,7 @@
 mod backoff;
 mod forwarding;
 mod gathering;
+mod probe;
 mod recent;
 mod sources;
 #[cfg(test)]
@@ -33,13 +34,14 @@ use mod_smart::{Digest, ReplicaId, Voters};
 use self::backoff::Backoff;
 use self::forwarding::Forwarding;
 use self::gathering::Gathering;
+use self::probe::Probe;
 use self::recent::Recent;
 use self::sources::Sources;
 use self::traffic::Traffic;
 use self::waiting::{Reason, Waiting, WaitingEnvelopes};
 use crate::limits::{
     ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DECISIONS_PER_PATIENCE, GATHER_MAX, PATIENCE_FOR_SIZE_MAX,
-    PATIENCE_MAX, PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES,
+    PATIENCE_MAX, PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES, WAIT_MAX,
 };
 
 /// SHA-256 of the bytes of an envelope.
@@ -120,6 +122,10 @@ pub struct Dispatcher<E> {
     me: ReplicaId,
     members: usize,
     leader: Leader,
+    /// When we were last told that, or woken.
+    followed_at: Option<Instant>,
+    /// The last leader that we have known, and since when.
+    last_leader: Option<(ReplicaId, Instant)>,
     recent: Recent<Seen>,
     bases: BTreeMap<ChannelId, u64>,
     /// The members that have announced an envelope. Kept apart, so that announcements displace nothing else.
@@ -131,6 +137,7 @@ pub struct Dispatcher<E> {
     sources: Sources,
     traffic: Traffic,
     waiting: WaitingEnvelopes<E>,
+    probe: Probe,
     gathering: Gathering<E>,
     forwarding: Forwarding,
     /// Envelopes that wait and were not announced, and their bytes.
@@ -159,6 +166,8 @@ impl<E: Envelope> Dispatcher<E> {
             me,
             members,
             leader: Leader::Unknown,
+            followed_at: None,
+            last_leader: None,
             recent: Recent::new(RECENT_ENVELOPES),
             bases: BTreeMap::new(),
             holders: Recent::new(RECENT_ENVELOPES / 8),
@@ -167,17 +176,31 @@ impl<E: Envelope> Dispatcher<E> {
             sources: Sources::default(),
             traffic: Traffic::default(),
             waiting: WaitingEnvelopes::new(),
+            probe: Probe::default(),
             gathering: Gathering::new(),
             forwarding: Forwarding::new(members),
             unannounced: (Vec::new(), 0),
         }
     }
 
-    /// Notes who leads. What waited for another leader is submitted.
+    /// Notes who leads. A new leader submits all that waits at it, so the others submit only what they have forwarded.
     pub fn follow(&mut self, leader: Leader, now: Instant, outlet: &mut impl Outlet<E>) {
-        if std::mem::replace(&mut self.leader, leader) != leader {
-            self.flush(now, outlet);
-            self.forwarding.backoff = Backoff::default();
+        self.followed_at = Some(now);
+        if std::mem::replace(&mut self.leader, leader) == leader {
+            return;
+        }
+        self.submit_gathered(now, outlet);
+        self.forwarding.deferred.clear();
+        self.flush_where(|waiting| leader == Leader::Own || waiting.reason == Reason::Forwarded, now, outlet);
+        self.forwarding.backoff = Backoff::default();
+        let replica = match leader {
+            Leader::Own => self.me,
+            Leader::Other { replica, .. } => replica,
+            Leader::Unknown => return,
+        };
+        // A leader must not gain time by closing and opening its session.
+        if self.last_leader.is_none_or(|(last, _)| last != replica) {
+            (self.last_leader, self.probe) = (Some((replica, now)), Probe::default());
         }
     }
 
@@ -185,16 +208,14 @@ impl<E: Envelope> Dispatcher<E> {
     pub fn flush(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
         self.submit_gathered(now, outlet);
         self.forwarding.deferred.clear();
-        while let Some((digest, _)) = self.waiting.oldest() {
-            self.stop_waiting(Some(digest), now, outlet);
-        }
+        self.flush_where(|_| true, now, outlet);
     }
 
     /// Submits the envelopes of this channel that wait.
     pub fn flush_channel(&mut self, channel: &ChannelId, now: Instant, outlet: &mut impl Outlet<E>) {
-        for digest in self.waiting.by_age(|envelope| envelope.channel() == channel) {
-            self.stop_waiting(Some(digest), now, outlet);
-        }
+        self.flush_where(|waiting| waiting.envelope.channel() == channel, now, outlet);
+        // It may be of this channel, and then never be ordered here.
+        self.probe = Probe::default();
     }
 
     /// Takes an envelope that a client has sent to this frontend.
@@ -214,7 +235,7 @@ impl<E: Envelope> Dispatcher<E> {
         }
         match (seen, self.leader) {
             (Some(Seen::Ordered), _) => outlet.acknowledge(envelope),
-            (_, Leader::Unknown) => self.submit(envelope, (digest, source), now, outlet),
+            (_, Leader::Unknown) if !sends_to_all => self.submit(envelope, (digest, source), now, outlet),
             // The leader relies on no other frontend's request: a faulty one could have any envelope wait.
             (None | Some(Seen::Requested), Leader::Own) => {
                 self.recent.insert(digest, Seen::FromClient(source));
@@ -227,15 +248,7 @@ impl<E: Envelope> Dispatcher<E> {
                 self.gather(envelope, digest, now, outlet);
             }
             (Some(_), _) => self.wait(envelope, (digest, source), Reason::InFlight, now),
-            (None, Leader::Other { replica, cooperates }) if sends_to_all => {
-                let bytes = envelope.bytes();
-                self.recent.insert(digest, Seen::FromClient(source));
-                self.wait(envelope, (digest, source), Reason::Expected, now);
-                if cooperates {
-                    self.announce(replica, (digest, bytes), outlet);
-                }
-            }
-            (None, Leader::Other { cooperates, .. }) => {
+            (None, Leader::Other { cooperates, .. }) if !sends_to_all => {
                 if cooperates && self.forwarding.pays_for(envelope.bytes(), &self.traffic, now) {
                     self.recent.insert(digest, Seen::Forwarded(source));
                     self.wait(envelope, (digest, source), Reason::Forwarded, now);
@@ -243,6 +256,14 @@ impl<E: Envelope> Dispatcher<E> {
                     self.forward_ready(now, outlet);
                 } else {
                     self.submit(envelope, (digest, source), now, outlet);
+                }
+            }
+            (None, leader) => {
+                let bytes = envelope.bytes();
+                self.recent.insert(digest, Seen::FromClient(source));
+                self.wait(envelope, (digest, source), Reason::Expected, now);
+                if let Leader::Other { replica, cooperates: true } = leader {
+                    self.announce(replica, (digest, bytes), outlet);
                 }
             }
         }
@@ -316,6 +337,10 @@ impl<E: Envelope> Dispatcher<E> {
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
+        if digests.is_empty() && amount.envelopes > 0 {
+            self.probe.on_own_request(request);
+        }
+        self.probe.on_copies(digests);
         let mut is_ordered = !digests.is_empty();
         for digest in digests {
             let seen = self.recent.get(digest);
@@ -343,20 +368,38 @@ impl<E: Envelope> Dispatcher<E> {
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
-        requests.into_iter().for_each(|request| self.traffic.on_delivered(request, now));
+        let mut missed = None;
+        for request in requests {
+            self.traffic.on_delivered(request, now);
+            missed = missed.or(self.probe.on_delivered(request));
+        }
+        // A node that catches up has not seen the requests that it executes.
+        self.probe.on_copies(ordered);
         changed.into_iter().for_each(|(channel, open)| self.traffic.set_open_block(&channel, open));
-        for digest in ordered {
-            self.recent.insert(*digest, Seen::Ordered);
-            self.forwarding.on_ordered(digest);
-            if let Some(waiting) = self.waiting.remove(digest) {
-                waiting.into_envelopes().for_each(|envelope| outlet.acknowledge(envelope));
-            }
+        ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
+        if let Some(source) = missed {
+            self.on_missed(source, now, outlet);
         }
         if self.waiting.oldest().is_none() {
             self.unannounced = (Vec::new(), 0);
         }
         self.forward_ready(now, outlet);
         self.submit_gathered_if_due(None, now, outlet);
+    }
+
+    /// Our node has taken over a state instead of executing the decisions that led to it. `is_ordered` asks that state.
+    #[doc(hidden)]
+    pub fn on_restored(
+        &mut self,
+        is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool,
+        outlet: &mut impl Outlet<E>,
+    ) {
+        self.probe = Probe::default();
+        for digest in self.waiting.by_age(|_| true) {
+            if self.waiting.get(&digest).is_some_and(|waiting| is_ordered(waiting.envelope.channel(), &digest)) {
+                self.on_ordered(&digest, outlet);
+            }
+        }
     }
 
     /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to
@@ -373,26 +416,31 @@ impl<E: Envelope> Dispatcher<E> {
         if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }
     }
 
-    /// When [`Self::on_wake`] has something to do.
+    /// When [`Self::follow`] and [`Self::on_wake`] should be called.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        let overdue = self.waiting.oldest().map(|(_, oldest)| self.overdue_at(oldest));
-        overdue.into_iter().chain(self.gathering.deadline()).min()
+        let overdue = self.waiting.oldest().map(|(_, oldest)| self.submitted_at(oldest));
+        // Nothing else may happen until a new leader finds out that it leads.
+        let poll = self.followed_at.filter(|_| overdue.is_some() && self.leader == Leader::Unknown);
+        [overdue, poll.map(|at| at + LEADER_POLL), self.gathering.deadline()].into_iter().flatten().min()
     }
 
     /// Submits what has waited long enough. Returns how many envelopes were overdue.
     pub fn on_wake(&mut self, now: Instant, outlet: &mut impl Outlet<E>) -> u64 {
+        self.followed_at = Some(now);
         self.submit_gathered_if_due(None, now, outlet);
         let mut overdue = 0;
-        while let Some((digest, oldest)) = self.waiting.oldest().filter(|(_, oldest)| now >= self.overdue_at(oldest)) {
+        while let Some((digest, oldest)) = self.waiting.oldest().filter(|(_, oldest)| now >= self.submitted_at(oldest))
+        {
             let (source, reason) = (oldest.source, oldest.reason);
             // If a request holds it, the guess was right and the group is slow.
-            let is_missed = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
-            if is_missed {
-                self.sources.on_missed(source, now);
-            }
+            let is_unseen = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
+            let is_overtaken = self.probe.has_overtaken(self.overdue_at(oldest));
             self.stop_waiting(Some(digest), now, outlet);
-            if is_missed || reason == Reason::Forwarded {
+            self.probe.on_submitted((is_unseen && !is_overtaken).then_some((digest, source)), now);
+            if is_unseen && is_overtaken {
+                self.on_missed(source, now, outlet);
+            } else if reason == Reason::Forwarded {
                 self.flush_source(source, now, outlet);
             }
             overdue += 1;
@@ -400,16 +448,41 @@ impl<E: Envelope> Dispatcher<E> {
         overdue
     }
 
-    /// Followers give up in turn, so that the request of the first spares the others theirs.
+    fn on_ordered(&mut self, digest: &EnvelopeDigest, outlet: &mut impl Outlet<E>) {
+        self.recent.insert(*digest, Seen::Ordered);
+        self.forwarding.on_ordered(digest);
+        if let Some(waiting) = self.waiting.remove(digest) {
+            waiting.into_envelopes().for_each(|envelope| outlet.acknowledge(envelope));
+        }
+    }
+
+    /// The leader's frontend has not submitted an envelope of this source, so we no longer count on it.
+    fn on_missed(&mut self, source: Source, now: Instant, outlet: &mut impl Outlet<E>) {
+        self.sources.on_missed(source, now);
+        self.flush_source(source, now, outlet);
+    }
+
+    /// An overdue envelope waits for the [`Probe`] that is under way, but not so long that its client gives up.
+    fn submitted_at(&self, waiting: &Waiting<E>) -> Instant {
+        let overdue = self.overdue_at(waiting);
+        let latest = waiting.since + WAIT_MAX + patience_for_size(&waiting.envelope);
+        // Forwards are few, and no other frontend has them from their client.
+        let is_free = waiting.reason == Reason::Forwarded || self.probe.has_overtaken(overdue);
+        let expiry = self.probe.expiry().filter(|_| !is_free);
+        expiry.map_or(overdue, |expiry| expiry.max(overdue)).min(latest)
+    }
+
+    /// Followers give up in turn, so that the request of the first spares the others theirs. A new leader has the whole time.
     fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
         let timeout = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
         let turn = match self.leader {
             Leader::Other { replica, .. } => (self.me.index() + self.members - replica.index() - 1) % self.members,
-            Leader::Own | Leader::Unknown => 0,
+            Leader::Own => 0,
+            // The probe goes at once, because only a pending request gets a dead leader replaced.
+            Leader::Unknown => return waiting.since,
         };
-        let mib = u32::try_from(waiting.envelope.bytes() >> 20).unwrap_or(u32::MAX);
-        let for_size = PATIENCE_PER_MIB.saturating_mul(mib).min(PATIENCE_FOR_SIZE_MAX);
-        waiting.since + timeout + timeout * (turn as u32).min(TURNS) / TURNS + for_size
+        let since = self.last_leader.map_or(waiting.since, |(_, began)| began.max(waiting.since));
+        since + timeout + timeout * (turn as u32).min(TURNS) / TURNS + patience_for_size(&waiting.envelope)
     }
 
     fn wait(&mut self, envelope: E, (digest, source): (EnvelopeDigest, Source), reason: Reason, now: Instant) {
@@ -426,6 +499,12 @@ impl<E: Envelope> Dispatcher<E> {
             }
             self.forwarding.on_submitted(digest, now);
             waiting.into_envelopes().for_each(|envelope| outlet.submit(envelope));
+        }
+    }
+
+    fn flush_where(&mut self, is_wanted: impl Fn(&Waiting<E>) -> bool, now: Instant, outlet: &mut impl Outlet<E>) {
+        for digest in self.waiting.by_age(is_wanted) {
+            self.stop_waiting(Some(digest), now, outlet);
         }
     }
 
@@ -532,6 +611,14 @@ impl Amount {
         self.bytes = self.bytes.saturating_sub(other.bytes);
     }
 }
+
+fn patience_for_size(envelope: &impl Envelope) -> Duration {
+    let mib = u32::try_from(envelope.bytes() >> 20).unwrap_or(u32::MAX);
+    PATIENCE_PER_MIB.saturating_mul(mib).min(PATIENCE_FOR_SIZE_MAX)
+}
+
+/// How often a frontend with waiting envelopes asks who leads, while that is unknown.
+const LEADER_POLL: Duration = Duration::from_millis(5);
 
 /// The follower with the last turn waits twice as long as the one with the first.
 const TURNS: u32 = 4;

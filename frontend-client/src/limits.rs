@@ -37,6 +37,9 @@ pub const DECISIONS_PER_PATIENCE: u32 = 4;
 /// See [`PATIENCE_MIN`].
 pub const PATIENCE_MAX: Duration = Duration::from_secs(2);
 
+/// The longest that a small envelope waits: at the follower with the last turn, or for a probe.
+pub(crate) const WAIT_MAX: Duration = PATIENCE_MAX.saturating_mul(2);
+
 /// A large envelope may reach the leader later than a follower. So it waits longer, up to [`PATIENCE_FOR_SIZE_MAX`].
 pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
 /// See [`PATIENCE_PER_MIB`].
@@ -161,7 +164,7 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 // A request that waits for its turn must be in flight before its client gives up.
 const _: () = assert!(RESEND_AFTER.as_secs() < SUBMIT_TIMEOUT.as_secs());
-const _: () = assert!(2 * PATIENCE_MAX.as_secs() + 2 < SUBMIT_TIMEOUT.as_secs());
+const _: () = assert!(WAIT_MAX.as_secs() + 2 < SUBMIT_TIMEOUT.as_secs());
 const _: () = assert!(PING_INTERVAL.as_secs() * 2 < SILENCE_MAX.as_secs());
 const _: () = assert!(WINDOW_BLOCKS_MIN <= WINDOW_BLOCKS_MAX);
 

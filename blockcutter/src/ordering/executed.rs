@@ -1,4 +1,4 @@
-//! What a member's own frontend is told after each decision. Nothing here changes the replicated state.
+//! What a member's own frontend is told after each decision or restore. Nothing here changes the replicated state.
 
 use std::collections::BTreeSet;
 use std::time::Instant;
@@ -54,6 +54,15 @@ impl Executed<'_> {
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
         // Last, because this decision may have ordered envelopes in the chain that it closes.
         self.ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
+    }
+}
+
+impl Ordering {
+    /// Has the dispatcher of a node that has restored this state answer the clients of what it has ordered.
+    #[doc(hidden)]
+    pub fn tell_restored<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
+        self.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
+        dispatcher.on_restored(|channel, digest| self.chain(channel).is_some_and(|it| it.has_ordered(digest)), outlet);
     }
 }
 

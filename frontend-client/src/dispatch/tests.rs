@@ -1,6 +1,8 @@
 //! Four dispatchers around a simple total order, with clients of every kind and members that fail.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
+mod copies;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
@@ -98,6 +100,10 @@ struct Group {
     hop: Duration,
     /// A member whose messages take this much longer in both directions.
     far: Option<(usize, Duration)>,
+    /// How much later each member executes a decision.
+    lag: [Duration; MEMBERS],
+    /// Until then nobody leads, and nothing is decided.
+    leaderless_until: Option<Instant>,
     /// A member whose frontend makes no requests.
     mute: Option<usize>,
     random: fastrand::Rng,
@@ -131,6 +137,8 @@ impl Group {
             bytes: 1300,
             hop: MS / 2,
             far: None,
+            lag: [Duration::ZERO; MEMBERS],
+            leaderless_until: None,
             mute: None,
             random: fastrand::Rng::with_seed(1),
             lost: 0,
@@ -204,8 +212,10 @@ impl Group {
     fn step(&mut self, member: usize, event: Option<Event>) {
         let (now, mut left, channel) = (self.now, Left::default(), ChannelId::new("ch").unwrap());
         let other = Leader::Other { replica: ReplicaId(self.leader as u16), cooperates: true };
+        let leader = if member == self.leader { Leader::Own } else { other };
+        let leader = if self.leaderless_for().is_zero() { leader } else { Leader::Unknown };
         let dispatcher = &mut self.dispatchers[member];
-        dispatcher.follow(if member == self.leader { Leader::Own } else { other }, now, &mut left);
+        dispatcher.follow(leader, now, &mut left);
         match event {
             None => _ = dispatcher.on_wake(now, &mut left),
             Some(Event::Client(copy, source)) => {
@@ -232,6 +242,10 @@ impl Group {
             }
         }
         self.pass_on(member, left);
+    }
+
+    fn leaderless_for(&self) -> Duration {
+        self.leaderless_until.map_or(Duration::ZERO, |until| until.saturating_duration_since(self.now))
     }
 
     fn distance(&self, member: usize) -> Duration {
@@ -271,8 +285,12 @@ impl Group {
         for to in 0..MEMBERS {
             let delay = self.distance(member) + self.distance(to);
             let after = if to == member { Duration::ZERO } else { self.hop + delay };
-            self.at(after, to, Event::Request(request, left.submitted.clone(), member));
-            self.at(6 * self.hop + delay, to, Event::Decision(request, digests.clone(), self.order.len()));
+            // A member that lags learns of the others' requests only when it fetches their decisions.
+            if to == member || self.lag[to] <= self.lag[member] {
+                self.at(after, to, Event::Request(request, left.submitted.clone(), member));
+            }
+            let executed = self.leaderless_for() + 6 * self.hop + delay + self.lag[to];
+            self.at(executed, to, Event::Decision(request, digests.clone(), self.order.len()));
         }
     }
 }

@@ -85,9 +85,9 @@ impl<E> WaitingEnvelopes<E> {
     }
 
     /// The digests of the envelopes that are wanted, oldest first.
-    pub(super) fn by_age(&self, is_wanted: impl Fn(&E) -> bool) -> Vec<EnvelopeDigest> {
+    pub(super) fn by_age(&self, is_wanted: impl Fn(&Waiting<E>) -> bool) -> Vec<EnvelopeDigest> {
         let digests = self.by_age.iter().map(|(digest, _)| *digest);
-        digests.filter(|digest| self.get(digest).is_some_and(|waiting| is_wanted(&waiting.envelope))).collect()
+        digests.filter(|digest| self.get(digest).is_some_and(&is_wanted)).collect()
     }
 
     pub(super) fn remove(&mut self, digest: &EnvelopeDigest) -> Option<Waiting<E>> {

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use blockcutter::Ordering as GroupState;
 use blockcutter::command::{self, Command};
 use blockcutter::ordering::Executed;
 use bytes::Bytes;
@@ -120,6 +121,12 @@ impl Dispatch {
     #[doc(hidden)]
     pub fn on_executed(&self, executed: Executed<'_>) {
         self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
+    }
+
+    /// See [`GroupState::tell_restored`].
+    #[doc(hidden)]
+    pub fn on_restored(&self, state: &GroupState) {
+        self.with(|dispatcher, _, outlet| state.tell_restored(dispatcher, outlet));
     }
 
     /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.

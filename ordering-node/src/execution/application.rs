@@ -141,7 +141,11 @@ impl Application {
     pub fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
         self.ordering = self.ordering.successor(snapshot)?;
         self.ahead.on_restored();
-        self.take_up()
+        self.take_up()?;
+        if let Some(dispatch) = self.observer.active() {
+            dispatch.on_restored(&self.ordering);
+        }
+        Ok(())
     }
 
     fn take_up(&mut self) -> Result<(), Fault> {

@@ -77,7 +77,7 @@ impl Prepared {
     /// Starts it, without channels. It shares requests with other frontends only if the group reports to it.
     pub(crate) fn start(self, host: Arc<SessionHost>, mesh: &MeshHandle) -> EmbeddedFrontend {
         let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
-        // A node that transfers state executes nothing, so nothing may wait for it.
+        // A node that transfers state executes nothing, so only what the others have too may wait for it.
         let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
         let weak = Arc::downgrade(&host);
         self.frontend.reconnect_by(move || {

@@ -87,9 +87,10 @@ impl World {
         let (Some(state), Some(Hosted { run: Some(run), channels, .. })) = (state, self.hosted_mut(seat)) else {
             return;
         };
-        state.rules.closings().bases().for_each(|(id, base)| run.dispatcher.on_base(id, base));
-        run.state = state;
-        for id in channels.keys().cloned().collect::<Vec<_>>() {
+        run.state = Rc::clone(&state);
+        let ids: Vec<_> = channels.keys().cloned().collect();
+        self.dispatch(seat, |dispatcher, _, exits| state.ordering.tell_restored(dispatcher, exits));
+        for id in ids {
             if let Err(cause) = self.take_up(seat, &id) {
                 self.refuse(seat, &id, cause);
             }

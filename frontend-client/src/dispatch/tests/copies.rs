@@ -1,0 +1,131 @@
+//! A group that is slow or changes its leader gets hardly any copies on top, and no envelope waits too long for that.
+
+use super::*;
+
+fn tiny(number: u64) -> Copy {
+    Copy { number, channel: ChannelId::new("ch").unwrap(), bytes: 1, sent: None }
+}
+
+/// Envelopes 51 to 55 have reached only member 1 and are overdue. Its probe, which has 51, is never decided.
+fn with_lost_probe() -> Group {
+    let mut group = Group { mute: Some(1), ..with_gateway(10) };
+    group.send(5, MS, |_| vec![1]);
+    group.run(2 * PATIENCE_MIN);
+    group.at(Duration::ZERO, 1, Event::Request(Digest([8; 32]), vec![tiny(51)], 1));
+    group.mute = None;
+    group.run(MS);
+    assert_eq!((group.inside, group.order.len()), (4, 50));
+    group
+}
+
+#[test]
+fn a_slow_group_or_a_member_that_lags_adds_hardly_any_copies_to_the_load() {
+    for lag_ms in [[3000_u32; MEMBERS], [0, 0, 3000, 0]] {
+        let mut group = Group { lag: lag_ms.map(|ms| ms * MS), ..with_gateway(10) };
+        group.send(2000, 5 * MS, |_| ALL.to_vec());
+        group.finish();
+        assert!(group.duplicates <= 20, "{lag_ms:?}: {}", group.duplicates);
+    }
+}
+
+#[test]
+fn what_comes_during_a_leader_change_is_submitted_by_the_new_leader_alone() {
+    let (mut group, change) = (with_gateway(10), 1000 * MS);
+    (group.leader, group.leaderless_until) = (1, Some(group.now + change));
+    group.send(2000, MS, |_| vec![1, 2, 3]);
+    group.finish();
+    assert!(group.duplicates <= 3, "{}", group.duplicates);
+    assert!(group.longest <= change + GATHER_MAX, "{:?}", group.longest);
+}
+
+#[test]
+fn without_a_leader_a_request_goes_out_at_once_and_the_next_leader_needs_no_event() {
+    let mut group = Group { mute: Some(1), ..with_gateway(10) };
+    (group.leader, group.leaderless_until) = (1, Some(group.now + 20 * MS));
+    group.send(5, MS, |_| vec![1]);
+    assert_eq!(group.inside, 4);
+    group.run(15 * MS + LEADER_POLL);
+    assert_eq!(group.inside, 0);
+}
+
+#[test]
+fn a_leader_that_withholds_envelopes_gains_no_time_by_changing_its_session() {
+    for (leaderless, cooperates) in [(MS, true), (Duration::ZERO, false)] {
+        let mut group = Group { mute: Some(0), ..with_gateway(10) };
+        for _ in 0..100 {
+            group.send(1, 20 * MS, |_| vec![0, 1]);
+            group.leaderless_until = Some(group.now + leaderless);
+            let (leader, mut left) = (Leader::Other { replica: ReplicaId(0), cooperates }, Left::default());
+            group.dispatchers[1].follow(if cooperates { Leader::Unknown } else { leader }, group.now, &mut left);
+            group.pass_on(1, left);
+        }
+        group.finish();
+        assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+    }
+}
+
+#[test]
+fn what_a_new_leader_lacks_is_submitted_soon_after_the_change_and_in_order() {
+    let (mut group, change) = (with_gateway(10), 1000 * MS);
+    (group.leader, group.leaderless_until) = (1, Some(group.now + change));
+    group.send(500, MS, |_| vec![2]);
+    group.finish();
+    assert!(group.order.is_sorted());
+    // The first probe has waited for the change, which lengthens the timeout.
+    assert!(group.longest <= change + 7 * PATIENCE_MIN, "{:?}", group.longest);
+}
+
+#[test]
+fn no_envelope_waits_until_its_client_gives_up_however_often_the_leader_changes() {
+    let mut group = Group { lag: [8000 * MS; MEMBERS], ..with_gateway(10) };
+    for turn in 0..200 {
+        group.leader = turn % 2;
+        group.send(1, 50 * MS, |_| vec![3]);
+    }
+    group.lag = [Duration::ZERO; MEMBERS];
+    group.finish();
+    assert!(group.longest <= 2 * PATIENCE_MAX + MS, "{:?}", group.longest);
+}
+
+#[test]
+fn a_request_that_is_never_decided_delays_envelopes_for_long_only_if_our_own_are_slow_too() {
+    for (lag, bound) in [(Duration::ZERO, 2 * PATIENCE_MIN), (6000 * MS, 2 * PATIENCE_MAX + MS)] {
+        let mut group = Group { lag: [lag; MEMBERS], mute: Some(0), ..with_gateway(10) };
+        let copies = (group.next + 1..=group.next + 500).map(tiny).collect();
+        group.at(Duration::ZERO, 1, Event::Request(Digest([9; 32]), copies, 0));
+        group.run(MS);
+        group.send(500, MS, |_| vec![0, 1]);
+        group.finish();
+        assert!(group.longest <= bound, "{lag:?}: {:?}", group.longest);
+    }
+}
+
+#[test]
+fn any_later_request_of_our_own_stands_in_for_a_lost_probe() {
+    let mut group = with_lost_probe();
+    group.at(Duration::ZERO, 1, Event::Request(Digest([7; 32]), vec![tiny(51)], 1));
+    group.at(3 * MS, 1, Event::Decision(Digest([7; 32]), vec![digest(51)], 51));
+    group.run(20 * MS);
+    assert_eq!(group.order[50..], [52, 53, 54, 55]);
+}
+
+#[test]
+fn a_lost_probe_holds_up_no_envelope_that_comes_long_after_it() {
+    let mut group = with_lost_probe();
+    group.mute = Some(1);
+    group.run(5 * PATIENCE_MAX);
+    group.mute = None;
+    group.settle();
+    group.send(1, 5 * PATIENCE_MAX, |_| vec![1]);
+    assert!(group.inside == 0 && group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+}
+
+#[test]
+fn a_restored_state_answers_the_clients_of_what_it_has_ordered_and_no_others() {
+    let (mut group, mut left) = (with_gateway(10), Left::default());
+    group.send(4, MS, |_| vec![2]);
+    group.dispatchers[2].on_restored(|_, it| [digest(51), digest(53)].contains(it), &mut left);
+    group.dispatchers[2].flush(group.now, &mut left);
+    let numbers = |copies: &[Copy]| copies.iter().map(|copy| copy.number).collect::<Vec<_>>();
+    assert_eq!((numbers(&left.acknowledged), numbers(&left.submitted)), (vec![51, 53], vec![52, 54]));
+}
