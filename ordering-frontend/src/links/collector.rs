@@ -4,6 +4,9 @@
 //! block needs a body. If a node of this process orders the channel, that is the shared ledger's block. Otherwise it is
 //! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
 //! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
+//!
+//! Blocks are stored on a blocking thread. On a busy machine the way there and back takes longer than the work, so the
+//! collector goes there itself, and stays while further blocks are ready. It never waits for one there.
 
 mod assembly;
 mod error;
@@ -16,7 +19,7 @@ use std::time::{Duration, Instant};
 use block_store::certificate::{PushVerifier, Signed, VerifierError, slot0};
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::group::OrderingGroup;
-use block_store::ledger::{Heights, Ledger};
+use block_store::ledger::{Heights, Ledger, StoredBlock};
 use bytes::Bytes;
 use channel_life::Signers;
 use fabric_channel::ChannelConfig;
@@ -82,12 +85,20 @@ pub(crate) struct CollectorSetup {
     pub(crate) stats: Arc<CollectorStats>,
 }
 
-/// The result of one step on the next block.
-enum Step {
-    /// It is certified and stored; there may be more.
-    Advanced,
-    /// Something must happen first.
-    Wait,
+/// The next block, when it has its signatures and a body.
+struct Ready {
+    certified: Arc<Certified<Signed>>,
+    body: Body,
+}
+
+/// Where the body of a block is. It has not been compared with the certified header yet.
+enum Body {
+    /// In the ledger, from the node that shares it or from before a restart.
+    Stored,
+    /// The node that shares the ledger has signed it, and not decided it yet.
+    Tentative(Bytes),
+    /// A node has pushed it.
+    Pushed { replica: ReplicaId, body: Bytes, found: Instant },
 }
 
 impl Collector {
@@ -122,25 +133,43 @@ impl Collector {
     }
 
     /// Runs until `stop`, or until it cannot go on: the channel is marked as errored then.
-    pub(crate) async fn run(mut self, stop: CancellationToken) {
+    pub(crate) async fn run(self, stop: CancellationToken) {
+        let (channel, stats) = (self.channel.clone(), self.stats.clone());
         tokio::select! {
             () = stop.cancelled() => {}
-            ended = self.collect() => if let Err(error) = ended {
-                tracing::error!("channel {}: no more blocks are collected: {error}", self.channel.id());
-                self.channel.enter_state(ChannelState::Errored);
+            ended = self.collect(&stop) => if let Err(error) = ended {
+                tracing::error!("channel {}: no more blocks are collected: {error}", channel.id());
+                channel.enter_state(ChannelState::Errored);
                 // The first reason is the one that counts.
-                let _ = self.stats.stopped.set(error.to_string());
+                let _ = stats.stopped.set(error.to_string());
             }
         }
     }
 
     /// Ends when the channel moves.
-    async fn collect(&mut self) -> Result<(), CollectorError> {
+    async fn collect(mut self, stop: &CancellationToken) -> Result<(), CollectorError> {
         let mut heights = self.channel.ledger().watch();
         let last = loop {
-            match self.step().await {
-                Ok(Step::Advanced) => self.inbox.extend_credit(),
-                Ok(Step::Wait) => self.wait(&mut heights).await,
+            let outcome = match self.next_ready() {
+                Ok(Some(ready)) => {
+                    let stop = stop.clone();
+                    let trip = move || {
+                        let stored = Stage::Collect.within(|| self.store_while_ready(ready, &stop));
+                        (self, stored)
+                    };
+                    let (collector, stored) = on_blocking_thread(trip).await?;
+                    self = collector;
+                    self.inbox.extend_credit();
+                    stored
+                }
+                Ok(None) => {
+                    self.wait(&mut heights).await;
+                    Ok(())
+                }
+                Err(error) => Err(error),
+            };
+            match outcome {
+                Ok(()) => {}
                 Err(CollectorError::PushVerifier(VerifierError::Moved(number))) => break number,
                 Err(error) => self.outlast(error).await?,
             }
@@ -203,7 +232,8 @@ impl Collector {
         Ok(())
     }
 
-    async fn step(&mut self) -> Result<Step, CollectorError> {
+    /// Counts the signatures of the next block, and looks for its body.
+    fn next_ready(&mut self) -> Result<Option<Ready>, CollectorError> {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
         if let Phase::Tallying(tally) = &mut self.phase {
@@ -213,96 +243,104 @@ impl Collector {
             let report =
                 |replica, misbehaviour, what: &str| report(&self.inbox, self.number, replica, misbehaviour, what);
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
-            let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(Step::Wait) };
+            let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(None) };
             self.phase = Phase::Certified(Arc::new(certified), None);
             signers::learn(&self.channel, (&self.group, &self.verifier), self.number, &pushes);
         }
-        let Phase::Certified(certified, _) = &self.phase else { return Ok(Step::Wait) };
+        let Phase::Certified(certified, _) = &self.phase else { return Ok(None) };
         let certified = certified.clone();
-        if self.is_stored(&certified)? {
-            self.certify(&certified).await?;
-        } else if !self.store_pushed(&certified, &pushes).await? {
-            return Ok(Step::Wait);
-        }
-        self.advance(&certified)?;
-        Ok(Step::Advanced)
+        let body = if self.channel.ledger().height() > self.number {
+            Some(Body::Stored)
+        } else if self.bodies == Bodies::SharedLedger {
+            self.tentative_body(&certified)
+        } else {
+            self.pushed_body(&certified, &pushes)
+        };
+        Ok(body.map(|body| Ready { certified, body }))
     }
 
-    /// Does the ledger have the block, from the node that shares it or from before a restart?
-    fn is_stored(&self, certified: &Certified<Signed>) -> Result<bool, CollectorError> {
-        if self.channel.ledger().height() <= self.number {
-            return Ok(false);
-        }
-        // The node may just have gone on at the start of a pruned ledger.
-        let Some(stored) = self.channel.ledger().read_unless_pruned(self.number)? else { return Ok(true) };
-        if stored.header.hash() != certified.header_hash(self.number) {
-            return Err(CollectorError::Diverged(self.number));
-        }
-        Ok(true)
+    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
+    /// the node has signed.
+    fn tentative_body(&self, certified: &Certified<Signed>) -> Option<Body> {
+        let hash = certified.header_hash(self.number);
+        let blocks = self.channel.tentative().from(self.number);
+        let block = blocks.first().filter(|it| it.header.number == self.number && it.header_hash == hash)?;
+        Some(Body::Tentative(block.data.clone()))
     }
 
-    /// Stores the block with a body that a node pushed, or asks for one.
-    async fn store_pushed(
-        &mut self,
-        certified: &Arc<Certified<Signed>>,
-        pushes: &[(ReplicaId, Push)],
-    ) -> Result<bool, CollectorError> {
-        if self.bodies == Bodies::SharedLedger {
-            return self.store_tentative(certified).await;
-        }
+    /// Finds a body that a node pushed, or asks for one.
+    fn pushed_body(&mut self, certified: &Certified<Signed>, pushes: &[(ReplicaId, Push)]) -> Option<Body> {
         let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
         if let Phase::Certified(_, seeking @ None) = &mut self.phase {
             *seeking = Some(search(source, &self.silence, now));
             busy_nodes(&self.inbox, &mut self.received_bytes);
         }
-        let matching = pushes.iter().filter(|(_, push)| push.data_hash == certified.data_hash);
-        for (replica, body) in matching.filter_map(|(replica, push)| Some((*replica, push.body.clone()?))) {
-            let bytes = body.len();
-            match self.store(certified.clone(), body).await {
-                Err(CollectorError::Body(what)) => self.reject_body(replica, &what),
-                Err(error) => return Err(error),
-                Ok(()) => {
-                    self.usual_body_bytes = (self.usual_body_bytes * 7 / 8).max(bytes);
-                    if let Phase::Certified(_, Some(search)) = &self.phase
-                        && let Some(late) = search.end(replica, &mut self.silence, now)
-                    {
-                        report(&self.inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
-                    }
-                    return Ok(true);
-                }
-            }
+        let mut matching = pushes.iter().filter(|(_, push)| push.data_hash == certified.data_hash);
+        let body = matching
+            .find_map(|(replica, push)| Some(Body::Pushed { replica: *replica, body: push.body.clone()?, found: now }));
+        if body.is_none() {
+            self.seek_body(certified, pushes.iter().map(|(replica, _)| *replica).collect(), Instant::now());
         }
-        self.seek_body(certified, pushes.iter().map(|(replica, _)| *replica).collect(), Instant::now());
-        Ok(false)
+        body
     }
 
-    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
-    /// the node has signed.
-    async fn store_tentative(&self, certified: &Arc<Certified<Signed>>) -> Result<bool, CollectorError> {
-        let hash = certified.header_hash(self.number);
-        let blocks = self.channel.tentative().from(self.number);
-        let Some(block) = blocks.first().filter(|it| it.header.number == self.number && it.header_hash == hash) else {
-            return Ok(false);
-        };
-        self.store(certified.clone(), block.data.clone()).await?;
+    /// The work of one trip to a blocking thread. Clients see each block as soon as it is stored, and after an error the
+    /// collector stands at the block that has failed.
+    fn store_while_ready(&mut self, mut ready: Ready, stop: &CancellationToken) -> Result<(), CollectorError> {
+        let (until, mut bytes) = (self.number + TRIP_BLOCKS_MAX, 0);
+        while self.store(&ready)? {
+            let Some(stored) = self.advance(&ready.certified)? else { break };
+            bytes += stored.encoded_len();
+            if stored.config || self.number >= until || bytes >= TRIP_BYTES || stop.is_cancelled() {
+                break;
+            }
+            let Some(next) = self.next_ready()? else { break };
+            ready = next;
+        }
+        Ok(())
+    }
+
+    /// Stores the certificate, and the block if the ledger lacks it. False if a node has pushed a wrong body.
+    fn store(&mut self, ready: &Ready) -> Result<bool, CollectorError> {
+        let certified = &*ready.certified;
+        match &ready.body {
+            Body::Stored => self.certify_stored(certified)?,
+            Body::Tentative(body) => self.append(certified, body)?,
+            Body::Pushed { replica, body, found } => match self.append(certified, body) {
+                Ok(()) => self.accept_body(*replica, body.len(), *found),
+                Err(CollectorError::Body(what)) => {
+                    self.reject_body(*replica, &what);
+                    return Ok(false);
+                }
+                Err(error) => return Err(error),
+            },
+        }
         Ok(true)
     }
 
-    /// Stores the block with its certificate. Hashing a large body and writing it is too slow for an async task.
-    async fn store(&self, certified: Arc<Certified<Signed>>, body: Bytes) -> Result<(), CollectorError> {
-        let (ledger, number) = (self.channel.ledger().clone(), self.number);
-        let storing = move || {
-            let data = check_body(&body, &certified.data_hash).map_err(CollectorError::Body)?;
-            ledger.append(number, assemble(number, &certified, data)?)?;
-            Ok(ledger.certify(number, slot0(&certified))?)
-        };
-        on_blocking_thread(|| Stage::Collect.within(storing)).await?
+    fn certify_stored(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
+        let (ledger, number) = (self.channel.ledger(), self.number);
+        // The node may just have gone on at the start of a pruned ledger.
+        if ledger.read_unless_pruned(number)?.is_some_and(|it| it.header.hash() != certified.header_hash(number)) {
+            return Err(CollectorError::Diverged(number));
+        }
+        Ok(ledger.certify(number, slot0(certified))?)
     }
 
-    async fn certify(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
-        let (ledger, number, slot0) = (self.channel.ledger().clone(), self.number, slot0(certified));
-        let writing = move || ledger.certify(number, slot0);
-        Ok(on_blocking_thread(writing).await??)
+    fn append(&self, certified: &Certified<Signed>, body: &Bytes) -> Result<(), CollectorError> {
+        let (ledger, number) = (self.channel.ledger(), self.number);
+        let data = check_body(body, &certified.data_hash).map_err(CollectorError::Body)?;
+        ledger.append(number, assemble(number, certified, data)?)?;
+        Ok(ledger.certify(number, slot0(certified))?)
+    }
+
+    fn accept_body(&mut self, replica: ReplicaId, bytes: usize, found: Instant) {
+        self.usual_body_bytes = (self.usual_body_bytes * 7 / 8).max(bytes);
+        if let Phase::Certified(_, Some(search)) = &self.phase
+            && let Some(late) = search.end(replica, &mut self.silence, found)
+        {
+            report(&self.inbox, self.number, late, Misbehaviour::SilentBody, "it was its turn");
+        }
     }
 
     fn reject_body(&mut self, replica: ReplicaId, what: &str) {
@@ -330,8 +368,10 @@ impl Collector {
         }
     }
 
-    fn advance(&mut self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
-        if self.channel.ledger().read_unless_pruned(self.number)?.is_some_and(|stored| stored.config) {
+    /// Moves past the block, and returns it unless it is pruned.
+    fn advance(&mut self, certified: &Certified<Signed>) -> Result<Option<Arc<StoredBlock>>, CollectorError> {
+        let stored = self.channel.ledger().read_unless_pruned(self.number)?;
+        if stored.as_ref().is_some_and(|stored| stored.config) {
             self.enter_config(self.number)?;
         }
         let hash = certified.header_hash(self.number);
@@ -339,7 +379,7 @@ impl Collector {
         self.number += 1;
         self.phase = Phase::Tallying(Tally::new(self.number, hash));
         self.stats.certified.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+        Ok(stored)
     }
 
     /// A config block governs the blocks after it.
@@ -390,6 +430,11 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
 
 /// What the slowest usable link carries in the shortest timeout.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
+
+/// A trip ends after so many blocks, or with the block that reaches so many bytes. Nodes get their credit between
+/// trips, so both are a small part of the window.
+const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
+const TRIP_BYTES: usize = WINDOW_BYTES / 8;
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);
 

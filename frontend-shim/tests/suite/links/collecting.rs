@@ -409,3 +409,51 @@ async fn what_comes_into_a_shared_ledger_with_its_certificate_is_not_collected_a
     assert_eq!(world.seen_of(0).beyond_credit, 0);
     eventually("it is counted", || world.frontend.counters().channels[0].certified == 1).await;
 }
+
+#[test]
+fn a_collector_that_is_behind_certifies_a_bounded_run_of_blocks_in_one_trip() {
+    for bodies in [Bodies::SharedLedger, Bodies::Pushed] {
+        assert_eq!(certified_in_one_trip(bodies, |world| world.network.chain(70, 10)), 64);
+    }
+    assert_eq!(certified_in_one_trip(Bodies::SharedLedger, |world| world.network.chain(5, 1_500_000)), 3);
+}
+
+#[test]
+fn a_config_block_is_the_last_of_its_trip() {
+    let chain = |world: &World| {
+        let config = world.network.config_block("7s");
+        let next = unsigned(2, header_hash(1, &config.previous_hash, &config.data_hash), 100, b"next");
+        vec![config, next]
+    };
+    assert_eq!(certified_in_one_trip(Bodies::SharedLedger, chain), 1);
+}
+
+/// How many of these blocks, all ready, the first trip to a blocking thread certifies. The others must follow.
+fn certified_in_one_trip(bodies: Bodies, chain: impl FnOnce(&World) -> Vec<Unsigned>) -> u64 {
+    // A single blocking thread takes its work in order.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build().unwrap();
+    runtime.block_on(async {
+        let mut world = World::new(bodies).await;
+        let chain = chain(&world);
+        let (gate, closed) = std::sync::mpsc::channel::<()>();
+        let occupied = tokio::task::spawn_blocking(move || closed.recv().is_err());
+        for block in &chain {
+            if bodies == Bodies::Pushed {
+                world.push_all(&[0, 1, 2, 3], block).await;
+                continue;
+            }
+            store(&world, block);
+            for replica in 0..3 {
+                world.push(replica, block).await;
+            }
+        }
+        world.stays(1).await;
+        let ledger = world.local.channel.ledger().clone();
+        let after_trip = tokio::task::spawn_blocking(move || ledger.certified_height());
+        drop(gate);
+        let height = tokio::time::timeout(network::TIMEOUT, after_trip).await.expect("the trip ends").unwrap();
+        assert!(occupied.await.unwrap());
+        world.reaches(chain.len() as u64 + 1).await;
+        height - 1
+    })
+}
