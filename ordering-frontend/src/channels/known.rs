@@ -24,9 +24,12 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Entries {
-    by_end: HashMap<u64, Known>,
+    /// With the number of its entry in `oldest_first`. An end that is kept again has several entries there.
+    by_end: HashMap<u64, (u64, Known)>,
     /// With the memory that each is charged.
     oldest_first: VecDeque<(u64, usize)>,
+    /// How many entries have gone, which is the number of the oldest.
+    forgotten: u64,
     bytes: usize,
 }
 
@@ -66,28 +69,41 @@ impl KnownEnvelopes {
     #[must_use]
     pub fn find(&self, envelope: &[u8]) -> Option<Known> {
         let end = end_of(envelope).filter(|_| self.is_enabled())?;
-        let known = self.entries().by_end.get(&end).cloned();
+        let known = self.entries().by_end.get(&end).map(|(_, known)| known.clone());
         known.filter(|known| known.envelope == envelope)
     }
 
-    /// Adds envelopes that together keep `bytes` of memory alive, unless that is much.
-    pub fn keep(&self, envelopes: Vec<Known>, bytes: usize) {
+    /// Adds envelopes that together keep `bytes` of memory alive, unless that is much. If they are less than half of it,
+    /// they are copied out, so that requests full of duplicates do not empty the cache.
+    pub fn keep(&self, mut envelopes: Vec<Known>, bytes: usize) {
+        let own_bytes: usize = envelopes.iter().map(|known| known.envelope.len()).sum();
+        let is_small_part = own_bytes < bytes / 2;
+        let bytes = if is_small_part { own_bytes } else { bytes };
         if envelopes.is_empty() || bytes > KNOWN_BYTES_MAX / 4 {
             return;
+        }
+        if is_small_part {
+            for known in &mut envelopes {
+                known.envelope = Bytes::copy_from_slice(&known.envelope);
+            }
         }
         let (entries, last) = (&mut *self.entries(), envelopes.len() - 1);
         for (at, known) in envelopes.into_iter().enumerate() {
             // Their memory is free only when the last of them has gone.
             let (end, charge) =
                 (end_of(&known.envelope).unwrap_or(0), ENTRY_BYTES + if at == last { bytes } else { 0 });
-            entries.by_end.insert(end, known);
+            let number = entries.forgotten + entries.oldest_first.len() as u64;
+            entries.by_end.insert(end, (number, known));
             entries.oldest_first.push_back((end, charge));
             entries.bytes += charge;
         }
         while entries.bytes > KNOWN_BYTES_MAX
             && let Some((end, charge)) = entries.oldest_first.pop_front()
         {
-            entries.by_end.remove(&end);
+            if entries.by_end.get(&end).is_some_and(|(number, _)| *number == entries.forgotten) {
+                entries.by_end.remove(&end);
+            }
+            entries.forgotten += 1;
             entries.bytes -= charge;
         }
     }
@@ -136,11 +152,38 @@ mod tests {
     }
 
     #[test]
-    fn a_small_envelope_is_charged_the_request_that_it_keeps_alive() {
+    fn an_envelope_that_is_half_of_its_request_is_charged_all_that_it_keeps_alive() {
+        let (known, config) = (enabled(), config());
+        let envelopes = [0, 1, 2, 3, 4].map(|number| Bytes::from(vec![number; KNOWN_BYTES_MAX / 8]));
+        for envelope in &envelopes {
+            known.keep(vec![Known::new(envelope.clone(), [0; 32], &config)], KNOWN_BYTES_MAX / 4);
+        }
+        assert_eq!(envelopes.map(|envelope| known.find(&envelope).is_some()), [false, false, true, true, true]);
+    }
+
+    #[test]
+    fn a_small_part_of_a_request_neither_keeps_it_alive_nor_is_charged_for_it() {
         let (known, config) = (enabled(), config());
         for number in 0..5 {
-            known.keep(vec![Known::new(vec![number; 8].into(), [0; 32], &config)], KNOWN_BYTES_MAX / 4);
+            let request = Bytes::from(vec![number; KNOWN_BYTES_MAX / 4]);
+            known.keep(vec![Known::new(request.slice(..8), [0; 32], &config)], request.len());
+            assert!(request.is_unique());
         }
-        assert_eq!([0, 1, 2, 3, 4].map(|number| known.find(&[number; 8]).is_some()), [false, false, true, true, true]);
+        assert!((0..5).all(|number| known.find(&[number; 8]).is_some()));
+    }
+
+    #[test]
+    fn an_envelope_that_was_kept_twice_stays_as_long_as_its_later_entry() {
+        let (known, config) = (enabled(), config());
+        let keep = |number: u8, bytes: usize| {
+            known.keep(vec![Known::new(vec![number; bytes].into(), [0; 32], &config)], bytes);
+        };
+        keep(0, 8);
+        keep(1, KNOWN_BYTES_MAX / 4);
+        keep(0, 8);
+        (2..5).for_each(|number| keep(number, KNOWN_BYTES_MAX / 4));
+        assert!(known.find(&[0; 8]).is_some());
+        keep(5, KNOWN_BYTES_MAX / 4);
+        assert!(known.find(&[0; 8]).is_none());
     }
 }
