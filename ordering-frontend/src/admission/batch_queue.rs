@@ -36,7 +36,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     }
 
     /// Queues an item for `work`, and gives `None` if that panicked on it. All callers must pass equivalent `work` that
-    /// keeps the order of its items. The item is processed even if the future is dropped.
+    /// keeps the order of its items. The item is skipped if the future is dropped before its turn.
     pub(crate) fn run(
         &self,
         permit: OwnedSemaphorePermit,
@@ -95,7 +95,9 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     }
 }
 
-fn run_batch<I: Clone, O>(items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
+fn run_batch<I: Clone, O>(mut items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
+    // Otherwise a queue that is longer than its callers' patience would work for nobody.
+    items.retain(|item| !item.done.is_closed());
     if items.is_empty() {
         return;
     }
@@ -162,5 +164,23 @@ mod tests {
         assert!(most.load(Ordering::Relaxed) <= BATCH_MAX);
         assert!(queue.lock().items.is_empty());
         drop(pool.acquire(usize::MAX).await.unwrap());
+    }
+
+    #[test]
+    fn an_item_whose_caller_has_gone_costs_no_work_and_frees_its_quota() {
+        let quota = Arc::new(tokio::sync::Semaphore::new(3));
+        let item = |input: u32| {
+            let (done, result) = oneshot::channel();
+            (Item { input, _permit: Arc::clone(&quota).try_acquire_owned().unwrap(), done }, result)
+        };
+        let [(first, mut one), (second, two), (third, mut three)] = [1, 2, 3].map(item);
+        drop(two);
+        let worked = AtomicUsize::new(0);
+        run_batch(vec![first, second, third], |numbers: Vec<u32>| {
+            worked.fetch_add(numbers.len(), Ordering::Relaxed);
+            numbers
+        });
+        assert_eq!((one.try_recv(), three.try_recv()), (Ok(1), Ok(3)));
+        assert_eq!((worked.into_inner(), quota.available_permits()), (2, 3));
     }
 }

@@ -186,7 +186,7 @@ impl BroadcastHandler {
         }))
     }
 
-    /// Validates an envelope, even if the future is dropped.
+    /// Validates an envelope, even if the future is not polled.
     fn validate(
         &self,
         permit: OwnedSemaphorePermit,
