@@ -143,7 +143,22 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<Vec<Command>, Objection> {
-        let (commands, parts) = self.parts(body, origin, members, &[])?;
+        self.admit_knowing(body, origin, members, (verification, &[]))
+    }
+
+    /// Gives the verdict of [`Self::admit`] with less work. See [`Self::admit_arriving`] for `admitted`.
+    ///
+    /// # Errors
+    /// The same.
+    #[doc(hidden)]
+    pub fn admit_knowing(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        members: Option<&Members>,
+        (verification, admitted): (Verification, &[bool]),
+    ) -> Result<Vec<Command>, Objection> {
+        let (commands, parts) = self.parts(body, origin, members, admitted)?;
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 

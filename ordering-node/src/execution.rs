@@ -2,6 +2,7 @@
 
 pub mod application;
 mod block_hashes;
+pub(crate) mod copies;
 mod cut_times;
 pub mod embedded;
 pub(crate) mod evidence;

@@ -10,7 +10,6 @@
 //! its remaining channels.
 
 mod block_server;
-mod copies;
 pub mod credential_store;
 mod dispatch_messages;
 mod handshake;

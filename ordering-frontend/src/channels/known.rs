@@ -57,7 +57,7 @@ impl Known {
 
 impl KnownEnvelopes {
     /// The process is a member. A standalone frontend gets no copies, and needs no digests.
-    pub(crate) fn enable(&self) {
+    pub fn enable(&self) {
         self.0.is_enabled.store(true, Ordering::Relaxed);
     }
 

@@ -18,6 +18,9 @@ use replica_host::stages::Stage;
 use replica_host::{Rejection, Validator};
 use tokio::sync::watch;
 
+use crate::execution::copies;
+use crate::execution::joined::JoinedChannels;
+
 /// Tells validators which configurations are in force.
 #[derive(Clone, Debug)]
 pub struct InForce {
@@ -33,6 +36,7 @@ pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
     members: Option<Arc<Members>>,
+    channels: JoinedChannels,
     verification: Verification,
 }
 
@@ -47,12 +51,17 @@ impl BodyValidator {
             has_large_batches: Arc::default(),
         };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
-        (in_force, Self { rules, configurations, members: None, verification })
+        (in_force, Self { rules, configurations, members: None, channels: JoinedChannels::default(), verification })
     }
 
     /// Accepts a raise of the level if these members consent.
     pub(crate) fn among(self, members: Members) -> Self {
         Self { members: Some(Arc::new(members)), ..self }
+    }
+
+    /// Does not verify the envelopes of fetched bodies again that these channels know as permitted.
+    pub(crate) fn knowing(self, channels: JoinedChannels) -> Self {
+        Self { channels, ..self }
     }
 
     /// The level in force.
@@ -140,15 +149,19 @@ impl BodyValidator {
         self.configurations.clone()
     }
 
-    /// As [`Self::validate_body`], for all of these.
+    /// As [`Self::validate_body`], for all of these. It adds nothing to the known envelopes, because old bodies would
+    /// push out those whose copies are still to come.
     ///
     /// # Errors
     /// The first objection.
     pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
-        requests
-            .iter()
-            .map(Sealed::value)
-            .try_for_each(|request| self.validate_body(&request.body, request.id.client).map(drop))
+        requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
+            self.within(self.verification, |rules| {
+                let found = self.verifies_clients().then(|| copies::find(body, &[], (rules, &self.channels)));
+                let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
+                rules.admit_knowing(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
+            })
+        })
     }
 
     /// Waits until this configuration is in force, or was. Says if it came in time.

@@ -13,7 +13,8 @@ use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 
-use super::{SessionHost, copies};
+use super::SessionHost;
+use crate::execution::copies;
 use crate::execution::joined::JoinedChannel;
 use crate::keys::NodeKeyring;
 

@@ -14,6 +14,7 @@ use fabric_proto::common::HeaderType;
 use frontend_client::message::{Bodies, RequestAnswer};
 use mod_smart::id::Sponsor;
 use mod_smart::{Answer, Client, Event, Limits, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
+use ordering_frontend::channels::known::Known;
 use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode, VERSION};
 use ordering_frontend::links::frontend::{FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint};
 use ordering_frontend::links::hint::{Abridged, COOPERATES, Hint, reference};
@@ -252,6 +253,31 @@ async fn of_an_arriving_request_exactly_the_envelopes_that_were_admitted_here_ar
     assert_eq!(refused(&[true, true, true, false]), Some(1));
     assert_eq!(refused(&[true, false, true, true]), Some(0));
     assert_eq!(refused(&[]), Some(0));
+}
+
+/// A forged envelope shows what is not verified. No node would come to know one.
+#[tokio::test]
+async fn of_a_fetched_body_only_what_is_known_under_the_configuration_in_force_is_not_verified_again() {
+    let world = World::new();
+    let (node, key) = (Node::start(&world, ReplicaId(0)), FrontendKey::generate().unwrap());
+    let validator = node.host.validator.clone().knowing(node.host.channels.clone());
+    let is_valid = |pair: [&Bytes; 2]| {
+        let body = command::encode(&pair.map(|envelope| envelopes(IN_FORCE, envelope.clone())));
+        let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(5), sequence: Sequence(1) };
+        validator.validate_all(&[Request { id, body }.seal(world.group.id(), &key)]).is_ok()
+    };
+    let (forged, valid) = (forged(&world), world.writer().transaction(b"valid"));
+    let mut unknown = valid.to_vec();
+    *unknown.last_mut().unwrap() ^= 1;
+    let (joined, rules) = (node.host.channels.get(&channel()).unwrap(), validator.rules());
+    let known = joined.served.known();
+    known.enable();
+
+    known.keep(vec![Known::new(forged.clone(), [0; 32], &joined.served.config())], forged.len());
+    assert!(!is_valid([&valid, &forged]));
+    known.keep(vec![Known::new(forged.clone(), [0; 32], rules.in_force(&channel(), IN_FORCE).unwrap())], forged.len());
+    assert!(is_valid([&valid, &forged]));
+    assert!(!is_valid([&forged, &Bytes::from(unknown)]));
 }
 
 /// Both channels have moved, since only then does a group spool their envelopes.

@@ -10,7 +10,7 @@ use crate::execution::joined::JoinedChannels;
 
 /// For each ordinary envelope of the body: its digest, if this process has admitted it under the configuration that the
 /// body names. `restored` tells that of some already.
-pub(super) fn find(
+pub(crate) fn find(
     body: &Bytes,
     restored: &[Option<EnvelopeDigest>],
     (rules, channels): (&Rules, &JoinedChannels),
@@ -30,7 +30,7 @@ pub(super) fn find(
 
 /// Remembers the envelopes of a body that were not `admitted` before, and that this node has now verified. `rules` must
 /// be read after that, because a validation passes over envelopes that name an earlier configuration.
-pub(super) fn remember(
+pub(crate) fn remember(
     (body, commands): (&Bytes, &[Command]),
     (digests, admitted): (&[EnvelopeDigest], &[Option<EnvelopeDigest>]),
     (rules, channels): (&Rules, &JoinedChannels),
