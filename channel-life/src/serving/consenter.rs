@@ -26,6 +26,8 @@ pub(super) struct Progress {
     storage: Lag,
     /// The certificates, behind the ledger.
     certificates: Lag,
+    /// The certificates, behind the ledgers of the members that serve. The lags of the stages add up for a reader.
+    delivery: Lag,
     /// Since when requests have waited behind this delivered instance. The replica's own clock cannot tell: it pauses
     /// while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
@@ -35,7 +37,7 @@ pub(super) struct Progress {
 impl Progress {
     /// The instances and members of another group have nothing to do with those before.
     pub(super) fn on_new_group(&mut self) {
-        (self.execution, self.chain) = (Lag::default(), Lag::default());
+        (self.execution, self.chain, self.delivery) = (Lag::default(), Lag::default(), Lag::default());
         (self.waiting, self.signing) = (None, Memo::default());
     }
 
@@ -53,6 +55,7 @@ impl Progress {
         let is_uncertified = self.certificates.is_below(now, stored, certified);
         let is_behind = self.is_execution_behind(now, consenter.group);
         let fewer_blocks = self.fewer_blocks(now, consenter);
+        let is_late = self.is_delivery_late(now, consenter);
         let is_still = self.is_still(now, consenter.group);
         let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));
         let when = |holds: bool, reason: Reason| holds.then(|| Obstacle::from(reason));
@@ -81,6 +84,7 @@ impl Progress {
             .or_else(|| cut_off(group))
             .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
             .or_else(|| is_uncertified.then(|| naming_awaited(Reason::NotCertified, group, consenter)))
+            .or_else(|| when(is_late, Reason::Behind))
             .or_else(|| consenter.has_moved.then(|| naming_awaited(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
             // It comes last, because probes get past it.
@@ -106,25 +110,27 @@ impl Progress {
         self.execution.is_behind(now, goal.0, group.executed.0)
     }
 
-    /// Has the chain stayed below what `f + 1` members have? One is too few even where members only crash: its ledger may
-    /// be of another chain, and pruned where the samples would show that.
+    /// Has the chain stayed below what `f + 1` members have?
     fn fewer_blocks(&mut self, now: Duration, consenter: &Consenter<'_>) -> Option<Obstacle> {
-        // After a move, the ledgers of the others grow in the next group.
-        let Some(group) = consenter.group.filter(|group| !consenter.has_moved && group.view.is_quorum(group.linked()))
-        else {
+        let Some(theirs) = reported_height(consenter, |_| true) else {
             self.chain = Lag::default();
             return None;
         };
-        let id = consenter.config.channel_id();
-        let reports = group.view.replicas().filter_map(|replica| group.report(replica));
-        let tips = reports.filter(|report| group.signs(report, id)).filter_map(|report| report.samples_of(id).first());
-        let mut heights: Vec<u64> = tips.map(|tip| tip.number.saturating_add(1)).collect();
-        heights.sort_unstable_by(|one, other| other.cmp(one));
-        let theirs = heights.get(group.view.f()).copied().unwrap_or_default();
         // A ledger behind the state, or ahead of it, has a lag of its own.
         let ours = consenter.heights.cut.max(consenter.heights.stored);
         let what = || format!("{} ({ours} here, {theirs} there)", Reason::FewerBlocks.cause());
         self.chain.is_below(now, theirs, ours).then(|| Obstacle::new(Reason::FewerBlocks, what()))
+    }
+
+    /// Do readers here lack a block that `f + 1` members have had for too long? Only members that serve count. Where
+    /// certificates are late for everybody, those ahead stop serving, and must not take the rest with them.
+    fn is_delivery_late(&mut self, now: Duration, consenter: &Consenter<'_>) -> bool {
+        let id = consenter.config.channel_id();
+        let Some(theirs) = reported_height(consenter, |report| !report.unserved.contains(id)) else {
+            self.delivery = Lag::default();
+            return false;
+        };
+        self.delivery.is_below(now, theirs, consenter.heights.certified)
     }
 
     fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
@@ -135,6 +141,20 @@ impl Progress {
         let willing = group.those(|report| group.signs(report, consenter.config.channel_id()));
         self.signing.get(consenter, willing, || uncertifiable(group, &Signatures::of(group, consenter), willing))
     }
+}
+
+/// The height that `f + 1` members with our chain and such a report have stored. One is too few even where members only
+/// crash: its ledger may be of another chain, and pruned where the samples would show that.
+fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> bool) -> Option<u64> {
+    // After a move, the ledgers of the others grow in the next group.
+    let group = consenter.group.filter(|group| !consenter.has_moved && group.view.is_quorum(group.linked()))?;
+    let id = consenter.config.channel_id();
+    let reports = group.view.replicas().filter_map(|replica| group.report(replica));
+    let reports = reports.filter(|report| group.signs(report, id) && counts(report));
+    let tips = reports.filter_map(|report| report.samples_of(id).first());
+    let mut heights: Vec<u64> = tips.map(|tip| tip.number.saturating_add(1)).collect();
+    heights.sort_unstable_by(|one, other| other.cmp(one));
+    Some(heights.get(group.view.f()).copied().unwrap_or_default())
 }
 
 fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {

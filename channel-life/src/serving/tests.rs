@@ -184,6 +184,38 @@ fn a_node_that_is_always_some_seconds_below_the_others_serves() {
     }
 }
 
+/// The seconds of a minute under load in which the node is behind. It cuts, stores and certifies each block so many
+/// seconds after the members `ahead` have reported it.
+fn seconds_behind(mut world: World, ahead: &[usize], delays: [u64; 3]) -> Vec<u64> {
+    let is_behind = |second: &u64| {
+        for id in ahead {
+            world.has_blocks(*id, &[(9 + 100 * second, 1)]);
+        }
+        let [cut, stored, certified] = delays.map(|delay| 10 + 100 * second.saturating_sub(delay));
+        world.heights = Heights { cut, stored, certified, ..world.heights };
+        let state = world.after(1);
+        assert!(state == "serving" || state == "waiting behind", "{second}: {state}");
+        state != "serving"
+    };
+    (0..60).filter(is_behind).collect()
+}
+
+#[test]
+fn the_stages_of_a_block_share_one_allowance() {
+    for delays in [[6, 12, 18], [8, 16, 16], [8, 8, 16], [13, 26, 39]] {
+        assert_eq!(seconds_behind(World::serving(), &[2, 3], delays), Vec::from_iter(15..60), "{delays:?}");
+    }
+    assert_eq!(seconds_behind(World::serving(), &[2, 3, 4], [4, 8, 13]), [0_u64; 0]);
+}
+
+#[test]
+fn a_node_is_not_behind_f_members_or_members_that_do_not_serve_themselves() {
+    assert_eq!(seconds_behind(World::serving(), &[2], [6, 12, 18]), [0_u64; 0]);
+    let mut world = World::serving();
+    (3..=4).for_each(|id| world.says(id, |it| it.unserved.clone_from(&it.channels)));
+    assert_eq!(seconds_behind(world, &[2, 3, 4], [6, 12, 18]), [0_u64; 0]);
+}
+
 #[test]
 fn a_node_that_repeats_state_transfers_does_not_serve_between_them_and_says_why() {
     let causes: [(fn(&mut World), _); 3] = [
