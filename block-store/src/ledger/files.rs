@@ -32,6 +32,8 @@ pub(super) struct Files {
     pub is_retired: bool,
     /// The base, if the ledger is pruned.
     base: Option<Arc<dyn DiskFile>>,
+    /// The names of `damaged-*` files that are read in place, by the numbers that positions have for them.
+    set_aside: BTreeMap<u32, String>,
     /// The lengths of the segments before the tail, without the dropped ones.
     lengths: VecDeque<u64>,
     head: Head,
@@ -83,6 +85,7 @@ impl Files {
             is_packing: false,
             is_retired: false,
             base: None,
+            set_aside: BTreeMap::new(),
             lengths: VecDeque::new(),
             head,
             tail: file,
@@ -184,19 +187,27 @@ impl Files {
         Ok(position)
     }
 
+    /// Gives a `damaged-*` file a number under which it is read like a segment. They count down from that of the base.
+    pub fn number_set_aside(&mut self, name: &str) -> u32 {
+        let number = BASE_SEGMENT - 1 - self.set_aside.len() as u32;
+        self.set_aside.insert(number, name.to_owned());
+        number
+    }
+
     /// The file of a segment, opened if need be, and its path for errors.
     pub fn file(&mut self, number: u32) -> Result<(Arc<dyn DiskFile>, PathBuf), LedgerError> {
         if let Some(base) = self.base.as_ref().filter(|_| number == BASE_SEGMENT) {
             return Ok((Arc::clone(base), self.dir.join(BASE_NAME)));
         }
-        let path = self.dir.join(segment::segment_name(number));
+        let name = self.set_aside.get(&number).cloned().unwrap_or_else(|| segment::segment_name(number));
+        let path = self.dir.join(&name);
         if number == self.head.number {
             return Ok((Arc::clone(&self.tail), path));
         }
         if let Some(file) = self.open.get(&number) {
             return Ok((Arc::clone(file), path));
         }
-        let file = self.disk.open(&segment::segment_name(number))?;
+        let file = self.disk.open(&name)?;
         while (self.open.len() >= LEDGER_OPEN_FILES_MAX || self.opened.is_too_much()) && self.open.pop_first().is_some()
         {
             self.opened.sub(1);

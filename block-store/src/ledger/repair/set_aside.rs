@@ -4,8 +4,15 @@ use replica_host::disk::Disk;
 
 use super::flaws::{difference, name_blocks, runs};
 use super::salvage::{self, Found, Salvage};
-use crate::ledger::segment::{self, Kind};
-use crate::ledger::{Ledger, LedgerError};
+use crate::ledger::segment::{self, Kind, Position};
+use crate::ledger::{Ledger, LedgerError, Tip};
+
+/// How the records of those files enter a ledger.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Taking {
+    Copies,
+    Positions,
+}
 
 #[doc(hidden)]
 impl Ledger {
@@ -17,6 +24,18 @@ impl Ledger {
 
     /// Appends the blocks of those files that continue the chain. The files stay.
     pub fn take_back_set_aside(&self) -> Result<(), LedgerError> {
+        self.take_set_aside(Taking::Copies)
+    }
+
+    /// Gives the same blocks, but reads each from its file when it is asked for. The ledger must only be read
+    /// afterwards, on a disk that keeps changes to itself: its segments lack those blocks.
+    pub fn read_set_aside_in_place(&self) -> Result<(), LedgerError> {
+        self.take_set_aside(Taking::Positions)
+    }
+}
+
+impl Ledger {
+    fn take_set_aside(&self, taking: Taking) -> Result<(), LedgerError> {
         let ((disk, dir), before) = (self.state().files.place(), self.height());
         let mut names = names(&*disk)?;
         if names.is_empty() {
@@ -29,15 +48,22 @@ impl Ledger {
             let mut from = files.len();
             while from > 0 {
                 from -= 1;
-                let records = self.read_set_aside(&files[from])?.1;
+                let records = self.read_set_aside(&files[from])?.1.records;
                 if records.iter().any(|found| found.kind == Kind::Block && found.number <= self.height()) {
                     break;
                 }
             }
             let mut shared = 0;
             for name in &files[from..] {
-                let (bytes, records) = self.read_set_aside(name)?;
-                records.iter().try_for_each(|found| self.take_back(found, &bytes, &mut shared))?;
+                let (bytes, salvage) = self.read_set_aside(name)?;
+                let in_place = (taking == Taking::Positions).then(|| self.state().files.number_set_aside(name));
+                for found in &salvage.records {
+                    // A bit that was set back is still wrong in the file, so such a record is copied.
+                    let range = found.position.range();
+                    let is_intact = !salvage.corrected.iter().any(|(offset, _)| range.contains(offset));
+                    let place = in_place.filter(|_| is_intact).map(|segment| Position { segment, ..found.position });
+                    self.take_back(found, &bytes, place, &mut shared)?;
+                }
             }
         }
         self.sync()?;
@@ -46,9 +72,7 @@ impl Ledger {
              `verify` says whether they can be deleted");
         Ok(())
     }
-}
 
-impl Ledger {
     /// Reads a `damaged-*` file that has not been read, if there is one, and returns its length.
     pub(super) fn survey_one_set_aside(&self) -> Result<Option<u64>, LedgerError> {
         let disk = self.state().files.place().0;
@@ -80,29 +104,52 @@ impl Ledger {
         })
     }
 
-    fn read_set_aside(&self, name: &str) -> Result<(Vec<u8>, Vec<Found>), LedgerError> {
+    fn read_set_aside(&self, name: &str) -> Result<(Vec<u8>, Salvage), LedgerError> {
         let (disk, dir) = self.state().files.place();
         let file = disk.open(name)?;
         let mut bytes = salvage::load(&*file, file.len()?)?;
-        let records = Salvage::of(&mut bytes, 0, &dir.join(name))?.records;
-        let blocks = records.iter().filter(|found| found.kind == Kind::Block).map(|found| found.number);
+        let salvage = Salvage::of(&mut bytes, 0, &dir.join(name))?;
+        let blocks = salvage.records.iter().filter(|found| found.kind == Kind::Block).map(|found| found.number);
         self.flaws().set_aside.insert(name.to_owned(), runs(blocks));
-        Ok((bytes, records))
+        Ok((bytes, salvage))
     }
 
     /// The files and the ledger have the same blocks below `shared`. Above it they may differ, after a disaster recovery.
-    fn take_back(&self, found: &Found, bytes: &[u8], shared: &mut u64) -> Result<(), LedgerError> {
-        let payload = || segment::parse(&bytes[found.position.offset as usize..]).ok().map(|(it, _)| it.payload);
-        let (number, tip) = (found.number, self.tip());
-        if found.kind == Kind::Certificate {
-            let is_wanted = (self.certified_height()..*shared).contains(&number);
-            return is_wanted.then(payload).flatten().map_or(Ok(()), |slot0| self.certify(number, slot0));
+    /// A record without a `place` is copied.
+    fn take_back(
+        &self,
+        found: &Found,
+        bytes: &[u8],
+        place: Option<Position>,
+        shared: &mut u64,
+    ) -> Result<(), LedgerError> {
+        let (number, is_block) = (found.number, found.kind == Kind::Block);
+        let is_wanted = if is_block {
+            number == self.height() && self.tip().is_none_or(|tip| tip.header_hash == found.hashes.0)
+        } else {
+            (self.certified_height()..*shared).contains(&number)
+        };
+        if !is_wanted {
+            return Ok(());
         }
-        if number == self.height()
-            && tip.is_none_or(|tip| tip.header_hash == found.hashes.0)
-            && let Some(encoded) = payload()
-        {
-            self.append(number, encoded)?;
+        // A block in the cache would not get a certificate that only the index knows.
+        if let Some(place) = place.filter(|_| self.cached(number).is_none()) {
+            let mut state = self.state();
+            if is_block {
+                state.index.append(place, Tip { number, header_hash: found.hashes.1 });
+            } else {
+                state.index.certify(number, place);
+            }
+            self.publish(&state.index);
+        } else {
+            let Ok((record, _)) = segment::parse(&bytes[found.position.offset as usize..]) else { return Ok(()) };
+            if is_block {
+                self.append(number, record.payload)?;
+            } else {
+                self.certify(number, record.payload)?;
+            }
+        }
+        if is_block {
             *shared = number + 1;
         }
         Ok(())

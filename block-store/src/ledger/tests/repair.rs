@@ -386,6 +386,11 @@ fn blocks_that_an_earlier_release_has_set_aside_are_named_and_taken_back() {
     let ledger = mending(&disk);
     assert!(ledger.survey_set_aside().unwrap());
     assert!(ledger.damage_report().damage.unwrap().contains("blocks 12 to 39, which it lacks"));
+    let source = mending(&disk.duplicate());
+    let before = source.bytes();
+    source.read_set_aside_in_place().unwrap();
+    assert!(blocks(&source) == truth && source.certified_height() == HEIGHT);
+    assert!(source.bytes() < before + 2 * u64::from(hit.len), "only the block with the changed bit is copied");
     ledger.take_back_set_aside().unwrap();
     assert!(blocks(&ledger) == truth && ledger.certified_height() == HEIGHT);
     assert_eq!(ledger.damage_report().damage, None);

@@ -115,7 +115,7 @@ pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<Ledger> {
         _ => error.into(),
     })?;
     let ledger = Ledger::open_mending_on(Arc::new(disk), dir, LedgerOptions::default())?;
-    ledger.take_back_set_aside()?;
+    ledger.read_set_aside_in_place()?;
     Ok(ledger)
 }
 
@@ -155,3 +155,38 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A block may have 100 MB.
 const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::World;
+
+    #[test]
+    fn the_blocks_that_a_source_has_set_aside_are_read_where_they_are() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let encoded = |ledger: &Ledger, number: u64| ledger.read(number).unwrap().unwrap().encoded();
+        let ledger = Ledger::open(folder.path()).unwrap();
+        ledger.append(0, encoded(&world.ledger(), 0)).unwrap();
+        world.grow(&ledger, 41, 40);
+        let truth: Vec<Bytes> = (0..41).map(|number| encoded(&ledger, number)).collect();
+        let hit = ledger.read(20).unwrap().unwrap().data();
+        drop(ledger);
+        let [segment, aside] = ["blocks-000000.seg", "damaged-0-blocks-000000.seg"].map(|it| folder.path().join(it));
+        let mut bytes = fs::read(&segment).unwrap();
+        let at = bytes.windows(hit.len()).position(|window| window == &hit[..]).unwrap();
+        bytes[at + hit.len() - 1] ^= 1;
+        fs::write(&aside, &bytes).unwrap();
+        fs::remove_file(&segment).unwrap();
+
+        let source = open_named_ledger(folder.path()).unwrap();
+        assert_eq!((source.height(), source.certified_height()), (41, 40));
+        assert!((0..41).map(|number| encoded(&source, number)).eq(truth));
+        // The folder has no segment, so these bytes are in memory.
+        assert!(source.bytes() < bytes.len() as u64 / 10, "{} of {}", source.bytes(), bytes.len());
+        drop(source);
+        assert!(!segment.exists() && fs::read(&aside).unwrap() == bytes);
+    }
+}
