@@ -53,7 +53,7 @@ impl FabricChainWriter {
         newest: &mut Option<Block>,
         follows: &mut impl FnMut(Option<&Block>, &Block) -> bool,
     ) -> Option<()> {
-        let mut file = BlockFile::open(&self.dir, self.number).ok()??;
+        let mut file = open_written(&self.dir, self.number).ok()??;
         loop {
             let block = file.next_block().ok()?.filter(|block| follows(newest.as_ref(), block))?;
             put_slice(&mut self.waiting, &serialise(&block));
@@ -67,7 +67,7 @@ impl FabricChainWriter {
     /// The newest whole block in a folder, whose files may have gaps and damage.
     pub fn newest_in(dir: &Path) -> Result<Option<Block>, FabricLedgerError> {
         for number in file_numbers(dir)?.into_iter().rev() {
-            let Some(mut file) = BlockFile::open(dir, number)? else { continue };
+            let Some(mut file) = open_written(dir, number)? else { continue };
             let blocks = std::iter::from_fn(|| file.next_block().transpose());
             let mut whole = blocks.take_while(|block| !matches!(block, Err(FabricLedgerError::Malformed { .. })));
             if let Some(newest) = whole.try_fold(None, |_, block| block.map(Some))? {
@@ -115,6 +115,11 @@ impl FabricChainWriter {
         self.number += 1;
         Ok(())
     }
+}
+
+/// The writer leaves no file torn. So that is damage in the last one too, which the caller reports and the log does not.
+fn open_written(dir: &Path, number: u32) -> Result<Option<BlockFile>, FabricLedgerError> {
+    Ok(BlockFile::open(dir, number)?.map(|file| BlockFile { is_last: false, ..file }))
 }
 
 /// In ascending order.

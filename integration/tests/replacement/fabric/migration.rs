@@ -226,6 +226,18 @@ async fn a_repeated_export_writes_damaged_files_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_that_repairs_a_torn_chain_names_no_folder_that_is_gone_afterwards() {
+    let (orderers, to) = exported_after(1).await;
+    let file = Path::new(&to).join("chains").join(CHANNEL).join("blockfile_000000");
+    let whole = fs::read(&file).unwrap();
+    fs::write(&file, &whole[..whole.len() - 1]).unwrap();
+    let said = export_anyway(&orderers, &to).unwrap();
+    assert!(!said.contains("chains.unfinished"), "{said}");
+    says(&said, &format!("its blockfile_000000 in the export {to} is damaged"));
+    assert_eq!(fs::read(&file).unwrap(), whole);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_repeated_export_keeps_the_blocks_that_its_node_has_lost() {
     let (orderers, to) = exported_after(3).await;
     let chain = Path::new(&to).join("chains").join(CHANNEL);

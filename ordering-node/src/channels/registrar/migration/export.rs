@@ -100,9 +100,9 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     check_not_outdated(data_dir, &chains)?;
     let _lock = claim_target(&arguments.to)?;
     check_target(&arguments.to, &joins.joined, &chains)?;
-    let unfinished = open_target(&arguments.to)?;
+    open_target(&arguments.to)?;
     for chain in &chains {
-        let written = chain.write(&unfinished.join(chain.id.as_str()));
+        let written = chain.write(&arguments.to);
         written.unwrap_or_else(|error| obstacles.add(chain.id, describe(&error)));
     }
     obstacles.check()?;
@@ -190,16 +190,15 @@ fn check_target(to: &Path, joined: &[(ChannelId, Bytes)], ours: &[Chain<'_>]) ->
     Ok(())
 }
 
-/// Returns the folder to write the chains to.
-fn open_target(to: &Path) -> anyhow::Result<PathBuf> {
+/// Hides the chains from Fabric's orderer while they are written.
+fn open_target(to: &Path) -> anyhow::Result<()> {
     let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
     let has_chains = presence::exists(&chains)?;
     let open = || {
         if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
         sync_dir(to)
     };
-    open().with_context(|| format!("cannot write to {}", to.display()))?;
-    Ok(unfinished)
+    open().with_context(|| format!("cannot write to {}", to.display()))
 }
 
 fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
@@ -313,9 +312,10 @@ impl<'a> Chain<'a> {
     }
 
     /// Verifies each block as a peer does.
-    fn write(&self, dir: &Path) -> anyhow::Result<()> {
+    fn write(&self, to: &Path) -> anyhow::Result<()> {
+        let dir = &to.join(UNFINISHED).join(self.id.as_str());
         let mut writer = FabricChainWriter::open(dir)?;
-        let mut chain = self.resume(&mut writer)?;
+        let mut chain = self.resume(&mut writer, to)?;
         let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
         // A packed ledger needs more than this, so the disk is watched too.
         check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
@@ -335,7 +335,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Reads what an earlier export has left, and returns the chain of the blocks that stay.
-    fn resume(&self, writer: &mut FabricChainWriter) -> anyhow::Result<VerifiedChain> {
+    fn resume(&self, writer: &mut FabricChainWriter, to: &Path) -> anyhow::Result<VerifiedChain> {
         let (height, mut number, mut progress) = (self.ledger.certified_height(), 0, Progress::new());
         let mut chain = VerifiedChain::default();
         let (newest, failed) = writer.resume(|before, exported| {
@@ -346,8 +346,9 @@ impl<'a> Chain<'a> {
             number += 1;
             is_sound
         })?;
-        if let Some(file) = failed {
-            let file = file.display();
+        // Not its path: which name its folder has afterwards depends on how the export ends.
+        if let Some(name) = failed.as_deref().and_then(Path::file_name) {
+            let file = format!("its {} in the export {}", name.to_string_lossy(), to.display());
             say(
                 self.id,
                 format!("{file} is damaged, missing or not this node's: the chain is written again from there"),
