@@ -1,5 +1,6 @@
 //! Keeps an operator's folders out of those that the node fills, renames or deletes.
 
+use std::collections::BTreeSet;
 use std::path::{Component, Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -20,6 +21,18 @@ pub(crate) fn check_not_deleted(dir: &Path, data_dir: &Path) -> anyhow::Result<(
         return Ok(());
     }
     check_outside(dir, data_dir, &DELETED)
+}
+
+/// Like [`check_not_owned`], for each data folder that the path leads through. It cannot see a node that has never
+/// started, or whose folder is elsewhere and only links to or mounts this place.
+pub(crate) fn check_not_owned_by_others(dir: &Path) -> anyhow::Result<()> {
+    let passed = std::path::absolute(dir)?.ancestors().map(resolve).collect::<anyhow::Result<Vec<_>>>()?;
+    let above: BTreeSet<&Path> = passed.iter().flat_map(|place| place.ancestors()).collect();
+    for data_dir in above.into_iter().filter(|it| presence::may_exist(&it.join(MARK_OF_USE))) {
+        check_not_owned(dir, data_dir)
+            .with_context(|| format!("{} is the data folder of another node", data_dir.display()))?;
+    }
+    Ok(())
 }
 
 fn check_outside(dir: &Path, data_dir: &Path, names: &[&str]) -> anyhow::Result<()> {
@@ -44,6 +57,9 @@ pub(crate) fn resolve(path: &Path) -> anyhow::Result<PathBuf> {
     ensure!(rest.components().all(|it| it != Component::ParentDir), "{} leads through no folder", path.display());
     Ok(existing.canonicalize().with_context(|| format!("cannot find {}", existing.display()))?.join(rest))
 }
+
+/// A node of any release leaves this file in its data folder, and Fabric's orderer does not.
+const MARK_OF_USE: &str = "joined/lock";
 
 /// A start empties `removed`, a restore deletes `restoring`, and a folder in `ledger` goes with the channel of its name.
 const DELETED: [&str; 3] = ["ledger", "removed", "restoring"];

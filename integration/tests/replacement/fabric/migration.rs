@@ -385,6 +385,25 @@ async fn neither_an_export_nor_a_backup_may_lie_in_what_the_node_owns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_may_not_lie_in_what_another_node_owns() {
+    let (orderers, _) = exported_once().await;
+    let [other, link, plain] = ["other", "link", "plain"].map(|name| PathBuf::from(orderers.file(name)));
+    for name in ["joined", "ledger"] {
+        fs::create_dir_all(other.join(name)).unwrap();
+    }
+    fs::copy(orderers.data(1).join("joined/lock"), other.join("joined/lock")).unwrap();
+    std::os::unix::fs::symlink(other.join("ledger"), &link).unwrap();
+    for place in [other.join("ledger"), other.join("ledger/x"), other.join("removed/x"), link.join("x")] {
+        says(&export_anyway(&orderers, place.to_str().unwrap()).unwrap_err(), "is the data folder of another node");
+    }
+    assert_eq!(fs::read_dir(other.join("ledger")).unwrap().count(), 0);
+    // A name alone makes no folder a node's.
+    for place in [other.join("next"), plain.join("ledger/x")] {
+        export_anyway(&orderers, place.to_str().unwrap()).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_export_does_not_write_beside_another() {
     let (orderers, to) = exported_once().await;
     let other = fs::File::options().write(true).open(Path::new(&to).join("made-by-export")).unwrap();

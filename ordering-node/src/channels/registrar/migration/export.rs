@@ -31,7 +31,7 @@ use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
 use crate::config::Resolved;
 use crate::error_text::describe;
 use crate::node::folders;
-use crate::node::owned::check_not_owned;
+use crate::node::owned::{check_not_owned, check_not_owned_by_others};
 use crate::runtime::watch_command;
 
 /// What an operator asks for.
@@ -60,7 +60,9 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     extras.choose_arithmetic();
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
-    check_not_owned(&arguments.to, data_dir).context("name another folder with --to")?;
+    check_not_owned(&arguments.to, data_dir)
+        .and_then(|()| check_not_owned_by_others(&arguments.to))
+        .context("name another folder with --to")?;
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
     let (store, joins) = lock_if_used(data_dir)?.filter(|(_, it)| !it.joined.is_empty()).with_context(has_none)?;
     let reads_journals = !arguments.ahead && !arguments.abandon_waiting;
