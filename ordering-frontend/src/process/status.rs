@@ -26,7 +26,8 @@ use crate::traces::TraceReport;
 pub struct ChannelReport {
     /// The channel's name.
     pub id: String,
-    /// `opening`, `open`, `errored` or `closed`.
+    /// `opening`, `open`, `errored` or `closed`. It stays `open` without a quorum: the section `service` says whether
+    /// the channel is served.
     pub state: String,
     /// Blocks stored.
     pub height: u64,

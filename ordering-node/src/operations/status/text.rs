@@ -157,18 +157,18 @@ fn show_channels(out: &mut String, report: &StatusReport) {
     for channel in &report.channels {
         let waiting = channel.height.saturating_sub(channel.certified_height);
         let waiting = if waiting > 0 { format!(", {waiting} more not certified yet") } else { String::new() };
+        let service = services.iter().find(|service| service.channel == channel.id);
+        // A channel stays `open` without a quorum, so that word is only for the report of a program without verdicts.
+        let state = service.map_or_else(|| channel.state.clone(), verdict);
         line(
             out,
             format_args!(
-                "channel {}: {}, {} blocks{waiting}, config sequence {}",
-                channel.id, channel.state, channel.certified_height, channel.config_sequence
+                "channel {}: {state}, {} blocks{waiting}, config sequence {}",
+                channel.id, channel.certified_height, channel.config_sequence
             ),
         );
-        if let Some(service) = services.iter().find(|service| service.channel == channel.id) {
-            line(out, format_args!("  {}", verdict(service)));
-            if let Some(need) = service.need.as_ref().filter(|_| service.lacks_others) {
-                line(out, format_args!("  DO NOT STOP THIS NODE: {need}"));
-            }
+        if let Some(need) = service.filter(|it| it.lacks_others).and_then(|it| it.need.as_ref()) {
+            line(out, format_args!("  DO NOT STOP THIS NODE: {need}"));
         }
     }
 }
@@ -405,6 +405,23 @@ mod tests {
             assert!(shown.lines().any(|line| line == expected), "{expected:?} is missing in\n{shown}");
         }
         assert!(!shown.contains("cluster"), "a certificate that is good for long is named");
+    }
+
+    #[test]
+    fn a_channel_that_has_a_verdict_is_called_by_that_alone() {
+        for (state, reason, called) in [
+            ("serving", None, "serving"),
+            ("moving", Some("moving"), "moving"),
+            ("waiting", Some("no_quorum"), "WAITING (no_quorum)"),
+            ("stuck", Some("forked"), "STUCK (forked)"),
+        ] {
+            let mut judged = report();
+            let services = json!([{ "channel": "a", "state": state, "reason": reason }]);
+            judged.sections.insert(ServiceReport::SECTION.to_owned(), services);
+            let mut shown = String::new();
+            show_channels(&mut shown, &judged);
+            assert_eq!(shown, format!("channel a: {called}, 7 blocks, 2 more not certified yet, config sequence 3\n"));
+        }
     }
 
     #[test]
