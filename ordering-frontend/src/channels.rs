@@ -117,7 +117,12 @@ pub struct Channel {
     tracer: Option<Tracer>,
     /// Rate-limits the warnings about config updates.
     pub(crate) update_pace: LogPace,
+    /// Rate-limits Deliver's errors about blocks without a configuration.
+    pub(crate) no_config_pace: LogPace,
+    /// Rate-limits Deliver's errors about certified blocks that the ledger lacks.
+    pub(crate) missing_pace: LogPace,
     read_pace: LogPace,
+    push_pace: LogPace,
 }
 
 /// What a channel can do for clients now.
@@ -256,7 +261,10 @@ impl Channels {
             known: self.registry.known.clone(),
             tracer: self.recorders().tracer.clone(),
             update_pace: LogPace::default(),
+            no_config_pace: LogPace::default(),
+            missing_pace: LogPace::default(),
             read_pace: LogPace::default(),
+            push_pace: LogPace::default(),
         })
     }
 
@@ -442,11 +450,18 @@ impl Channel {
         &self.tentative
     }
 
-    /// Rate-limits the errors about blocks that a reader cannot be given.
+    /// Rate-limits Deliver's errors about blocks that cannot be read.
     #[doc(hidden)]
     #[must_use]
     pub const fn read_pace(&self) -> &LogPace {
         &self.read_pace
+    }
+
+    /// Rate-limits the errors about blocks that cannot be read for a frontend.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn push_pace(&self) -> &LogPace {
+        &self.push_pace
     }
 
     /// The cache that all channels of the process share.

@@ -332,8 +332,12 @@ struct PeerState {
     dial_pace: LogPace,
     /// Rate-limits the log lines about a link that comes up and goes down.
     link_pace: LogPace,
-    /// Rate-limits the log lines about what it sends.
-    reject_pace: LogPace,
+    /// Rate-limits the log lines about links that are closed for its garbage.
+    garbage_pace: LogPace,
+    /// Rate-limits the log lines about its gossip that is not believed.
+    gossip_pace: LogPace,
+    /// Rate-limits the log lines about a setting in which it differs.
+    setting_pace: LogPace,
     /// Rate-limits the log lines about a second process of it.
     twin_pace: LogPace,
     twins: Mutex<Twins>,
@@ -361,7 +365,9 @@ impl PeerState {
             meter: Meter::default(),
             dial_pace: LogPace::default(),
             link_pace: LogPace::default(),
-            reject_pace: LogPace::default(),
+            garbage_pace: LogPace::default(),
+            gossip_pace: LogPace::default(),
+            setting_pace: LogPace::default(),
             twin_pace: LogPace::default(),
             twins: Mutex::default(),
             inflight: Arc::new(Semaphore::new(limits.inflight_bytes_max as usize)),
@@ -431,7 +437,7 @@ impl PeerState {
             link.cancel();
         }
         drop(inbound);
-        if let Some(held_back) = self.reject_pace.due() {
+        if let Some(held_back) = self.garbage_pace.due() {
             let (replica, member, address) = (self.replica, self.member(), self.addresses());
             tracing::warn!(%replica, member, %address, held_back, "closed a link that carried garbage: {why}");
         }

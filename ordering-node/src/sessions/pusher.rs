@@ -242,7 +242,7 @@ impl Pusher {
 
     fn log_unreadable(&self, number: u64, error: &LedgerError) {
         replica_host::paced!(
-            self.joined.served.read_pace(),
+            self.joined.served.push_pace(),
             error!(channel = %self.channel, number, %error, "cannot read a block for a frontend")
         );
     }
@@ -425,6 +425,15 @@ mod tests {
         drop(done);
         let pushing = tokio::time::timeout(Duration::from_secs(20), pusher.push_of(&block, false));
         assert!(pushing.await.unwrap().is_some());
+    }
+
+    #[tokio::test]
+    async fn an_error_of_a_pusher_holds_back_no_error_of_deliver() {
+        let world = World::new();
+        let ledger = world.ledger();
+        let (pusher, _queue) = pusher_of(world.host(1, &ledger));
+        pusher.log_unreadable(1, &LedgerError::WrongTip { number: 1 });
+        assert_eq!(pusher.joined.served.read_pace().due(), Some(0));
     }
 
     #[tokio::test]

@@ -38,7 +38,9 @@ struct Inner {
     meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
     /// Permits for connections that have not sent their Hello, per known key. Only those in use are kept.
     places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
-    pace: LogPace,
+    /// Log lines about strangers must not crowd out those about members.
+    stranger_pace: LogPace,
+    member_pace: LogPace,
     tally: Tally,
 }
 
@@ -159,7 +161,7 @@ impl Inner {
         let known = shown.clone().filter(|key| self.is_known(key));
         if known.is_none() {
             self.tally.strangers.fetch_add(1, Ordering::Relaxed);
-            if let Some(held_back) = self.pace.due() {
+            if let Some(held_back) = self.stranger_pace.due() {
                 let shown = shown.map_or_else(|| "none".to_owned(), |key| key.to_string());
                 tracing::warn!(peer = %connection.peer, key = shown, held_back, "refused a link of a stranger");
             }
@@ -221,7 +223,7 @@ impl Inner {
             GreetingReject::Banned => &self.tally.banned,
         };
         counter.fetch_add(1, Ordering::Relaxed);
-        if let Some(held_back) = self.pace.due() {
+        if let Some(held_back) = self.member_pace.due() {
             tracing::warn!(%peer, %key, held_back, "refused a link: {reject}");
         }
     }

@@ -198,7 +198,7 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
     // The link stays, because operators change a setting on one node after another.
     if let Some(difference) = noted.map_err(|error| LinkEnd::Garbage("malformed", error.to_string()))?
-        && let Some(held_back) = peer.reject_pace.due()
+        && let Some(held_back) = peer.setting_pace.due()
     {
         tracing::warn!(%replica, member, held_back, "a number that must be equal on all members differs: {difference}");
     }
@@ -210,7 +210,7 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
 /// have sent it another vote key. So the link stays, and a flood only slows down its sender.
 async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
     peer.meter.on_reject(reason);
-    if let Some(held_back) = peer.reject_pace.due() {
+    if let Some(held_back) = peer.gossip_pace.due() {
         tracing::warn!(replica = %peer.replica, member = peer.member(), held_back, "{why}");
     }
     sleep(INTRODUCTION_PAUSE).await;

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+#[cfg(feature = "subscriber")]
+mod log_lines;
 pub(crate) mod world;
 
 use std::time::Duration;
@@ -104,33 +106,6 @@ async fn a_node_that_comes_back_is_connected_again() {
     again.mesh.send(ReplicaId(0), b"answer");
     assert_eq!(&nodes[0].message().await.1[..], b"answer");
     assert_eq!(nodes[0].counters(1).links, 2);
-}
-
-#[cfg(feature = "subscriber")]
-#[tokio::test]
-async fn the_last_line_about_a_link_that_has_come_back_at_once_says_that_it_stands() {
-    let log = tempfile::NamedTempFile::new().unwrap();
-    // While there is only one subscriber, the thread of another test can switch a line off for all.
-    let _second = tracing::Dispatch::new(tracing_subscriber::registry());
-    let subscriber = tracing_subscriber::fmt().with_ansi(false).with_writer(log.reopen().unwrap()).finish();
-    let _logging = tracing::subscriber::set_default(subscriber);
-    let mut world = World::new(2);
-    world.limits.silence_max = Duration::from_secs(3600);
-    let mut nodes = world.all().await;
-    drop(nodes.pop());
-    assert!(matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1))));
-    let _again = world.start(1).await;
-    nodes[0].connected([1]).await;
-    {
-        let _clock = HeldClock::hold();
-        advance(Duration::from_secs(11)).await;
-    }
-    until(|| {
-        let written = std::fs::read_to_string(log.path()).unwrap();
-        let last = written.lines().rfind(|line| line.contains("dialer") && line.contains(&world.address(1)));
-        last.is_some_and(|line| line.contains("link stands"))
-    })
-    .await;
 }
 
 #[tokio::test]

@@ -183,7 +183,7 @@ impl BlockRange {
     async fn wait_for_config(&mut self, block: &StoredBlock) -> Result<(), Status> {
         let unusable = |why: String| {
             replica_host::paced!(
-                self.channel.read_pace(),
+                self.channel.no_config_pace,
                 error!(channel = %self.channel.id(), number = block.number, "no configuration for a block: {why}")
             );
             Status::ServiceUnavailable
@@ -247,7 +247,7 @@ impl BlockRange {
             Ok(Ok(Some(block))) => return Ok(block),
             Ok(Ok(None)) if number < self.channel.ledger().first() => return Err(Status::NotFound),
             Ok(Ok(None)) => replica_host::paced!(
-                self.channel.read_pace(),
+                self.channel.missing_pace,
                 error!(channel = %self.channel.id(), number, "a certified block is not in the ledger")
             ),
             Ok(Err(error)) => replica_host::paced!(
