@@ -1,6 +1,6 @@
 # Alerts for ordering nodes. Each is something that a person must look at; its description says what to do.
 # docs/reference/alerts.md is generated from this file.
-# The job that scrapes the operations endpoints of the nodes is expected to be called "orderer".
+# The job that scrapes the operations endpoints of nodes and frontends is expected to be called "orderer".
 groups:
   - name: ordering-service
     rules:
@@ -121,7 +121,7 @@ groups:
       - alert: OrderingNodeMisbehaves
         # A series begins with its first violation. One that only comes back unchanged after a gap in scraping is not new,
         # unless another process has counted it.
-        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m unless (ordering_misbehaviour == last_over_time(ordering_misbehaviour[1w] offset 10m) unless on (job, instance) up offset 10m == 1)) or (ordering_misbehaviour and on (job, instance) process_start_time_seconds != last_over_time(process_start_time_seconds[1w] offset 10m))
+        expr: increase(ordering_misbehaviour[10m]) > 0 or (ordering_misbehaviour unless ordering_misbehaviour offset 10m unless (ordering_misbehaviour == last_over_time(ordering_misbehaviour[1w] offset 10m) unless on (job, instance) up offset 10m == 1)) or (ordering_misbehaviour and on (job, instance) process_start_time_seconds{job="orderer"} != last_over_time(process_start_time_seconds{job="orderer"}[1w] offset 10m))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} saw node {{ $labels.node }} do what no correct node does: {{ $labels.what }}"
@@ -131,7 +131,7 @@ groups:
           manual: docs/backup-and-recovery.md#restore-a-node
       - alert: OrderingNodeSendsBadBlocks
         # A series can begin above 0, which is no increase. So any count is new unless it was known before, of the same process.
-        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0 or (ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"} > 0 unless (ordering_frontend_faults == last_over_time(ordering_frontend_faults[1d] offset 10m) unless on (job, instance) process_start_time_seconds != last_over_time(process_start_time_seconds[1w] offset 10m)))
+        expr: increase(ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"}[10m]) > 0 or (ordering_frontend_faults{kind=~"bad_signature|mismatching_block|wrong_body|garbage"} > 0 unless (ordering_frontend_faults == last_over_time(ordering_frontend_faults[1d] offset 10m) unless on (job, instance) process_start_time_seconds{job="orderer"} != last_over_time(process_start_time_seconds{job="orderer"}[1w] offset 10m)))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} got {{ $labels.kind }} from {{ $labels.node }}"
@@ -212,7 +212,7 @@ groups:
           description: >-
             Every decision waits for the disk. Give the journal a disk without other writers.
       - alert: OrdererDiskDamaged
-        expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0 or ((ordering_ledger_repairs > 0 or ordering_journal_damage > 0) and on (instance) (time() - process_start_time_seconds < 3600))
+        expr: ordering_ledger_damaged > 0 or ordering_journal_damaged > 0 or increase(ordering_ledger_repairs[1h]) > 0 or increase(ordering_journal_damage[1h]) > 0 or ((ordering_ledger_repairs > 0 or ordering_journal_damage > 0) and on (job, instance) (time() - process_start_time_seconds < 3600))
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has found damage on its disk"

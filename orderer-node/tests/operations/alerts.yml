@@ -159,22 +159,22 @@ tests:
   - name: The counts of a new process are new, even if they equal those of the last
     interval: 1m
     input_series:
-      - {series: 'up{instance="long down"}', values: 1x20 0x19 1x20}
-      - {series: 'process_start_time_seconds{instance="long down"}', values: 0x20 stale _x19 2430x20}
-      - {series: 'ordering_misbehaviour{instance="long down",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
-      - {series: 'ordering_frontend_faults{instance="long down",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
-      - {series: 'up{instance="between scrapes"}', values: 1x60}
-      - {series: 'process_start_time_seconds{instance="between scrapes"}', values: 0x40 2430x20}
-      - {series: 'ordering_misbehaviour{instance="between scrapes",node="2",what="garbage"}', values: 1x60}
-      - {series: 'ordering_frontend_faults{instance="between scrapes",node="2",kind="garbage"}', values: 1x60}
-      - {series: 'up{instance="scraped late"}', values: 1x20 0x19 1x20}
-      - {series: 'process_start_time_seconds{instance="scraped late"}', values: 0x20 stale _x19 1300x20}
-      - {series: 'ordering_misbehaviour{instance="scraped late",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
-      - {series: 'ordering_frontend_faults{instance="scraped late",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
-      - {series: 'up{instance="same process"}', values: 1x20 0x19 1x20}
-      - {series: 'process_start_time_seconds{instance="same process"}', values: 0x20 stale _x19 0x20}
-      - {series: 'ordering_misbehaviour{instance="same process",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
-      - {series: 'ordering_frontend_faults{instance="same process",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'up{job="orderer",instance="long down"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{job="orderer",instance="long down"}', values: 0x20 stale _x19 2430x20}
+      - {series: 'ordering_misbehaviour{job="orderer",instance="long down",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="long down",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'up{job="orderer",instance="between scrapes"}', values: 1x60}
+      - {series: 'process_start_time_seconds{job="orderer",instance="between scrapes"}', values: 0x40 2430x20}
+      - {series: 'ordering_misbehaviour{job="orderer",instance="between scrapes",node="2",what="garbage"}', values: 1x60}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="between scrapes",node="2",kind="garbage"}', values: 1x60}
+      - {series: 'up{job="orderer",instance="scraped late"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{job="orderer",instance="scraped late"}', values: 0x20 stale _x19 1300x20}
+      - {series: 'ordering_misbehaviour{job="orderer",instance="scraped late",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="scraped late",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'up{job="orderer",instance="same process"}', values: 1x20 0x19 1x20}
+      - {series: 'process_start_time_seconds{job="orderer",instance="same process"}', values: 0x20 stale _x19 0x20}
+      - {series: 'ordering_misbehaviour{job="orderer",instance="same process",node="2",what="garbage"}', values: 1x20 stale _x19 1x20}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="same process",node="2",kind="garbage"}', values: 1x20 stale _x19 1x20}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname=~"OrderingNodeMisbehaves|OrderingNodeSendsBadBlocks",alertstate="firing"})
         eval_time: 45m
@@ -185,6 +185,19 @@ tests:
       - expr: count by (instance) (ALERTS{alertname=~"OrderingNodeMisbehaves|OrderingNodeSendsBadBlocks",alertstate="firing"})
         eval_time: 55m
         exp_samples: []
+  - name: In a job of another name, a new count still fires and an old one does not
+    interval: 1m
+    input_series:
+      - {series: 'process_start_time_seconds{job="other",instance="well"}', values: 0x30}
+      - {series: 'ordering_misbehaviour{job="other",instance="well",node="2",what="garbage"}', values: 1x30}
+      - {series: 'ordering_frontend_faults{job="other",instance="well",node="2",kind="garbage"}', values: 1x30}
+      - {series: 'process_start_time_seconds{job="other",instance="ill"}', values: 0x30}
+      - {series: 'ordering_misbehaviour{job="other",instance="ill",node="2",what="garbage"}', values: _x20 1x10}
+      - {series: 'ordering_frontend_faults{job="other",instance="ill",node="2",kind="garbage"}', values: _x20 1x10}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertstate="firing"})
+        eval_time: 25m
+        exp_samples: [{labels: '{instance="ill"}', value: 2}]
   - name: OrderingNodeSendsBadBlocks
     interval: 1m
     input_series:
@@ -197,14 +210,14 @@ tests:
   - name: A fault before the first scrape of its series is new, and one from before a gap in the scrapes is not
     interval: 1m
     input_series:
-      - {series: 'ordering_frontend_faults{instance="clean",node="2",kind="wrong_body"}', values: _x32 0x8}
-      - {series: 'ordering_frontend_faults{instance="gap",node="2",kind="wrong_body"}', values: 1x15 stale _x15 1x8}
-      - {series: 'ordering_frontend_faults{instance="born",node="2",kind="wrong_body"}', values: _x32 1x8}
-      - {series: 'ordering_frontend_faults{instance="back",node="2",kind="wrong_body"}', values: 0x15 stale _x15 1x8}
-      - {series: 'ordering_frontend_faults{instance="restarted",node="2",kind="wrong_body"}', values: 1x40}
-      - {series: 'process_start_time_seconds{instance="restarted"}', values: 0x31 1900x8}
-      - {series: 'process_start_time_seconds{instance="clean"}', values: _x32 1900x8}
-      - {series: 'process_start_time_seconds{instance="gap"}', values: 0x40}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="clean",node="2",kind="wrong_body"}', values: _x32 0x8}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="gap",node="2",kind="wrong_body"}', values: 1x15 stale _x15 1x8}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="born",node="2",kind="wrong_body"}', values: _x32 1x8}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="back",node="2",kind="wrong_body"}', values: 0x15 stale _x15 1x8}
+      - {series: 'ordering_frontend_faults{job="orderer",instance="restarted",node="2",kind="wrong_body"}', values: 1x40}
+      - {series: 'process_start_time_seconds{job="orderer",instance="restarted"}', values: 0x31 1900x8}
+      - {series: 'process_start_time_seconds{job="orderer",instance="clean"}', values: _x32 1900x8}
+      - {series: 'process_start_time_seconds{job="orderer",instance="gap"}', values: 0x40}
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 35m
@@ -303,6 +316,18 @@ tests:
     promql_expr_test:
       - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
+        exp_samples: [{labels: '{alertname="OrdererDiskDamaged",instance="ill"}', value: 1}]
+  - name: Damage is new after a start of the node, and not after that of another program on its machine
+    interval: 1m
+    input_series:
+      - {series: 'ordering_ledger_repairs{job="orderer",instance="well",channel="a"}', values: 1x80}
+      - {series: 'process_start_time_seconds{job="orderer",instance="well"}', values: 0x80}
+      - {series: 'process_start_time_seconds{job="machine",instance="well"}', values: 0x70 4230x9}
+      - {series: 'ordering_ledger_repairs{job="orderer",instance="ill",channel="a"}', values: 1x80}
+      - {series: 'process_start_time_seconds{job="orderer",instance="ill"}', values: 0x70 4230x9}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 75m
         exp_samples: [{labels: '{alertname="OrdererDiskDamaged",instance="ill"}', value: 1}]
   - name: OrdererAuditLogFails
     interval: 1m

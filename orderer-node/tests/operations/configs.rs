@@ -104,6 +104,14 @@ fn under_prometheus_every_alert_fires_for_an_ill_node_and_not_for_a_well_one() {
     }
 }
 
+/// Nearly every program that a Prometheus scrapes exports this metric.
+#[test]
+fn no_alert_reads_the_past_start_times_of_other_jobs() {
+    for (name, query) in alerts() {
+        assert!(!query.contains("process_start_time_seconds["), "{name} needs a selector of the job");
+    }
+}
+
 /// A fixed range may hold fewer than two samples.
 #[test]
 fn the_dashboard_takes_the_range_of_each_rate_from_the_scrape_interval() {
