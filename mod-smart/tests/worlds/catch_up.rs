@@ -9,6 +9,7 @@ use crate::kit::keys::request;
 use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, load_every};
 
 const LAGGARD: u16 = 2;
+const ADVERSARY: ReplicaId = ReplicaId(3);
 
 /// A group whose laggard is down, and has missed so many decisions of so many bytes. The others' logs have them all.
 fn world_with_laggard(decisions: u64, bytes: usize) -> World {
@@ -44,19 +45,23 @@ fn only_claim_decisions(message: Message) -> Option<Message> {
     }
 }
 
-#[test]
-fn a_late_reply_of_an_adversary_does_not_delay_the_next_missed_decision() {
-    let (mut world, adversary, laggard) = (world_with_laggard(1, 4 << 20), ReplicaId(3), ReplicaId(LAGGARD));
+/// Restarts the laggard. Nobody gives it decisions, until the adversary sends the first one three seconds late.
+fn restart_with_late_reply(world: &mut World, lie: fn(Message) -> Option<Message>) {
     world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));
-    world.nodes[adversary.index()].lie = Some(only_claim_decisions);
+    world.nodes[ADVERSARY.index()].lie = Some(lie);
     world.restart(LAGGARD);
     world.run(3 * SECOND);
     let reply = Message::Decisions(world.node(0).disk.decisions(InstanceId(1), 1));
-    world.post(laggard, Packet::Bytes(adversary, reply.encode()));
+    world.post(ReplicaId(LAGGARD), Packet::Bytes(ADVERSARY, reply.encode()));
     assert!(world.run_until(SECOND, |world| world.delivered(LAGGARD).len() == 1));
-
     world.nodes[..2].iter_mut().for_each(|node| node.lie = None);
-    world.cut = [0, 1, 3].map(|peer| (ReplicaId(peer), laggard)).into();
+}
+
+#[test]
+fn a_late_reply_of_an_adversary_does_not_delay_the_next_missed_decision() {
+    let mut world = world_with_laggard(1, 4 << 20);
+    restart_with_late_reply(&mut world, only_claim_decisions);
+    world.cut = [0, 1, 3].map(|peer| (ReplicaId(peer), ReplicaId(LAGGARD))).into();
     world.submit_to(&World::request(1, 1), [0, 1, 3]);
     world.run(Duration::from_millis(100));
     world.cut.clear();
@@ -74,20 +79,12 @@ fn claim_one_decision(message: Message) -> Option<Message> {
 
 #[test]
 fn an_adversary_that_overtakes_every_reply_does_not_keep_the_turns_long() {
-    let (mut world, adversary, laggard) = (world_with_laggard(1, 4 << 20), ReplicaId(3), ReplicaId(LAGGARD));
+    let mut world = world_with_laggard(1, 4 << 20);
     load_every(&mut world, 1..=200, Duration::from_millis(10));
     world.run(SECOND);
-    world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));
-    world.nodes[adversary.index()].lie = Some(claim_one_decision);
-    world.restart(LAGGARD);
-    world.run(3 * SECOND);
     // This stretches a turn to four seconds.
-    let reply = Message::Decisions(world.node(0).disk.decisions(InstanceId(1), 1));
-    world.post(laggard, Packet::Bytes(adversary, reply.encode()));
-    assert!(world.run_until(SECOND, |world| world.delivered(LAGGARD).len() == 1));
-
-    world.nodes[..2].iter_mut().for_each(|node| node.lie = None);
-    world.front_runner = Some(adversary);
+    restart_with_late_reply(&mut world, claim_one_decision);
+    world.front_runner = Some(ADVERSARY);
     // Ten replies, a fetch interval apart.
     world.run(3 * SECOND);
     check_all_delivered(&world, 201);
