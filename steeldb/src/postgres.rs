@@ -79,6 +79,10 @@ const SETUP: [&str; 6] = [
 const FORMAT_FILE: &str = "data/steeldb-format";
 const FORMAT: &str = "10\n";
 
+/// The file with the version at which the tables were found to have commits that the group lacks. It is in the cluster,
+/// so that new tables have none.
+const OTHER_COMMITS_FILE: &str = "data/steeldb-other-commits";
+
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";
 
@@ -235,6 +239,21 @@ impl Server {
     /// Whether these tables are known to be of another history than this one.
     pub(crate) fn has_other_history(&self, history: &[u8]) -> bool {
         fs::read(self.folder.join(HISTORY_FILE)).is_ok_and(|known| !known.is_empty() && known != history)
+    }
+
+    /// A later start may be unable to find that out, since the others prune their logs.
+    pub(crate) fn note_other_commits(&self, version: u64) -> Result<()> {
+        write_atomically(&self.folder.join(OTHER_COMMITS_FILE), version.to_string().as_bytes())
+    }
+
+    /// The version that was last noted.
+    pub(crate) fn other_commits(&self) -> Result<Option<u64>> {
+        let path = self.folder.join(OTHER_COMMITS_FILE);
+        let noted = match fs::read_to_string(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            noted => noted.with_context(|| format!("cannot read {}", path.display()))?,
+        };
+        noted.parse::<u64>().map(Some).with_context(|| format!("{} is damaged", path.display()))
     }
 
     /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that

@@ -125,7 +125,7 @@ impl Service for Replica {
     fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Bytes {
         let Inner { core, runtime } = &mut *self.inner();
         let outcome = runtime.run(core.execute(operation, at));
-        or_stop(outcome.inspect_err(|error| core.diagnosis.note(error))).encode_to_vec().into()
+        or_stop(outcome.inspect_err(|error| core.note(error))).encode_to_vec().into()
     }
 
     fn query(&self, query: Bytes) -> Bytes {
@@ -156,7 +156,7 @@ impl Service for Replica {
     fn restore(&mut self, state: State) -> Result<(), BadState> {
         let Inner { core, runtime } = &mut *self.inner();
         let restored = runtime.run(core.restore(state));
-        restored.inspect_err(|error| core.diagnosis.note(error)).map_err(|error| BadState::new(format!("{error:#}")))
+        restored.inspect_err(|error| core.note(error)).map_err(|error| BadState::new(format!("{error:#}")))
     }
 
     fn storage(&mut self) -> Option<&mut dyn Storage> {
@@ -177,6 +177,17 @@ impl Service for Replica {
 }
 
 impl Core {
+    /// Keeps what the error says about the tables.
+    fn note(&self, error: &anyhow::Error) {
+        self.diagnosis.note(error);
+        if error.downcast_ref::<Unfit>().is_some_and(Unfit::has_other_commits)
+            && let Some(database) = &self.database
+            && let Err(why) = self.server.note_other_commits(database.version)
+        {
+            tracing::warn!("dump the tables before the next start, at which a copy may replace them: {why:#}");
+        }
+    }
+
     async fn execute(&mut self, operation: Bytes, at: &At<'_>) -> Result<Outcome> {
         let current = unmarked(&operation).and_then(|operation| Operation::decode(operation).ok());
         match &self.stage {
@@ -284,7 +295,7 @@ impl Inner {
         let filled = runtime
             .run(open(&mut core.database, &core.server))
             .and_then(|database| fill(runtime, &mut transactions, database));
-        filled.inspect_err(|error| core.diagnosis.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
+        filled.inspect_err(|error| core.note(error)).map_err(|error| io::Error::other(format!("{error:#}")))
     }
 
     /// The entry at this position, without its effects.
@@ -313,7 +324,11 @@ impl Storage for Inner {
     }
 
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
+        let noted = self.core.server.other_commits();
         self.fill(|runtime, transactions, database| {
+            // A copy lacks those commits. Tables that have taken a commit of the group since have turned out to fit.
+            let noted = noted?;
+            ensure!(noted.is_none_or(|version| database.version > version), Unfit::OtherCommits);
             let socket = transactions.runs.socket();
             // The next copy may be hours away, and a full disk may be what has ended this one.
             *database = load(runtime, socket, copy).inspect_err(|_| {

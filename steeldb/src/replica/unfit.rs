@@ -24,6 +24,13 @@ pub enum Unfit {
     OtherRows(String),
 }
 
+impl Unfit {
+    /// Whether they may be the last with some commits.
+    pub const fn has_other_commits(&self) -> bool {
+        matches!(self, Self::Foreign | Self::OtherCommits | Self::Unordered)
+    }
+}
+
 impl fmt::Display for Unfit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

@@ -47,6 +47,24 @@ fn tables_of_an_abandoned_line_get_no_commits_of_the_group() {
         assert!(log.contains("If a quorum of the others is not healthy, change nothing"), "{log}");
     }
     assert_eq!(rows_of_stopped(&group, 4), "1\n");
+    no_copy_replaces_tables_that_are_known_to_have_other_commits(&mut group, version);
+}
+
+/// A supervisor starts member 4 again and again, until the others have pruned the entry that it could compare.
+fn no_copy_replaces_tables_that_are_known_to_have_other_commits(group: &mut Group, version: u64) {
+    let prune =
+        format!("DELETE FROM steeldb.log WHERE position <= {version}; UPDATE steeldb.pruned SET position = {version}");
+    for member in 1..=3 {
+        group.behind_the_protocol(member, &prune).unwrap();
+        group.end(member, Signal::SIGTERM);
+        group.start_replica(member);
+    }
+    group.await_listeners();
+    group.start_replica(4);
+    group.await_failure(4);
+    let log = group.log(4);
+    assert!(log.contains("other commits than the group's") && !log.contains("storage is filled"), "{log}");
+    assert_eq!(rows_of_stopped(group, 4), "1\n");
 }
 
 #[test]
