@@ -30,6 +30,8 @@ pub struct PushedBlocks {
     body_bytes: Vec<usize>,
     /// The nodes that were asked for the body of the next block.
     asked: Voters,
+    /// The nodes whose body of the next block was wrong, and that have not been asked since.
+    refuted: Voters,
 }
 
 /// The sender of a push, and whether the block is decided.
@@ -44,7 +46,7 @@ impl PushedBlocks {
     pub fn new(next: u64, (frontend, bodies): (FrontendId, Bodies), view: View) -> Self {
         let body_bytes = vec![0; view.n()];
         let (until, pushes, asked) = (next + WINDOW_BLOCKS_MAX, BTreeMap::new(), Voters::NONE);
-        Self { frontend, bodies, view, next, until, pushes, body_bytes, asked }
+        Self { frontend, bodies, view, next, until, pushes, body_bytes, asked, refuted: Voters::NONE }
     }
 
     /// The block to be certified next.
@@ -102,10 +104,13 @@ impl PushedBlocks {
     /// Records that a node was asked for the body of the next block.
     pub fn on_asked(&mut self, replica: ReplicaId) {
         self.asked.insert(replica);
+        self.refuted = self.refuted.iter().filter(|other| *other != replica).collect();
     }
 
-    /// Drops a node's body of the next block, which has proved wrong.
+    /// Drops a node's body of the next block, which has proved wrong. No other is taken from it until it is asked, or
+    /// it could keep the search from ever turning to another node.
     pub fn drop_body(&mut self, replica: ReplicaId) {
+        self.refuted.insert(replica);
         [false, true].into_iter().for_each(|is_decided| self.take_body(self.next, (replica, is_decided)));
     }
 
@@ -118,7 +123,7 @@ impl PushedBlocks {
         }
         self.pushes.remove(&done);
         self.next += 1;
-        self.asked = Voters::NONE;
+        (self.asked, self.refuted) = (Voters::NONE, Voters::NONE);
         // Credit that was given is not taken back.
         self.until = self.until.max(self.next + window_blocks);
     }
@@ -137,6 +142,9 @@ impl PushedBlocks {
     /// A body beyond the bound is dropped, and fetched when its block is next. One body always fits, and so does that
     /// of the next block.
     fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
+        if number == self.next && self.refuted.contains(place.0) {
+            return;
+        }
         let held = &mut self.body_bytes[place.0.index()];
         let Some(push) = self.pushes.get_mut(&number).and_then(|of_number| of_number.get_mut(&place)) else { return };
         let has_capacity = *held == 0 || number == self.next || *held + body.len() <= BODY_BYTES_PER_NODE_MAX;

@@ -238,6 +238,29 @@ async fn a_wrong_body_is_named_and_fetched_from_another_node() {
     assert_eq!((world.seen_of(asked).beyond_credit, world.seen_of(source).silent_bodies), (0, 0));
 }
 
+#[tokio::test]
+async fn a_node_that_repeats_a_wrong_body_is_passed_over_until_it_is_asked() {
+    let mut world = World::new(Bodies::Pushed).await;
+    let block = world.network.chain(1, 100).remove(0);
+    let source = world.source(&block);
+    let wrong = unsigned(1, world.network.genesis_hash(), 100, b"forged").body;
+    let push = Push { body: Some(wrong), ..world.network.push(source, &block) };
+    world.send(source, push.clone()).await;
+    let others: Vec<usize> = (0..4).filter(|&replica| replica != source).collect();
+    world.push_all(&others[..2], &block).await;
+    let asked = asked_of(&mut world, &others[..2], block.number).await;
+    for _ in 0..20 {
+        world.send(source, push.clone()).await;
+        world.stays(1).await;
+    }
+    world.push_with_body(asked, &block).await;
+    world.reaches(2).await;
+    world.verify(1);
+    // It has one try for its turn, and one for each request. The first request went to another node.
+    let (tried, requests) = (world.seen_of(source).wrong_bodies, world.frontend.counters().channels[0].bodies_fetched);
+    assert!((1..=requests).contains(&tried), "{tried} wrong bodies were tried for {requests} requests");
+}
+
 /// Hashes do not say where one entry ends.
 #[tokio::test]
 async fn a_body_that_hashes_right_and_is_cut_wrong_is_refused() {
