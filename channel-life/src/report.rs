@@ -30,7 +30,8 @@ pub struct MemberReport {
     pub channels: BTreeSet<ChannelId>,
     /// The [samples](forks::samples) of its chains.
     pub samples: BTreeMap<ChannelId, Vec<Tip>>,
-    /// Those of `channels` that it does not serve. No verdict rests on this, or members would wait for each other.
+    /// Those of `channels` that it does not serve. This must never keep another member from serving, or members would
+    /// wait for each other. It only takes the sender out of those whose blocks the others must keep up with.
     pub unserved: BTreeSet<ChannelId>,
     /// The members that it has no link with.
     pub unlinked: BTreeSet<ReplicaId>,

@@ -27,7 +27,8 @@ pub(super) struct Progress {
     /// The certificates, behind the ledger.
     certificates: Lag,
     /// The certificates, behind the ledgers of the members that serve. The lags of the stages add up for a reader.
-    delivery: Lag,
+    /// It begins as keeping up: their sum may never be prompt, and they guard the return after a start.
+    delivery: Option<Lag>,
     /// Since when requests have waited behind this delivered instance. The replica's own clock cannot tell: it pauses
     /// while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
@@ -37,7 +38,7 @@ pub(super) struct Progress {
 impl Progress {
     /// The instances and members of another group have nothing to do with those before.
     pub(super) fn on_new_group(&mut self) {
-        (self.execution, self.chain, self.delivery) = (Lag::default(), Lag::default(), Lag::default());
+        (self.execution, self.chain, self.delivery) = (Lag::default(), Lag::default(), None);
         (self.waiting, self.signing) = (None, Memo::default());
     }
 
@@ -127,10 +128,10 @@ impl Progress {
     fn is_delivery_late(&mut self, now: Duration, consenter: &Consenter<'_>) -> bool {
         let id = consenter.config.channel_id();
         let Some(theirs) = reported_height(consenter, |report| !report.unserved.contains(id)) else {
-            self.delivery = Lag::default();
+            self.delivery = None;
             return false;
         };
-        self.delivery.is_below(now, theirs, consenter.heights.certified)
+        self.delivery.get_or_insert_with(Lag::keeping_up).is_below(now, theirs, consenter.heights.certified)
     }
 
     fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {

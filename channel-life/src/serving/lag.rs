@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::OVERDUE;
 
-/// It begins as behind, until a goal has been reached in good time.
+/// By default it begins as behind, until a goal has been reached in good time.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     /// The goals that are not reached, with when they were set, oldest first.
@@ -17,6 +17,11 @@ pub(super) struct Lag {
 }
 
 impl Lag {
+    /// One that is not behind until a goal is overdue.
+    pub(super) const fn keeping_up() -> Self {
+        Self { goals: VecDeque::new(), keeps_up: true }
+    }
+
     /// When the oldest goal that is not reached was set.
     pub(super) fn since(&self) -> Option<Duration> {
         self.goals.front().map(|(since, _)| *since)

@@ -209,6 +209,18 @@ fn the_stages_of_a_block_share_one_allowance() {
 }
 
 #[test]
+fn a_node_whose_steady_lag_is_within_the_allowance_serves_after_a_start() {
+    let mut world = World::starting();
+    for second in 20..80_u64 {
+        (2..=4).for_each(|id| world.has_blocks(id, &[(9 + 100 * second, 1)]));
+        let [cut, stored, certified] = [4, 8, 12].map(|delay| 10 + 100 * (second - delay));
+        world.heights = Heights { cut, stored, certified, ..world.heights };
+        let state = world.after(1);
+        assert!(second < 30 || state == "serving", "{second}: {state}");
+    }
+}
+
+#[test]
 fn a_node_is_not_behind_f_members_or_members_that_do_not_serve_themselves() {
     assert_eq!(seconds_behind(World::serving(), &[2], [6, 12, 18]), [0_u64; 0]);
     let mut world = World::serving();
