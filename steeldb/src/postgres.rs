@@ -81,7 +81,7 @@ const FORMAT: &str = "10\n";
 
 /// The file with the version at which the tables were found to have commits that the group lacks. It is in the cluster,
 /// so that new tables have none.
-const OTHER_COMMITS_FILE: &str = "data/steeldb-other-commits";
+pub(crate) const OTHER_COMMITS_FILE: &str = "data/steeldb-other-commits";
 
 /// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
 const HISTORY_FILE: &str = "history";

@@ -328,7 +328,7 @@ impl Storage for Inner {
         self.fill(|runtime, transactions, database| {
             // A copy lacks those commits. Tables that have taken a commit of the group since have turned out to fit.
             let noted = noted?;
-            ensure!(noted.is_none_or(|version| database.version > version), Unfit::OtherCommits);
+            ensure!(noted.is_none_or(|version| database.version > version), Unfit::Noted);
             let socket = transactions.runs.socket();
             // The next copy may be hours away, and a full disk may be what has ended this one.
             *database = load(runtime, socket, copy).inspect_err(|_| {

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use crate::postgres::OTHER_COMMITS_FILE;
 use crate::protocol::Report;
 
 const UNORDERED: &str = "its tables have commits that the group has not ordered. If this lasts, journals are older \
@@ -18,6 +19,8 @@ pub enum Unfit {
     Ahead,
     Foreign,
     OtherCommits,
+    /// An earlier start has noted other commits, and this one has not compared.
+    Noted,
     /// The order has passed their last entry without producing it.
     Unordered,
     /// With the reason why a commit of the others does not apply.
@@ -38,6 +41,12 @@ impl fmt::Display for Unfit {
             Self::Ahead => f.write_str("the database is too far ahead of the checkpoint"),
             Self::Foreign => f.write_str("its tables are another group's, or newer than its journal"),
             Self::OtherCommits => f.write_str("its tables have other commits than the group's"),
+            Self::Noted => write!(
+                f,
+                "an earlier start found that its tables have other commits than the group's, and noted that in the \
+                 file {OTHER_COMMITS_FILE} of their folder, so no copy replaces them. If that start had a wrong \
+                 member folder, dump the tables, delete that file, and start with the right folder"
+            ),
             Self::Unordered => f.write_str(UNORDERED),
             Self::OtherRows(why) => write!(f, "its tables differ from the others', for {why}"),
         }
