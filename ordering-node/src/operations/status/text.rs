@@ -158,8 +158,9 @@ fn show_channels(out: &mut String, report: &StatusReport) {
         let waiting = channel.height.saturating_sub(channel.certified_height);
         let waiting = if waiting > 0 { format!(", {waiting} more not certified yet") } else { String::new() };
         let service = services.iter().find(|service| service.channel == channel.id);
-        // A channel stays `open` without a quorum, so that word is only for the report of a program without verdicts.
-        let state = service.map_or_else(|| channel.state.clone(), verdict);
+        // Scripts look for `open`. A channel stays that without a quorum, so any other verdict takes the word's place.
+        let is_served = service.is_some_and(|it| it.state == "serving");
+        let state = service.filter(|_| !is_served).map_or_else(|| channel.state.clone(), verdict);
         line(
             out,
             format_args!(
@@ -167,6 +168,9 @@ fn show_channels(out: &mut String, report: &StatusReport) {
                 channel.id, channel.certified_height, channel.config_sequence
             ),
         );
+        if is_served {
+            line(out, format_args!("  serving"));
+        }
         if let Some(need) = service.filter(|it| it.lacks_others).and_then(|it| it.need.as_ref()) {
             line(out, format_args!("  DO NOT STOP THIS NODE: {need}"));
         }
@@ -408,9 +412,9 @@ mod tests {
     }
 
     #[test]
-    fn a_channel_that_has_a_verdict_is_called_by_that_alone() {
+    fn a_channel_is_called_open_only_while_it_is_served() {
         for (state, reason, called) in [
-            ("serving", None, "serving"),
+            ("serving", None, "open"),
             ("moving", Some("moving"), "moving"),
             ("waiting", Some("no_quorum"), "WAITING (no_quorum)"),
             ("stuck", Some("forked"), "STUCK (forked)"),
@@ -420,7 +424,8 @@ mod tests {
             judged.sections.insert(ServiceReport::SECTION.to_owned(), services);
             let mut shown = String::new();
             show_channels(&mut shown, &judged);
-            assert_eq!(shown, format!("channel a: {called}, 7 blocks, 2 more not certified yet, config sequence 3\n"));
+            let first = format!("channel a: {called}, 7 blocks, 2 more not certified yet, config sequence 3\n");
+            assert_eq!(shown, first + if state == "serving" { "  serving\n" } else { "" });
         }
     }
 
