@@ -135,7 +135,7 @@ pub(crate) async fn start_in_node(
         limits: CatchUpLimits::default(),
     });
     let (in_force, validator) = BodyValidator::new(setup.verification);
-    let validator = validator.among(keyring.levels().members().clone()).knowing(channels.clone());
+    let validator = validator.among(keyring.levels().members().clone()).knowing(&channels);
     let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
     let replica_setup = ReplicaSetup {
         me,

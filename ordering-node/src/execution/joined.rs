@@ -4,7 +4,7 @@ mod newest_config;
 mod progress;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::ledger::{Ledger, Tip};
@@ -101,6 +101,20 @@ impl JoinedChannel {
 /// The channels of one group that are joined here. Clones share them. Reading takes no lock.
 #[derive(Clone, Debug, Default)]
 pub struct JoinedChannels(Arc<Shared>);
+
+/// Refers to [`JoinedChannels`] without keeping their ledgers open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WeakChannels(Weak<Shared>);
+
+impl WeakChannels {
+    pub(crate) fn of(channels: &JoinedChannels) -> Self {
+        Self(Arc::downgrade(&channels.0))
+    }
+
+    pub(crate) fn upgrade(&self) -> Option<JoinedChannels> {
+        self.0.upgrade().map(JoinedChannels)
+    }
+}
 
 #[derive(Debug)]
 struct Shared {

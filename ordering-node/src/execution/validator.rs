@@ -19,7 +19,7 @@ use replica_host::{Rejection, Validator};
 use tokio::sync::watch;
 
 use crate::execution::copies;
-use crate::execution::joined::JoinedChannels;
+use crate::execution::joined::{JoinedChannels, WeakChannels};
 
 /// Tells validators which configurations are in force.
 #[derive(Clone, Debug)]
@@ -36,7 +36,8 @@ pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
     members: Option<Arc<Members>>,
-    channels: JoinedChannels,
+    /// Tasks that hold a validator may outlast a stop, and must not keep the ledgers locked.
+    channels: WeakChannels,
     verification: Verification,
 }
 
@@ -51,7 +52,7 @@ impl BodyValidator {
             has_large_batches: Arc::default(),
         };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
-        (in_force, Self { rules, configurations, members: None, channels: JoinedChannels::default(), verification })
+        (in_force, Self { rules, configurations, members: None, channels: WeakChannels::default(), verification })
     }
 
     /// Accepts a raise of the level if these members consent.
@@ -60,8 +61,8 @@ impl BodyValidator {
     }
 
     /// Does not verify the envelopes of fetched bodies again that these channels know as permitted.
-    pub(crate) fn knowing(self, channels: JoinedChannels) -> Self {
-        Self { channels, ..self }
+    pub(crate) fn knowing(self, channels: &JoinedChannels) -> Self {
+        Self { channels: WeakChannels::of(channels), ..self }
     }
 
     /// The level in force.
@@ -157,7 +158,8 @@ impl BodyValidator {
     pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
         requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
             self.within(self.verification, |rules| {
-                let found = self.verifies_clients().then(|| copies::find(body, &[], (rules, &self.channels)));
+                let channels = self.channels.upgrade().filter(|_| self.verifies_clients());
+                let found = channels.map(|channels| copies::find(body, &[], (rules, &channels)));
                 let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
                 rules.admit_knowing(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
             })
