@@ -214,8 +214,6 @@ impl<E: Envelope> Dispatcher<E> {
     /// Submits the envelopes of this channel that wait.
     pub fn flush_channel(&mut self, channel: &ChannelId, now: Instant, outlet: &mut impl Outlet<E>) {
         self.flush_where(|waiting| waiting.envelope.channel() == channel, now, outlet);
-        // It may be of this channel, and then never be ordered here.
-        self.probe = Probe::default();
     }
 
     /// Takes an envelope that a client has sent to this frontend.

@@ -64,6 +64,18 @@ fn a_leader_that_withholds_envelopes_gains_no_time_by_changing_its_session() {
     }
 }
 
+/// A leader can have a channel flushed in every decision, with envelopes for one that has moved.
+#[test]
+fn a_leader_that_withholds_envelopes_gains_no_time_from_flushes_of_another_channel() {
+    let (mut group, other) = (Group { mute: Some(0), ..with_gateway(10) }, ChannelId::new("other").unwrap());
+    for _ in 0..500 {
+        group.send(4, MS / 2, |_| vec![0, 1]);
+        group.dispatchers[1].flush_channel(&other, group.now, &mut Left::default());
+    }
+    group.finish();
+    assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+}
+
 #[test]
 fn what_a_new_leader_lacks_is_submitted_soon_after_the_change_and_in_order() {
     let (mut group, change) = (with_gateway(10), 1000 * MS);
