@@ -393,11 +393,16 @@ impl<E: Envelope> Dispatcher<E> {
         outlet: &mut impl Outlet<E>,
     ) {
         self.probe = Probe::default();
-        for digest in self.waiting.by_age(|_| true) {
-            if self.waiting.get(&digest).is_some_and(|waiting| is_ordered(waiting.envelope.channel(), &digest)) {
-                self.on_ordered(&digest, outlet);
-            }
-        }
+        self.waiting.count_all_as_new();
+        self.look_up(is_ordered, outlet);
+    }
+
+    /// Asks the group's state for the envelopes that have begun to wait since the last call. It knows of more than we have
+    /// seen: a client's copy may come after the state transfer that skipped its decision.
+    #[doc(hidden)]
+    pub fn look_up(&mut self, is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool, outlet: &mut impl Outlet<E>) {
+        let ordered = self.waiting.take_new(|digest, waiting| is_ordered(waiting.envelope.channel(), digest));
+        ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
     }
 
     /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::{Amount, Dispatcher, Envelope, OpenBlock, Outlet};
-use mod_smart::{Decision, Sealed};
+use mod_smart::{Request, Sealed};
 
 use super::Ordering;
 use crate::chain::Chain;
@@ -17,7 +17,7 @@ use crate::output::Output;
 #[derive(Clone, Copy, Debug)]
 pub struct Executed<'a> {
     /// What was executed.
-    pub decision: &'a Decision,
+    pub requests: &'a [Sealed<Request>],
     /// The envelopes that it has ordered.
     pub noted: &'a Noted,
     /// Its results.
@@ -49,7 +49,9 @@ impl Executed<'_> {
         let changed = changed.into_iter().map(|channel| {
             (channel.clone(), self.ordering.chain(channel).filter(|chain| !chain.is_moved()).map(open_block))
         });
-        let requests = self.decision.requests.iter().map(Sealed::digest);
+        let requests = self.requests.iter().map(Sealed::digest);
+        // First, or a probe in this decision would seem to have overtaken what was ordered long ago.
+        dispatcher.look_up(|channel, digest| self.ordering.has_ordered(channel, digest), outlet);
         dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
         // Last, because this decision may have ordered envelopes in the chain that it closes.
@@ -62,7 +64,11 @@ impl Ordering {
     #[doc(hidden)]
     pub fn tell_restored<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
         self.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
-        dispatcher.on_restored(|channel, digest| self.chain(channel).is_some_and(|it| it.has_ordered(digest)), outlet);
+        dispatcher.on_restored(|channel, digest| self.has_ordered(channel, digest), outlet);
+    }
+
+    fn has_ordered(&self, channel: &ChannelId, digest: &EnvelopeDigest) -> bool {
+        self.chain(channel).is_some_and(|chain| chain.has_ordered(digest))
     }
 }
 

@@ -8,6 +8,7 @@ mod closing;
 mod configuration;
 mod corpus;
 mod cost;
+mod dispatch;
 mod group_marks;
 mod guard;
 mod hand_over;

@@ -12,6 +12,8 @@ pub(super) struct WaitingEnvelopes<E> {
     by_digest: BTreeMap<EnvelopeDigest, Waiting<E>>,
     /// Oldest first, with the time of arrival. Any but the first may have left, or have left and come again.
     by_age: VecDeque<(EnvelopeDigest, Instant)>,
+    /// How many entries were added at its end since the last [`Self::take_new`].
+    new: usize,
 }
 
 /// One envelope, with the copies of it that came to this frontend.
@@ -56,7 +58,7 @@ impl<E> Waiting<E> {
 
 impl<E> WaitingEnvelopes<E> {
     pub(super) const fn new() -> Self {
-        Self { by_digest: BTreeMap::new(), by_age: VecDeque::new() }
+        Self { by_digest: BTreeMap::new(), by_age: VecDeque::new(), new: 0 }
     }
 
     pub(super) fn insert(&mut self, digest: EnvelopeDigest, waiting: Waiting<E>) {
@@ -64,6 +66,7 @@ impl<E> WaitingEnvelopes<E> {
             Entry::Occupied(known) => known.into_mut().copies.push(waiting.envelope),
             Entry::Vacant(place) => {
                 self.by_age.push_back((digest, waiting.since));
+                self.new = self.by_age.len().min(self.new + 1);
                 place.insert(waiting);
             }
         }
@@ -88,6 +91,17 @@ impl<E> WaitingEnvelopes<E> {
     pub(super) fn by_age(&self, is_wanted: impl Fn(&Waiting<E>) -> bool) -> Vec<EnvelopeDigest> {
         let digests = self.by_age.iter().map(|(digest, _)| *digest);
         digests.filter(|digest| self.get(digest).is_some_and(&is_wanted)).collect()
+    }
+
+    /// The same among those that have come since the last call.
+    pub(super) fn take_new(&mut self, is_wanted: impl Fn(&EnvelopeDigest, &Waiting<E>) -> bool) -> Vec<EnvelopeDigest> {
+        let first = self.by_age.len().saturating_sub(std::mem::take(&mut self.new));
+        let digests = self.by_age.range(first..).map(|(digest, _)| *digest);
+        digests.filter(|digest| self.get(digest).is_some_and(|waiting| is_wanted(digest, waiting))).collect()
+    }
+
+    pub(super) fn count_all_as_new(&mut self) {
+        self.new = self.by_age.len();
     }
 
     pub(super) fn remove(&mut self, digest: &EnvelopeDigest) -> Option<Waiting<E>> {

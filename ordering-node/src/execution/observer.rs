@@ -81,6 +81,6 @@ pub(super) async fn execute(
     let hashes = block_hashes::start(&execution).await;
     execution.finish(&hashes);
     if let Some(dispatch) = dispatch {
-        dispatch.on_executed(Executed { decision, noted: &noted, outputs, ordering });
+        dispatch.on_executed(Executed { requests: &decision.requests, noted: &noted, outputs, ordering });
     }
 }

@@ -61,7 +61,8 @@ impl World {
         let is_replay = run.since == now || run.replica.is_silent();
         run.backlog.extend(backlog.map(|it| BacklogEntry { is_replay, ..it.clone() }));
         let ids: Vec<_> = channels.keys().cloned().collect();
-        let executed = Executed { decision, noted: &state.noted, outputs: &state.outputs, ordering: &state.ordering };
+        let requests = &decision.requests;
+        let executed = Executed { requests, noted: &state.noted, outputs: &state.outputs, ordering: &state.ordering };
         self.dispatch(seat, |dispatcher, now, exits| executed.tell(dispatcher, now, exits));
         for id in ids {
             let base = state.rules.closings().base(&id);

@@ -141,3 +141,19 @@ fn a_restored_state_answers_the_clients_of_what_it_has_ordered_and_no_others() {
     let numbers = |copies: &[Copy]| copies.iter().map(|copy| copy.number).collect::<Vec<_>>();
     assert_eq!((numbers(&left.acknowledged), numbers(&left.submitted)), (vec![51, 53], vec![52, 54]));
 }
+
+#[test]
+fn the_state_is_asked_once_for_each_envelope_that_waits_and_again_after_a_transfer() {
+    let (mut group, mut left, asked) = (with_gateway(10), Left::default(), std::cell::Cell::new(0));
+    let is_53 = |_: &ChannelId, it: &EnvelopeDigest| {
+        asked.set(asked.get() + 1);
+        *it == digest(53)
+    };
+    for _ in 0..2 {
+        group.send(2, MS, |_| vec![2]);
+        group.dispatchers[2].look_up(is_53, &mut left);
+    }
+    assert_eq!((asked.get(), left.acknowledged.len()), (4, 1));
+    group.dispatchers[2].on_restored(|_, _| true, &mut left);
+    assert_eq!(left.acknowledged.iter().map(|copy| copy.number).collect::<Vec<_>>(), [53, 51, 52, 54]);
+}
