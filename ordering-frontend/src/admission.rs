@@ -212,7 +212,12 @@ impl Validation {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
                 Contents::Update(update) => Admissible::Update(update),
             };
-            check_ready(&channel, matches!(what, Admissible::Update(_)))?;
+            if let Err(refusal) = check_ready(&channel, matches!(what, Admissible::Update(_))) {
+                // Another orderer may take it. It then comes again in a request, which this node must not verify anew
+                // while it tries to catch up.
+                copies::keep(&channel, &what);
+                return Err(refusal);
+            }
             Ok(Admitted { channel, what })
         };
         let verdict = self.contents.and_then(admit).map_err(|refusal| match &self.channel {
@@ -356,7 +361,10 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
+    use crate::admission::authentication::{Authentication, Timing};
     use crate::channels::room::Lack;
+
+    const PERMITTED: &[u8] = include_bytes!("../../integration/tests/data/bft/endorser_tx_envelope.pb");
 
     fn unsigned(channel: &Channel) -> Bytes {
         let (header_type, channel_id) = (HeaderType::EndorserTransaction, channel.id().to_string());
@@ -463,5 +471,46 @@ mod tests {
         let (served, lagging) = (refusal(Verdict::Serving), refusal(Verdict::Waiting(Reason::Behind.into())));
         assert_eq!((served.status, lagging.status), (Status::Forbidden, Status::ServiceUnavailable));
         assert!(lagging.info.ends_with(&served.info), "{}", lagging.info);
+    }
+
+    fn without_expiry() -> Timing {
+        let authentication = Authentication { no_expiration_checks: true, ..Authentication::default() };
+        Timing { authentication, ..Timing::default() }
+    }
+
+    fn judge(channels: &Channels, envelope: &[u8]) -> Judged {
+        let rules = Rules { signer: None, moment: without_expiry().moment() };
+        judge_all(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
+    }
+
+    /// The leader's request brings it again, and a node that is behind has no time to verify it twice.
+    #[tokio::test]
+    async fn a_node_that_is_behind_remembers_the_permitted_envelopes_that_it_refuses_and_no_others() {
+        let (_folder, channels, channel) = joined();
+        channel.known().enable();
+        channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
+        let mut forged = PERMITTED.to_vec();
+        // The signature is the last field.
+        *forged.last_mut().unwrap() ^= 1;
+        let digest_after_refusal = |envelope: &[u8]| {
+            assert_eq!(judge(&channels, envelope).verdict.unwrap_err().status, Status::ServiceUnavailable);
+            channel.known().find(envelope).and_then(|known| known.under(&channel.config()))
+        };
+        assert_eq!(digest_after_refusal(&forged), None);
+        assert_eq!(digest_after_refusal(PERMITTED), Some(Envelope::digest_of(PERMITTED)));
+    }
+
+    #[tokio::test]
+    async fn a_node_that_is_behind_refuses_a_known_envelope_in_the_same_words_without_verifying_it() {
+        let (_folder, channels, channel) = joined();
+        channel.known().enable();
+        channel.set_verdict(&Verdict::Serving);
+        assert!(copies::remember(&judge(&channels, PERMITTED)).is_some());
+        let short_way = || copies::admit(&channels, &Bytes::from_static(PERMITTED), &without_expiry());
+        assert!(short_way().unwrap().0.verdict.is_ok());
+
+        channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
+        let (copy, _) = short_way().expect("a verdict without verifying");
+        assert_eq!(copy.verdict.unwrap_err(), judge(&channels, PERMITTED).verdict.unwrap_err());
     }
 }

@@ -8,11 +8,11 @@ use frontend_client::dispatch::EnvelopeDigest;
 use super::authentication::Timing;
 use super::order::Order;
 use super::{Admissible, Admitted, Judged, check_ready};
-use crate::channels::Channels;
 use crate::channels::known::Known;
+use crate::channels::{Channel, Channels};
 
-/// Admits a known envelope after the checks that depend on the time or on this process. If one of them is in doubt, the
-/// envelope must go the whole way, which words the refusal.
+/// Admits a known envelope after the checks that depend on the time or on this process, or refuses it because its channel
+/// is not ready. If another check is in doubt, the envelope must go the whole way, which words the refusal.
 pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(Judged, EnvelopeDigest)> {
     let known = channels.known().find(bytes)?;
     let envelope = Envelope::decode(bytes.clone()).ok()?;
@@ -22,18 +22,24 @@ pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Opti
     // Reading it anew could mean validating a chain, which only the pool may do.
     let creator = config.msps().cached(&envelope.signature_header().ok()?.creator)?;
     let is_unexpired = |now| now < creator.certificate().not_after_unix_s();
-    let is_admitted = channel.level().admit(&config, || first_release::of_identity(&creator)).is_ok()
+    let is_permitted = channel.level().admit(&config, || first_release::of_identity(&creator)).is_ok()
         && channels.room().lack().is_none()
-        && check_ready(&channel, false).is_ok()
         && timing.moment().expiry_unix_s().is_none_or(is_unexpired);
     let what = Admissible::Ordinary(Order::Envelope { sequence: config.sequence(), envelope: bytes.clone() });
-    let (header_type, verdict) = (Some(envelope.header_type()), Ok(Admitted { channel: channel.clone(), what }));
-    is_admitted.then_some((Judged { channel: Some(channel), header_type, verdict }, digest))
+    let verdict = check_ready(&channel, false).map(|()| Admitted { channel: channel.clone(), what });
+    let header_type = Some(envelope.header_type());
+    is_permitted.then_some((Judged { channel: Some(channel), header_type, verdict }, digest))
 }
 
 /// Remembers an ordinary envelope that has gone the whole way, and returns its digest. Only a member does so.
 pub(crate) fn remember(judged: &Judged) -> Option<EnvelopeDigest> {
-    let Ok(Admitted { channel, what: Admissible::Ordinary(order) }) = &judged.verdict else { return None };
+    let Admitted { channel, what } = judged.verdict.as_ref().ok()?;
+    keep(channel, what)
+}
+
+/// The same for one that has passed the filters, whether or not its channel is ready.
+pub(super) fn keep(channel: &Channel, what: &Admissible) -> Option<EnvelopeDigest> {
+    let Admissible::Ordinary(order) = what else { return None };
     let digest = channel.known().is_enabled().then(|| Envelope::digest_of(order.envelope()))?;
     let config = channel.config();
     if config.sequence() == order.sequence() {

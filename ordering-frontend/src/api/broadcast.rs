@@ -197,7 +197,9 @@ impl BroadcastHandler {
         let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
         // A copy costs less than the trip to the pool.
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
-        let validating = match is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten() {
+        let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
+        // The pool logs a refusal, because a line may cost a signature.
+        let validating = match copy.filter(|(judged, _)| judged.verdict.is_ok()) {
             Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
         };

@@ -61,7 +61,7 @@ pub(super) struct Verdict {
     pub(super) judged: Judged,
     /// If it is of a config update, and the process has an audit log.
     pub(super) entry: Option<Box<Entry>>,
-    /// If it admits an ordinary envelope in a member.
+    /// If it admits an ordinary envelope in a member, or refuses a known one.
     pub(super) digest: Option<EnvelopeDigest>,
 }
 
@@ -86,7 +86,7 @@ impl Validator {
         // Without a signer, a config update is refused as soon as its type is known.
         let mut results = self.validate_with(new.collect(), None).into_iter();
         let finish = |(job, copy): (Job, Option<(Judged, EnvelopeDigest)>)| match copy {
-            Some(copy) => Some(Validation::Done(copy.into())),
+            Some((judged, digest)) => Some(Validation::Done((self.logged(judged, &job), digest).into())),
             None => results.next().map(|result| self.finish(result, job)),
         };
         jobs.into_iter().zip(copies).filter_map(finish).collect()
