@@ -75,15 +75,16 @@ impl Progress {
             .or_else(|| missing(Reason::BlocksUnavailable).filter(|_| consenter.is_starved))
             .or_else(|| not_voting(group))
             .or_else(|| missing(Reason::Fetching))
-            .or_else(|| when(group.is_transferring || is_behind || is_ledger_behind, Reason::Behind))
-            .or_else(|| when(group.repeats_transfers, Reason::Behind))
+            .or_else(|| when(group.is_transferring || group.repeats_transfers, Reason::Behind))
+            .or_else(|| is_behind.then(|| behind_with("executing what its group has decided")))
+            .or_else(|| is_ledger_behind.then(|| behind_with("storing its blocks")))
             .or_else(|| when(is_ledger_ahead && consenter.has_blocks_of_group, Reason::LedgerAhead))
             .or_else(|| is_unopened.then(|| naming_absent(Reason::NotOpen, group, consenter)))
             .or(fewer_blocks)
             .or_else(|| self.not_signing(group, consenter))
             .or_else(|| when(is_still, Reason::Standstill))
             .or_else(|| cut_off(group))
-            .or_else(|| when(is_uncertified && quiet_for <= OVERDUE, Reason::Behind))
+            .or_else(|| (is_uncertified && quiet_for <= OVERDUE).then(|| behind_with("collecting block signatures")))
             .or_else(|| is_uncertified.then(|| naming_awaited(Reason::NotCertified, group, consenter)))
             .or_else(|| when(is_late, Reason::Behind))
             .or_else(|| consenter.has_moved.then(|| naming_awaited(Reason::Moving, group, consenter)))
@@ -156,6 +157,12 @@ fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> 
     let mut heights: Vec<u64> = tips.map(|tip| tip.number.saturating_add(1)).collect();
     heights.sort_unstable_by(|one, other| other.cmp(one));
     Some(heights.get(group.view.f()).copied().unwrap_or_default())
+}
+
+/// In a saturated group a stage is as late at every member, so the cause compares with nobody. All then refuse
+/// envelopes until the stage has caught up, which keeps acknowledged ones from waiting ever longer.
+fn behind_with(stage: &str) -> Obstacle {
+    Obstacle::new(Reason::Behind, format!("this node is behind with {stage}"))
 }
 
 fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {

@@ -21,7 +21,7 @@ pub enum Reason {
     Fetching,
     /// The ledger lacks blocks that nobody gives.
     BlocksUnavailable,
-    /// The node executes or stores too late.
+    /// The node executes, stores or certifies too late.
     Behind,
     /// The node executes in time, and its chain stays shorter than that of the others.
     FewerBlocks,
@@ -255,8 +255,8 @@ impl Reason {
                 "Wait: this node asks the others again, and looks for the start of a pruned ledger"
             }
             Self::Behind => {
-                "Wait. If it lasts, look for a slow disk, token or link, or restart this node if `status` shows the same \
-                 instance as at the others"
+                "Wait. If all nodes say so, reduce the load. If it lasts only here, look for a slow disk, token or link, or \
+                 restart this node if `status` shows the same instance as at the others"
             }
             Self::Forked => {
                 "Back up the ledgers of both branches, and ask the peers which one they have \

@@ -1,6 +1,8 @@
 //! The verdict in each state that a channel of four consenters goes through.
 #![allow(clippy::unwrap_used)]
 
+mod lateness;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

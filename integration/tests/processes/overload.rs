@@ -94,7 +94,7 @@ async fn send_a_lot(network: &Network, ids: &[NodeId]) {
                 // A node that falls behind sends its clients away until it has caught up.
                 let deadline = Instant::now() + PATIENCE;
                 while let Err(error) = broadcast(&endpoint, some.clone()).await {
-                    ensure!(error.to_string().contains("behind the others") && Instant::now() < deadline, error);
+                    ensure!(error.to_string().contains("this node is behind") && Instant::now() < deadline, error);
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
             }

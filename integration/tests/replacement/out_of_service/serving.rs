@@ -248,7 +248,7 @@ async fn a_node_whose_ledger_is_slow_says_that_it_is_behind_and_lets_its_peers_g
     let peer = orderers.read(4, &orderers.user, height).await;
     let clients = Clients::wandering(&orderers, &[1, 2], 2, Duration::from_millis(100));
     assert_eq!(end_of(peer).await.1, UNAVAILABLE);
-    orderers.all_signals_say(4, ("waiting", "behind"), "behind the others").await;
+    orderers.all_signals_say(4, ("waiting", "behind"), "this node is behind").await;
     assert_eq!([orderers.readyz(4, [""]).await, orderers.readyz(1, ["?all"]).await], [[503], [200]]);
     clients.stop().await;
 }

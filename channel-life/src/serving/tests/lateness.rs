@@ -1,0 +1,46 @@
+//! What a late node says and does, when it is the only one and when all members are as late.
+
+use mod_smart::InstanceId;
+
+use super::World;
+use crate::serving::Heights;
+
+/// One second in which all members are alike. They cut 200 blocks if they serve, and certify 100.
+fn saturate(world: &mut World) -> String {
+    let serves = world.judge.verdict().takes_envelopes();
+    let stored = world.heights.stored + 200 * u64::from(serves);
+    let certified = stored.min(world.heights.certified + 100);
+    world.heights = Heights { cut: stored, stored, certified, ..world.heights };
+    for id in 1..=4 {
+        world.has_blocks(id, &[(stored - 1, 1)]);
+        world.says(id, |it| it.unserved = it.channels.iter().filter(|_| !serves).cloned().collect());
+    }
+    world.after(1)
+}
+
+#[test]
+fn a_saturated_group_refuses_envelopes_only_while_it_has_blocks_to_certify() {
+    let mut world = World::serving();
+    let states: Vec<String> = (0..240).map(|_| saturate(&mut world)).collect();
+    assert!(states.iter().all(|state| state == "serving" || state == "waiting behind"), "{states:?}");
+    let pauses: Vec<usize> = states.split(|state| state == "serving").map(<[_]>::len).filter(|it| *it > 0).collect();
+    assert!(pauses.len() > 1 && pauses.iter().all(|seconds| *seconds <= 30), "{pauses:?}");
+    assert_eq!(world.heights.certified, 10 + 100 * 240, "certification never lacks work");
+}
+
+#[test]
+fn a_node_that_is_as_late_as_the_others_names_the_stage_and_the_load() {
+    let stages: [(fn(&mut World), _, _); 3] = [
+        (|world| world.group.delivered = InstanceId(30), 15, "executing"),
+        (|world| world.heights.cut = 11, 15, "storing"),
+        (|world| (0..35).for_each(|_| _ = saturate(world)), 0, "signatures"),
+    ];
+    for (make_late, seconds, stage) in stages {
+        let mut world = World::serving();
+        make_late(&mut world);
+        assert_eq!(world.after(seconds), "waiting behind");
+        let verdict = world.judge.verdict().to_string();
+        assert!(verdict.contains(stage) && verdict.contains("reduce the load"), "{verdict}");
+        assert!(!verdict.contains("behind the others"), "{verdict}");
+    }
+}
