@@ -209,6 +209,14 @@ impl Judge {
         Some(now.saturating_sub(since))
     }
 
+    /// Are readers that wait for a block sent to another orderer? `wait_max` is the limit for
+    /// [`Self::keeps_readers_waiting_for`], if the channel has one.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn sends_readers_away(&self, now: Duration, wait_max: Option<Duration>) -> bool {
+        self.keeps_readers_waiting_for(now).zip(wait_max).is_some_and(|(time, most)| time >= most)
+    }
+
     /// Are standalone frontends told that the node does not serve the channel? They hear of the end of an obstacle a
     /// little late, so one that may be about to end is kept from them. They learn of an opening in another way, and
     /// have sessions of their own.

@@ -158,9 +158,7 @@ impl<'a> Round<'a> {
 /// Readers wait for so long, or else for the channel's election timeout if it has one.
 fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
     channel.set_verdict(judge.verdict());
-    let stalled_for = judge.keeps_readers_waiting_for(now);
-    let is_stalled = stalled_for
-        .is_some_and(|time| wait_max.or_else(|| channel.election_timeout()).is_some_and(|most| time >= most));
+    let is_stalled = judge.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
     channel.set_outage(Outage::Stalled, is_stalled);
     channel.set_outage(Outage::OtherChain, judge.has_other_chain());
 }
