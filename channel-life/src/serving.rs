@@ -51,6 +51,9 @@ pub const OVERDUE: Duration = Duration::from_secs(14);
 /// An obstacle that lasts no longer is one of the steps of an opening.
 const BRIEF: Duration = Duration::from_millis(500);
 
+/// A peer that compares orderers has left by then. One with `deliveryclient.policy: simple` would stay for ever.
+const LATE_READERS_WAIT_MAX: Duration = Duration::from_secs(30);
+
 /// Judges one channel at one node, again and again, from its join to its removal.
 #[derive(Debug)]
 pub struct Judge {
@@ -210,10 +213,13 @@ impl Judge {
     }
 
     /// Are readers that wait for a block sent to another orderer? `wait_max` is the limit for
-    /// [`Self::keeps_readers_waiting_for`], if the channel has one.
+    /// [`Self::keeps_readers_waiting_for`], if the channel has one. Without one they go only if members that serve are
+    /// ahead, because a peer that is refused everywhere waits ever longer between its attempts.
     #[doc(hidden)]
     #[must_use]
     pub fn sends_readers_away(&self, now: Duration, wait_max: Option<Duration>) -> bool {
+        let is_late = self.progress.as_ref().is_some_and(Progress::is_late);
+        let wait_max = wait_max.or(is_late.then_some(LATE_READERS_WAIT_MAX));
         self.keeps_readers_waiting_for(now).zip(wait_max).is_some_and(|(time, most)| time >= most)
     }
 

@@ -42,6 +42,11 @@ impl Progress {
         (self.waiting, self.signing) = (None, Memo::default());
     }
 
+    /// What [`Self::is_delivery_late`] has found last, whichever obstacle came first.
+    pub(super) fn is_late(&self) -> bool {
+        self.delivery.as_ref().is_some_and(|lag| !lag.keeps_up())
+    }
+
     /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
     pub(super) fn obstacle(
         &mut self,

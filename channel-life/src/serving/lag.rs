@@ -22,6 +22,11 @@ impl Lag {
         Self { goals: VecDeque::new(), keeps_up: true }
     }
 
+    /// As of the last counters.
+    pub(super) const fn keeps_up(&self) -> bool {
+        self.keeps_up
+    }
+
     /// When the oldest goal that is not reached was set.
     pub(super) fn since(&self) -> Option<Duration> {
         self.goals.front().map(|(since, _)| *since)

@@ -18,7 +18,7 @@ pub enum Outage {
     /// The block signatures of this node do not count: envelopes are refused, and readers get only the blocks that are
     /// here.
     RejectedIdentity,
-    /// The node has not served the channel for its election timeout: readers get only the blocks that are here.
+    /// The node has not served the channel for too long: readers get only the blocks that are here.
     #[doc(hidden)]
     Stalled,
     /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.

@@ -44,3 +44,33 @@ fn a_node_that_is_as_late_as_the_others_names_the_stage_and_the_load() {
         assert!(!verdict.contains("behind the others"), "{verdict}");
     }
 }
+
+/// The others have 31 blocks, and this node gets no decisions.
+fn left_behind() -> World {
+    let mut world = World::serving();
+    (2..=4).for_each(|id| world.has_blocks(id, &[(30, 1)]));
+    world.group.believed = InstanceId(30);
+    world
+}
+
+/// Whether readers of a channel without an election timeout are sent away after so many more seconds.
+fn sends_away_after(world: &mut World, seconds: u32) -> bool {
+    world.after(seconds);
+    world.judge.sends_readers_away(world.now, None)
+}
+
+#[test]
+fn a_node_that_stays_behind_serving_members_sends_its_readers_away_on_type_bft_too() {
+    let mut world = left_behind();
+    assert_eq!([40, 5, 600].map(|seconds| sends_away_after(&mut world, seconds)), [false, true, true]);
+    world.group.executed = InstanceId(30);
+    world.heights = Heights { cut: 31, stored: 31, certified: 31, ..world.heights };
+    assert!(!sends_away_after(&mut world, 0));
+}
+
+#[test]
+fn readers_of_type_bft_stay_while_too_few_other_members_serve() {
+    let mut world = left_behind();
+    (3..=4).for_each(|id| world.says(id, |it| it.unserved.clone_from(&it.channels)));
+    assert!(!sends_away_after(&mut world, 600));
+}

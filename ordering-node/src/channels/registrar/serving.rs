@@ -155,7 +155,7 @@ impl<'a> Round<'a> {
     }
 }
 
-/// Readers wait for so long, or else for the channel's election timeout if it has one.
+/// Readers wait for so long, or else for the channel's election timeout, or else as the judge sees fit.
 fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
     channel.set_verdict(judge.verdict());
     let is_stalled = judge.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
