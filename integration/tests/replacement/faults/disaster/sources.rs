@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use block_store::ledger::Ledger;
@@ -118,6 +118,68 @@ async fn a_named_source_is_never_changed_and_is_refused_if_it_holds_something_el
     assert_eq!(contents(), before);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_that_is_read_later_gives_the_block_that_is_damaged_in_an_earlier_one() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let source = orderers.file("source");
+    let backup = damaged_segment(&orderers, &PathBuf::from(&source).join(CHANNEL).join("blocks-000000.seg"));
+    let damaged = format!("{join} --ledgers {source}");
+    recovery.is_refused(&orderers, ("gather", 1, &damaged), "its block 2 is damaged: name a source");
+    let said = recovery.take(&orderers, "gather", 1, &format!("{damaged} --ledgers {backup}"));
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_takes_back_the_blocks_that_it_has_set_aside_once_a_source_has_filled_the_gap() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    recovery.take(&orderers, "gather", 1, &join);
+    let backup = damaged_segment(&orderers, &orderers.data(1).join("ledger").join(CHANNEL).join(SET_ASIDE));
+    let said = recovery.take(&orderers, "gather", 1, &format!("--ledgers {backup}"));
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blocks_that_a_source_has_set_aside_behind_a_gap_are_named_until_they_are_gathered() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let source = orderers.file("source");
+    let file = PathBuf::from(&source).join(CHANNEL).join(SET_ASIDE);
+    let backup = damaged_segment(&orderers, &file);
+    let sources = format!("{join} --ledgers {source} --ledgers {backup}");
+    let said = recovery.take(&orderers, "gather", 1, &sources);
+    assert!(said.contains("has blocks up to 4 in its damaged-* files") && said.contains("has block 2,"), "{said}");
+
+    fs::copy(&file, PathBuf::from(&backup).join(CHANNEL).join(SET_ASIDE)).unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &sources);
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+    assert!(!said.contains("in its damaged-* files"), "{said}");
+}
+
+/// Writes a segment with blocks 0 to 4, of which block 2 is destroyed. Returns a source that has blocks 0 to 2.
+fn damaged_segment(orderers: &Orderers, file: &Path) -> String {
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    (1..=4).for_each(|_| chain.push(after(orderers, chain.last().unwrap(), 3)));
+    let (whole, backup) = (orderers.file("whole"), orderers.file("backup"));
+    for (source, height) in [(&whole, 5), (&backup, 3)] {
+        let ledger = Ledger::open(format!("{source}/{CHANNEL}").as_ref()).unwrap();
+        for (number, block) in (0..height).zip(&chain) {
+            ledger.append(number, block.encode_to_vec().into()).unwrap();
+            ledger.certify(number, block.metadata.as_ref().unwrap().metadata[0].clone()).unwrap();
+            // Otherwise the damage would pass for a torn tail.
+            ledger.sync().unwrap();
+        }
+    }
+    let mut bytes = fs::read(format!("{whole}/{CHANNEL}/blocks-000000.seg")).unwrap();
+    let entry = &chain[2].data.as_ref().unwrap().data[0];
+    let at = bytes.windows(entry.len()).position(|window| window == &entry[..]).unwrap();
+    bytes[at..at + entry.len()].fill(0xff);
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::write(file, bytes).unwrap();
+    backup
+}
+
 /// A new block after this one, which so many consenters have signed.
 pub(super) fn after(orderers: &Orderers, block: &Block, signers: u32) -> Block {
     with_entry(orderers, block, signers, (orderers.user.transaction_of_size(10), 0))
@@ -136,3 +198,5 @@ pub(super) fn with_entry(orderers: &Orderers, block: &Block, signers: u32, (entr
     let metadata = block_metadata(config, ordered_by(1), (1..=signers).map(sign).collect());
     Block { header: Some(header), data: Some(BlockData { data }), metadata: Some(metadata) }
 }
+
+const SET_ASIDE: &str = "damaged-0-blocks-000000.seg";

@@ -47,6 +47,11 @@ struct Gap {
     next: u64,
 }
 
+/// An origin cannot read the block that comes next.
+#[derive(Debug, thiserror::Error)]
+#[error("its block {0} is damaged: name a source that has it (docs/disaster-recovery.md#when-something-goes-wrong)")]
+struct DamagedBlock(u64);
+
 /// Another operator may bring it.
 #[derive(Debug, thiserror::Error)]
 #[error("no source has the certified chain up to the join block {0}")]
@@ -82,7 +87,7 @@ impl StoppedNode {
     }
 
     /// One origin may fill the gap before another, so they are read until none adds a block. Returns those that still
-    /// begin behind a gap.
+    /// have blocks behind a gap.
     async fn read_each<'a>(
         &self,
         chain: &Chain,
@@ -92,7 +97,9 @@ impl StoppedNode {
             let (height, mut behind_gaps) = (chain.ledger.certified_height(), Vec::new());
             for (name, mut origin) in origins {
                 match self.read(chain, &name, &mut origin).await {
-                    Err(error) if error.is::<Gap>() => behind_gaps.push(((name, origin), error)),
+                    Err(error) if error.is::<Gap>() || error.is::<DamagedBlock>() => {
+                        behind_gaps.push(((name, origin), error));
+                    }
                     read => read?,
                 }
             }
@@ -203,7 +210,8 @@ impl StoppedNode {
         let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
         while verified.next() <= newest {
             let number = verified.next();
-            let block = vouched_for(chain, origin.block(number, newest).await?)?;
+            let block = origin.block(number, newest).await.map_err(|error| name_damage(error, number))?;
+            let block = vouched_for(chain, block)?;
             check_link(&verified, &block)?;
             let block =
                 verified.verify_trusted(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
@@ -287,6 +295,11 @@ async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
         }
     }
     found
+}
+
+fn name_damage(error: anyhow::Error, number: u64) -> anyhow::Error {
+    let is_damage = error.downcast_ref::<LedgerError>().is_some_and(LedgerError::is_damage);
+    if is_damage { error.context(DamagedBlock(number)) } else { error }
 }
 
 /// A fork does, and a failure of our own disk. So does damage where a verified block is to be stored, because the chain
