@@ -150,6 +150,8 @@ impl StoppedNode {
         if chain.recovered()?.is_none() {
             self.read_named(chain).await?;
             self.read_unnamed(chain).await?;
+            // The sources may have filled the gap before the blocks in this node's `damaged-*` files.
+            chain.ledger.take_back_set_aside()?;
         }
         check_anchor(chain)?;
         let recovered = chain.recovered()?;
