@@ -22,6 +22,12 @@ impl Ledger {
         Ok(!self.flaws().set_aside.is_empty())
     }
 
+    /// The newest intact block in the `damaged-*` files that have been read.
+    #[must_use]
+    pub fn newest_set_aside(&self) -> Option<u64> {
+        self.flaws().set_aside.values().flatten().map(|run| run.end - 1).max()
+    }
+
     /// Appends the blocks of those files that continue the chain. The files stay.
     pub fn take_back_set_aside(&self) -> Result<(), LedgerError> {
         self.take_set_aside(Taking::Copies)

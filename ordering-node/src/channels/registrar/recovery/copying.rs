@@ -83,7 +83,11 @@ impl StoppedNode {
             }
         }
         origins.extend(behind_gaps.into_iter().map(|(origin, _)| origin));
-        self.read_each(chain, origins).await?.into_iter().next().map_or(Ok(()), |(_, gap)| Err(gap))
+        let gap = self.read_each(chain, origins).await?.into_iter().next().map(|(_, gap)| gap);
+        for (name, ledger) in &ledgers {
+            warn_of_set_aside(chain, name, ledger);
+        }
+        gap.map_or(Ok(()), Err)
     }
 
     /// One origin may fill the gap before another, so they are read until none adds a block. Returns those that still
@@ -295,6 +299,17 @@ async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
         }
     }
     found
+}
+
+/// It is no refusal, because those blocks may be of a chain that an earlier recovery has left.
+fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
+    let next = source.height();
+    if let Some(newest) = source.newest_set_aside().filter(|newest| *newest >= next.max(chain.ledger.height())) {
+        chain.say(format!(
+            "WARNING: {name} has blocks up to {newest} in its damaged-* files, which do not continue its ledger and are \
+             not read. Copy those files into a copy of a ledger that has block {next}, and name that with --ledgers"
+        ));
+    }
 }
 
 fn name_damage(error: anyhow::Error, number: u64) -> anyhow::Error {
