@@ -163,6 +163,25 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn no_step_of_a_recovery_works_on_an_exported_data_folder() {
+    let (orderers, to) = exported_after(1).await;
+    let folder = orderers.file("recovery");
+    let recover = |more: &[&str]| orderers.command(1, &[&["recover", "--folder", &folder], more].concat());
+    let refusal = "this data folder would fork them";
+    for step in ["gather", "propose", "sign", "apply"] {
+        says(&recover(&[step]).unwrap_err(), refusal);
+    }
+    says(&recover(&["--wait", "0"]).unwrap_err(), refusal);
+    says(&orderers.command(1, &["restore"]).unwrap_err(), refusal);
+    assert!(!Path::new(&folder).exists());
+
+    // The return is called off.
+    fs::rename(to, orderers.file("moved")).unwrap();
+    fs::remove_file(orderers.data(1).join("exported")).unwrap();
+    recover(&["gather"]).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_export_keeps_the_chain_of_a_channel_that_its_node_lacks() {
     let (orderers, to) = exported_once().await;
     let other = Path::new(&to).join("chains/other");

@@ -28,9 +28,9 @@ use tokio::time::{sleep, timeout};
 
 use super::Inner;
 use super::life_lock::Work;
-use super::migration::export;
 use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
+use super::stopped::export_mark;
 use super::store::StoredJoins;
 use crate::channels::catch_up::TipAnswers;
 use crate::config::orderer_yaml::holds_fabrics_log;
@@ -43,7 +43,7 @@ impl Inner {
     /// thread.
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
         let (began, mut failed) = (Instant::now(), Vec::new());
-        export::check_not_exported(&self.data_dir)?;
+        export_mark::check_not_exported(&self.data_dir)?;
         for (id, found) in stock::channels(&self.data_dir)? {
             let (is_joined, mark) = (joins.joined.iter().any(|(joined, _)| *joined == id), self.store.marked(&id)?);
             if let (Some(Mark::Open(last)), Found::Chain(dir)) = (mark, &found) {

@@ -25,9 +25,10 @@ use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::stopped::export_mark::EXPORTED;
 use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
-use crate::channels::registrar::stopped::{LoadedKeys, lock_if_used, say};
+use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
 use crate::config::Resolved;
 use crate::error_text::describe;
 use crate::node::folders;
@@ -64,7 +65,8 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         .and_then(|()| check_not_owned_by_others(&arguments.to))
         .context("name another folder with --to")?;
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
-    let (store, joins) = lock_if_used(data_dir)?.filter(|(_, it)| !it.joined.is_empty()).with_context(has_none)?;
+    let (store, joins) =
+        lock_even_if_exported(data_dir)?.filter(|(_, it)| !it.joined.is_empty()).with_context(has_none)?;
     let reads_journals = !arguments.ahead && !arguments.abandon_waiting;
     if reads_journals {
         folders::check_for_command(data_dir, config.journal_dir.as_deref())?;
@@ -109,20 +111,6 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     }
     obstacles.check()?;
     if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to) }
-}
-
-/// Refuses a data folder whose chains may have gone on elsewhere.
-pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
-    let note = data_dir.join(EXPORTED);
-    ensure!(
-        !presence::exists(&note)?,
-        "the channels were exported to {} for Fabric's orderer, so this data folder would fork them. To migrate again, use \
-         that folder (docs/return-to-fabric.md#migrate-again). If no orderer has run on any export, you may move the export \
-         away and delete the file {}",
-        fs::read_to_string(&note).unwrap_or_default().trim(),
-        note.display()
-    );
-    Ok(())
 }
 
 /// Has an export begun in this folder?
@@ -408,9 +396,6 @@ impl<'a> Chain<'a> {
 fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>) {
     (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
-
-/// In the node's data folder: where its channels went.
-const EXPORTED: &str = "exported";
 
 /// In the export: the chains until they are whole, and a file which says that they may be rewritten.
 const UNFINISHED: &str = "chains.unfinished";

@@ -22,11 +22,11 @@ use mod_smart::{FaultModel, GroupId};
 use replica_host::disk::presence;
 
 use super::stock::{self, Found, REHEARSAL};
-use super::{Obstacles, bytes_in, check_space, export, is_ours};
+use super::{Obstacles, bytes_in, check_space, is_ours};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::fitness::TlsKeys;
 use crate::channels::registrar::opening::recent::Recent;
-use crate::channels::registrar::stopped::{LoadedKeys, say};
+use crate::channels::registrar::stopped::{LoadedKeys, export_mark, say};
 use crate::config::Resolved;
 use crate::config::orderer_yaml::fabrics_logs;
 use crate::node::NodeBuilder;
@@ -45,7 +45,7 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
         !found.is_empty(),
         "{location} holds no channel of Fabric's orderer: run this with its FileLedger.Location"
     );
-    export::check_not_exported(&config.data_dir)?;
+    export_mark::check_not_exported(&config.data_dir)?;
     ensure!(
         bytes_in(&config.data_dir.join(JOINED)) == 0,
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"

@@ -26,7 +26,6 @@ use replica_host::disk::DirDisk;
 use self::files::{Backup, Groups};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
-use crate::channels::registrar::migration::export::check_not_exported;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::owner::AsOwner;
@@ -126,7 +125,6 @@ impl RestoreArgs {
         given: Vec<JoinBlock>,
     ) -> anyhow::Result<()> {
         Stamp::read(&config.data_dir)?;
-        check_not_exported(&config.data_dir)?;
         let groups = Groups::of(config)?;
         ensure!(
             self.set_aside || groups.is_empty(),

@@ -1,5 +1,6 @@
 //! What commands need that work on a node which does not run.
 
+pub(super) mod export_mark;
 pub(super) mod journals;
 pub(crate) mod owner;
 pub(super) mod peers;
@@ -109,7 +110,7 @@ pub(super) fn is_left_to_start(configured: &JoinBlock, notes: &Notes) -> bool {
     !notes.may_join_unasked(configured.config.channel_id(), configured.number, true)
 }
 
-/// The node cannot start for as long as the store lives.
+/// The node cannot start for as long as the store lives. A command calls [`lock_if_used`] first.
 pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> {
     JoinStore::open(&data_dir.join(JOINED)).map_err(|error| {
         let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
@@ -119,8 +120,16 @@ pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> 
 }
 
 /// The same, unless no node has run with this data folder. The lock is a file, which would tell the next start that one
-/// has.
+/// has. Refuses a folder that was exported, so that no command has to remember that.
 pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
+    let locked = lock_even_if_exported(data_dir)?;
+    // Under the lock, no export can end after the look.
+    export_mark::check_not_exported(data_dir)?;
+    Ok(locked)
+}
+
+/// For the export, which may be repeated.
+pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
     JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()
 }
 
