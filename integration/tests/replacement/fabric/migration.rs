@@ -182,6 +182,37 @@ async fn no_step_of_a_recovery_works_on_an_exported_data_folder() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_export_is_refused_if_the_chain_has_gone_on_in_any_earlier_one() {
+    let (orderers, first) = exported_after(1).await;
+    let (mark, [second, third]) = (orderers.data(1).join("exported"), ["second", "third"].map(|it| orderers.file(it)));
+    // The form in which a mark with one target is on disks.
+    fs::write(&mark, format!("{first}\n")).unwrap();
+    for to in [&second, &first, &second] {
+        export_anyway(&orderers, to).unwrap();
+    }
+    for gone_on in [&first, &second] {
+        let chain = Path::new(gone_on).join("chains").join(CHANNEL);
+        let blocks = blocks_in(&chain);
+        let mut next = blocks.last().unwrap().clone();
+        let header = next.header.as_mut().unwrap();
+        header.previous_hash = header.hash().to_vec().into();
+        header.number += 1;
+        write_over(&chain, &[blocks.clone(), vec![next]].concat());
+        for to in [&first, &second, &third] {
+            says(&export_anyway(&orderers, to).unwrap_err(), &format!("{gone_on} has more blocks of channel"));
+        }
+        write_over(&chain, &blocks);
+    }
+    assert!(!Path::new(&third).exists());
+    says(&export_anyway(&orderers, &orderers.file("two\nlines")).unwrap_err(), "name another folder with --to");
+    assert_eq!(fs::read_to_string(&mark).unwrap(), format!("{first}\n{second}\n"));
+
+    // An export that is gone is no obstacle.
+    fs::remove_dir_all(&first).unwrap();
+    export_anyway(&orderers, &third).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn an_export_keeps_the_chain_of_a_channel_that_its_node_lacks() {
     let (orderers, to) = exported_once().await;
     let other = Path::new(&to).join("chains/other");

@@ -25,10 +25,9 @@ use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
-use crate::channels::registrar::stopped::export_mark::EXPORTED;
 use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
-use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
+use crate::channels::registrar::stopped::{LoadedKeys, export_mark, lock_even_if_exported, say};
 use crate::config::Resolved;
 use crate::error_text::describe;
 use crate::node::folders;
@@ -61,8 +60,9 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     extras.choose_arithmetic();
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
-    check_not_owned(&arguments.to, data_dir)
+    let line = check_not_owned(&arguments.to, data_dir)
         .and_then(|()| check_not_owned_by_others(&arguments.to))
+        .and_then(|()| export_mark::line_for(&arguments.to))
         .context("name another folder with --to")?;
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
     let (store, joins) =
@@ -73,7 +73,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     }
     // It would make the finished export an unfinished one again.
     ensure!(
-        !arguments.ahead || !presence::exists(&data_dir.join(EXPORTED))?,
+        !arguments.ahead || !export_mark::exists(data_dir)?,
         "the channels have been exported already: to repeat that, leave out --ahead"
     );
     let archives = arguments.archives.clone().unwrap_or_else(|| data_dir.join("archive"));
@@ -110,7 +110,7 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         written.unwrap_or_else(|error| obstacles.add(chain.id, describe(&error)));
     }
     obstacles.check()?;
-    if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to) }
+    if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to, &line) }
 }
 
 /// Has an export begun in this folder?
@@ -118,21 +118,17 @@ pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
     presence::exists(&dir.join(OURS)).unwrap_or(false)
 }
 
-/// Fabric's orderer may have gone on with an earlier export.
+/// Fabric's orderer may have gone on with any earlier export.
 fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()> {
-    let note = data_dir.join(EXPORTED);
-    if !presence::exists(&note)? {
-        return Ok(());
-    }
-    let earlier = fs::read_to_string(&note).with_context(|| format!("cannot read {}", note.display()))?;
-    let earlier = Path::new(earlier.trim_end_matches('\n'));
-    for Chain { id, ledger, .. } in ours {
-        ensure!(
-            block_at(&earlier.join(CHAINS).join(id.as_str()), ledger.certified_height())?.is_none(),
-            "{} has more blocks of channel {id} than this node, and is left as it is. Go on with that folder: a new export \
-             would be out of date",
-            earlier.display()
-        );
+    for earlier in export_mark::targets(data_dir)? {
+        let chains = Path::new(&earlier).join(CHAINS);
+        for Chain { id, ledger, .. } in ours {
+            ensure!(
+                block_at(&chains.join(id.as_str()), ledger.certified_height())?.is_none(),
+                "{earlier} has more blocks of channel {id} than this node, and is left as it is. Go on with that folder: a \
+                 new export would be out of date"
+            );
+        }
     }
     Ok(())
 }
@@ -191,9 +187,8 @@ fn open_target(to: &Path) -> anyhow::Result<()> {
     open().with_context(|| format!("cannot write to {}", to.display()))
 }
 
-fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
-    let (note, to) = (data_dir.join(EXPORTED), std::path::absolute(to)?);
-    fs::write(&note, format!("{}\n", to.display())).with_context(|| format!("cannot write {}", note.display()))?;
+fn hand_over(data_dir: &Path, to: &Path, line: &str) -> anyhow::Result<()> {
+    export_mark::add(data_dir, line)?;
     // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
     for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {
         fs::rename(&stale, stale.with_extension("stale"))
@@ -201,7 +196,7 @@ fn hand_over(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
     }
     [data_dir, &to.join(UNFINISHED)].into_iter().try_for_each(sync_dir)?;
     fs::rename(to.join(UNFINISHED), to.join(CHAINS))?;
-    sync_dir(&to)
+    sync_dir(to)
 }
 
 fn check_drained(journals: &Journals<'_>) -> anyhow::Result<()> {
