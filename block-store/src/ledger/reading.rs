@@ -49,13 +49,14 @@ impl Ledger {
             return Ok(None);
         };
         let (block, block_path) = state.files.file(entry.block.segment)?;
+        let place = self.locate(number, entry.block, &state);
         let certificate = match entry.certificate {
-            Some(position) => Some((state.files.file(position.segment)?, position)),
+            Some(position) => Some((state.files.file(position.segment)?, self.locate(number, position, &state))),
             None => None,
         };
         // Positions never change, so the files are read without the lock.
         drop(state);
-        let encoded = files::read_at(&*block, &block_path, entry.block)?.payload;
+        let encoded = files::read_at(&*block, &block_path, place)?.payload;
         let slot0 = match certificate {
             Some(((file, path), position)) => Some(files::read_at(&*file, &path, position)?.payload),
             None => None,
@@ -100,10 +101,11 @@ impl Ledger {
             return Ok(block);
         }
         let (file, path) = state.files.file(entry.block.segment)?;
-        let mut read = files::read_at(&*file, &path, entry.block);
+        let place = self.locate(number, entry.block, state);
+        let mut read = files::read_at(&*file, &path, place);
         if read.is_err() {
             self.correct(number, state);
-            read = files::read_at(&*file, &path, entry.block);
+            read = files::read_at(&*file, &path, place);
         }
         read.and_then(|record| assemble(number, &record.payload, None))
             .inspect(|block| self.cache().on_miss(block))

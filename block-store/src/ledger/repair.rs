@@ -170,6 +170,21 @@ impl Ledger {
         }
     }
 
+    /// The place to read a record of this block from. A [lost](Position::lost) one has none, so it gets the offset for
+    /// its error to name: that of the first damage behind the intact block before it.
+    pub(super) fn locate(&self, number: u64, place: Position, state: &State) -> Position {
+        if place.len > 0 {
+            return place;
+        }
+        let earlier = (0..=number).rev().take(LOOK_BACK_BLOCKS_MAX).map_while(|number| state.index.find(number));
+        let intact = earlier.map(|entry| entry.block).find(|block| block.len > 0);
+        let from = intact.filter(|block| block.segment == place.segment).map_or(0, |block| block.range().end);
+        let flaws = self.flaws();
+        let gaps = flaws.files.get(&place.segment).into_iter().flat_map(|flaw| &flaw.gaps);
+        let start = gaps.filter(|gap| !gap.is_empty() && gap.start >= from).map(|gap| gap.start).min();
+        Position { offset: start.unwrap_or(from) as u32, ..place }
+    }
+
     /// Notes which records of a block cannot be read.
     pub(super) fn note_loss(&self, number: u64, error: &LedgerError, state: &mut State) {
         if self.flaws().lost.contains(&number) {
@@ -194,3 +209,6 @@ impl Ledger {
 fn places(state: &State, number: u64) -> Vec<Position> {
     state.index.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
 }
+
+/// The search holds the ledger's lock. Deeper in a run of lost blocks, an error names the first damage of the file.
+const LOOK_BACK_BLOCKS_MAX: usize = 1024;

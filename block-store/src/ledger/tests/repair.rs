@@ -134,6 +134,21 @@ fn wider_damage_costs_the_blocks_that_it_hits_until_they_are_given_back() {
 }
 
 #[test]
+fn the_error_for_a_lost_block_names_the_offset_of_its_damage() {
+    let sound = MemDisk::default();
+    let ledger = Ledger::open_on(Arc::new(sound.clone()), Path::new("ledger"), LedgerOptions::default()).unwrap();
+    grow(&ledger, HEIGHT);
+    let hit = [12, 20].map(|number| (number, place(&ledger, number)));
+    for finder in FINDERS {
+        let (_, found) = damaged(&sound, finder, |disk| hit.iter().for_each(|(_, it)| destroy(disk, *it)));
+        for (number, Position { offset, .. }) in hit {
+            let said = found.read(number).unwrap_err().to_string();
+            assert!(said.contains(&format!("is damaged at offset {offset}:")), "{finder:?} {offset}: {said}");
+        }
+    }
+}
+
+#[test]
 fn a_zeroed_sector_a_short_file_and_missing_files_cost_no_block_of_another_file() {
     let (sound, ledger) = whole();
     let (truth, segment) = (blocks(&ledger), place(&ledger, 12).segment);
