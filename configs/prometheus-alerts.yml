@@ -192,8 +192,8 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns envelopes away under load, or gets no acknowledgement for them"
           description: >-
-            More arrives than is ordered. If `ordering_requests_waiting` is high too, the group is slow. Otherwise the
-            clients exceed the limits.
+            More arrives than is ordered. If `ordering_requests_waiting` is high too, the group is slow. Otherwise this
+            node is catching up, or the clients exceed the limits.
           manual: docs/reference/limits.md#clients
       - alert: OrdererDiskLow
         expr: ordering_disk_free_bytes < 5 * 1024 * 1024 * 1024 or ordering_disk_free_bytes / ordering_disk_total_bytes < 0.05 or ordering_journal_disk_free_bytes < 1024 * 1024 * 1024

@@ -12,11 +12,13 @@
 //! | any other | it is submitted, as by a standalone frontend |
 //!
 //! All of this is a guess that only time depends on. An envelope that waits gets SUCCESS when our own node has ordered
-//! it. If that takes too long it is submitted, and from then on the protocol sees to it.
+//! it. If that takes too long it is submitted, and from then on the protocol sees to it. Only a node that the group has
+//! left behind gives it up instead.
 
 mod backoff;
 mod forwarding;
 mod gathering;
+mod lag;
 mod probe;
 mod recent;
 mod sources;
@@ -29,11 +31,12 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use fabric_proto::ChannelId;
-use mod_smart::{Digest, ReplicaId, Voters};
+use mod_smart::{Digest, InstanceId, ReplicaId, Voters};
 
 use self::backoff::Backoff;
 use self::forwarding::Forwarding;
 use self::gathering::Gathering;
+use self::lag::Lag;
 use self::probe::Probe;
 use self::recent::Recent;
 use self::sources::Sources;
@@ -59,7 +62,7 @@ pub trait Envelope {
     fn bytes(&self) -> usize;
 }
 
-/// Where envelopes leave the dispatcher. Each that went in leaves once: submitted or acknowledged.
+/// Where envelopes leave the dispatcher. Each that went in leaves once: submitted, acknowledged or given up.
 pub trait Outlet<E> {
     /// Puts an envelope into a request of this frontend.
     fn submit(&mut self, envelope: E);
@@ -69,6 +72,12 @@ pub trait Outlet<E> {
 
     /// Our own node has ordered this envelope.
     fn acknowledge(&mut self, envelope: E);
+
+    /// Tells its client that no acknowledgement came in time. The envelope may be ordered all the same.
+    #[doc(hidden)]
+    fn give_up(&mut self, envelope: E) {
+        self.submit(envelope);
+    }
 
     /// Sends a copy to the leader's frontend. It may be lost.
     fn forward(&mut self, leader: ReplicaId, envelope: &E);
@@ -138,6 +147,7 @@ pub struct Dispatcher<E> {
     traffic: Traffic,
     waiting: WaitingEnvelopes<E>,
     probe: Probe,
+    lag: Lag,
     gathering: Gathering<E>,
     forwarding: Forwarding,
     /// Envelopes that wait and were not announced, and their bytes.
@@ -177,6 +187,7 @@ impl<E: Envelope> Dispatcher<E> {
             traffic: Traffic::default(),
             waiting: WaitingEnvelopes::new(),
             probe: Probe::default(),
+            lag: Lag::default(),
             gathering: Gathering::new(),
             forwarding: Forwarding::new(members),
             unannounced: (Vec::new(), 0),
@@ -202,6 +213,12 @@ impl<E: Envelope> Dispatcher<E> {
         if self.last_leader.is_none_or(|(last, _)| last != replica) {
             (self.last_leader, self.probe) = (Some((replica, now)), Probe::default());
         }
+    }
+
+    /// Notes the last instance that our node has delivered, and the highest that a gateway's quorum of others has.
+    #[doc(hidden)]
+    pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
+        self.lag.on_progress((ours, theirs), now);
     }
 
     /// Submits every envelope that is here, so that nothing which is submitted later overtakes one.
@@ -428,7 +445,7 @@ impl<E: Envelope> Dispatcher<E> {
         [overdue, poll.map(|at| at + LEADER_POLL), self.gathering.deadline()].into_iter().flatten().min()
     }
 
-    /// Submits what has waited long enough. Returns how many envelopes were overdue.
+    /// Submits or gives up what has waited long enough. Returns how many envelopes were submitted as overdue.
     pub fn on_wake(&mut self, now: Instant, outlet: &mut impl Outlet<E>) -> u64 {
         self.followed_at = Some(now);
         self.submit_gathered_if_due(None, now, outlet);
@@ -436,6 +453,14 @@ impl<E: Envelope> Dispatcher<E> {
         while let Some((digest, oldest)) = self.waiting.oldest().filter(|(_, oldest)| now >= self.submitted_at(oldest))
         {
             let (source, reason) = (oldest.source, oldest.reason);
+            if self.is_dispensable(oldest, now) {
+                self.waiting
+                    .remove(&digest)
+                    .into_iter()
+                    .flat_map(Waiting::into_envelopes)
+                    .for_each(|it| outlet.give_up(it));
+                continue;
+            }
             // If a request holds it, the guess was right and the group is slow.
             let is_unseen = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
             let is_overtaken = self.probe.has_overtaken(self.overdue_at(oldest));
@@ -468,14 +493,22 @@ impl<E: Envelope> Dispatcher<E> {
     /// An overdue envelope waits for the [`Probe`] that is under way, but not so long that its client gives up.
     fn submitted_at(&self, waiting: &Waiting<E>) -> Instant {
         let overdue = self.overdue_at(waiting);
-        let latest = waiting.since + WAIT_MAX + patience_for_size(&waiting.envelope);
         // Forwards are few, and no other frontend has them from their client.
         let is_free = waiting.reason == Reason::Forwarded || self.probe.has_overtaken(overdue);
         let expiry = self.probe.expiry().filter(|_| !is_free);
-        expiry.map_or(overdue, |expiry| expiry.max(overdue)).min(latest)
+        expiry.map_or(overdue, |expiry| expiry.max(overdue)).min(latest(waiting))
     }
 
-    /// Followers give up in turn, so that the request of the first spares the others theirs. A new leader has the whole time.
+    /// Has its client got a quorum of answers without ours? A copy would then only add to what our node has to catch up with.
+    /// It still becomes the probe if none is under way.
+    fn is_dispensable(&self, waiting: &Waiting<E>, now: Instant) -> bool {
+        self.lag.is_lagging()
+            && now >= latest(waiting)
+            && self.sources.sends_to_all(waiting.source)
+            && self.probe.expiry().is_some_and(|expiry| now < expiry)
+    }
+
+    /// Followers submit in turn, so that the request of the first spares the others theirs. A new leader has the whole time.
     fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
         let timeout = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
         let turn = match self.leader {
@@ -613,6 +646,10 @@ impl Amount {
         self.envelopes = self.envelopes.saturating_sub(other.envelopes);
         self.bytes = self.bytes.saturating_sub(other.bytes);
     }
+}
+
+fn latest(waiting: &Waiting<impl Envelope>) -> Instant {
+    waiting.since + WAIT_MAX + patience_for_size(&waiting.envelope)
 }
 
 fn patience_for_size(envelope: &impl Envelope) -> Duration {

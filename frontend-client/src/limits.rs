@@ -40,6 +40,9 @@ pub const PATIENCE_MAX: Duration = Duration::from_secs(2);
 /// The longest that a small envelope waits: at the follower with the last turn, or for a probe.
 pub(crate) const WAIT_MAX: Duration = PATIENCE_MAX.saturating_mul(2);
 
+/// A node lags if it has not delivered what it has known for so long to be decided. That must show before [`WAIT_MAX`].
+pub(crate) const LAG_MIN: Duration = Duration::from_secs(2);
+
 /// A large envelope may reach the leader later than a follower. So it waits longer, up to [`PATIENCE_FOR_SIZE_MAX`].
 pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
 /// See [`PATIENCE_PER_MIB`].

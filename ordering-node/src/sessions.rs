@@ -37,6 +37,7 @@ use ordering_frontend::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
 use replica_host::log::pace::LogPace;
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
+use replica_host::replica::observation::ProtocolMetrics;
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
@@ -97,6 +98,8 @@ pub struct SessionHost {
     pub(crate) inbox: mpsc::Sender<Event>,
     /// Tells who leads.
     pub(crate) status: watch::Receiver<ReplicaStatus>,
+    /// Tells how far the others are.
+    pub(crate) protocol: Arc<ProtocolMetrics>,
     pub(crate) table: Arc<SessionTable>,
     /// Our own frontend, which follows the requests of the others.
     pub(crate) observer: Observer,

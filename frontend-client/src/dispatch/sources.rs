@@ -44,6 +44,10 @@ impl Sources {
         self.0.get_mut(&source)
     }
 
+    pub(super) fn sends_to_all(&self, source: Source) -> bool {
+        self.0.get(&source).is_some_and(History::sends_to_all)
+    }
+
     /// Another orderer had an envelope of this source too.
     pub(super) fn on_copy(&mut self, source: Source, now: Instant) {
         let Some(history) = self.0.get_mut(&source) else { return };

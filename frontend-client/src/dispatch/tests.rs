@@ -6,7 +6,7 @@ mod copies;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
-use crate::limits::{GATHER_MAX, GATHER_QUIET};
+use crate::limits::{GATHER_MAX, GATHER_QUIET, SUBMIT_TIMEOUT};
 
 const MS: Duration = Duration::from_millis(1);
 const MEMBERS: usize = 4;
@@ -52,6 +52,7 @@ struct Left {
     submitted: Vec<Copy>,
     abridged: usize,
     acknowledged: Vec<Copy>,
+    given_up: Vec<Copy>,
     messages: Vec<(ReplicaId, Message)>,
 }
 
@@ -73,6 +74,10 @@ impl Outlet<Copy> for Left {
 
     fn acknowledge(&mut self, envelope: Copy) {
         self.acknowledged.push(envelope);
+    }
+
+    fn give_up(&mut self, envelope: Copy) {
+        self.given_up.push(envelope);
     }
 
     fn forward(&mut self, leader: ReplicaId, envelope: &Copy) {
@@ -113,6 +118,9 @@ struct Group {
     order: Vec<u64>,
     ordered: BTreeSet<u64>,
     decided: [BTreeSet<EnvelopeDigest>; MEMBERS],
+    /// How many decisions each member has executed.
+    delivered: [u64; MEMBERS],
+    given_up: usize,
     requests: usize,
     duplicates: usize,
     forwards: usize,
@@ -146,6 +154,8 @@ impl Group {
             order: Vec::new(),
             ordered: BTreeSet::new(),
             decided: Default::default(),
+            delivered: [0; MEMBERS],
+            given_up: 0,
             requests: 0,
             duplicates: 0,
             forwards: 0,
@@ -186,6 +196,7 @@ impl Group {
         self.run(10_000 * MS);
         assert_eq!(self.inside, 0, "every copy leaves once");
         assert_eq!(self.ordered.len() as u64, self.next, "every envelope is ordered");
+        assert!(self.longest < SUBMIT_TIMEOUT, "the relay drops what comes later: {:?}", self.longest);
     }
 
     fn run(&mut self, time: Duration) {
@@ -216,6 +227,8 @@ impl Group {
         let leader = if self.leaderless_for().is_zero() { leader } else { Leader::Unknown };
         let dispatcher = &mut self.dispatchers[member];
         dispatcher.follow(leader, now, &mut left);
+        let theirs = ALL.iter().filter(|other| **other != member).map(|other| self.delivered[*other]).min().unwrap();
+        dispatcher.on_progress((InstanceId(self.delivered[member]), InstanceId(theirs)), now);
         match event {
             None => _ = dispatcher.on_wake(now, &mut left),
             Some(Event::Client(copy, source)) => {
@@ -238,6 +251,7 @@ impl Group {
                 let capacity = Amount { envelopes: self.block, bytes: 1 << 30 };
                 let open = Some(OpenBlock { content, capacity, timeout: 2000 * MS });
                 self.decided[member].extend(&ordered);
+                self.delivered[member] += 1;
                 dispatcher.on_decision(([request], &ordered), [(channel, open)], now, &mut left);
             }
         }
@@ -256,7 +270,8 @@ impl Group {
         for copy in &left.acknowledged {
             assert!(self.decided[member].contains(&digest(copy.number)), "SUCCESS for what is not ordered");
         }
-        for sent in left.submitted.iter().chain(&left.acknowledged).filter_map(|copy| copy.sent) {
+        self.given_up += left.given_up.len();
+        for sent in left.submitted.iter().chain(&left.acknowledged).chain(&left.given_up).filter_map(|copy| copy.sent) {
             self.inside -= 1;
             self.late += usize::from(self.now - sent > GATHER_MAX);
             self.longest = self.longest.max(self.now - sent);

@@ -45,6 +45,19 @@ fn only_claim_decisions(message: Message) -> Option<Message> {
     }
 }
 
+#[test]
+fn a_laggard_knows_that_clients_can_do_without_it_only_while_all_three_others_run() {
+    let mut world = world_with_laggard(20, 10);
+    world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));
+    world.nodes[ADVERSARY.index()].lie = Some(only_claim_decisions);
+    world.restart(LAGGARD);
+    world.run(2 * SECOND);
+    assert_eq!(world.replica(LAGGARD).highest_claimed_by_most(world.now), world.replica(0).delivered());
+    world.crash(1);
+    world.run(3 * SECOND);
+    assert_eq!(world.replica(LAGGARD).highest_claimed_by_most(world.now), InstanceId(0));
+}
+
 /// Restarts the laggard. Nobody gives it decisions, until the adversary sends the first one three seconds late.
 fn restart_with_late_reply(world: &mut World, lie: fn(Message) -> Option<Message>) {
     world.nodes[..2].iter_mut().for_each(|node| node.lie = Some(give_no_decisions));

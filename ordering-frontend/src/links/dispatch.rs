@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::{Duration, Instant};
 
 use blockcutter::Ordering as GroupState;
@@ -14,7 +14,7 @@ use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, FORWARDED_BYTES_MAX};
-use mod_smart::{Digest, ReplicaId, Request, Sealed, Voters};
+use mod_smart::{Digest, InstanceId, ReplicaId, Request, Sealed, Voters};
 use tokio::sync::{Notify, Semaphore};
 use tokio_util::sync::CancellationToken;
 
@@ -27,6 +27,9 @@ use crate::links::relay::{Queue, Waiting};
 /// Tells who leads the group at our node; `None` while the leader is being replaced.
 pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 
+/// Gives the arguments of [`Dispatcher::on_progress`].
+type ProgressOf = Box<dyn Fn() -> (InstanceId, InstanceId) + Send + Sync>;
+
 /// What a node tells its own frontend about the envelopes of its group.
 pub struct Dispatch {
     me: ReplicaId,
@@ -34,6 +37,7 @@ pub struct Dispatch {
     /// The quota for each member's forwarded envelopes.
     forwarded: Vec<Arc<Semaphore>>,
     queue: Queue,
+    progress: OnceLock<ProgressOf>,
     /// `None` unless the frontend runs.
     state: Mutex<Option<State>>,
     /// Tells the timer of an earlier deadline.
@@ -60,13 +64,29 @@ impl Dispatch {
     pub(crate) fn new(me: ReplicaId, nodes: Vec<Arc<NodeHandle>>, queue: Queue) -> Self {
         let forwarded = nodes.iter().map(|_| Arc::new(Semaphore::new(FORWARDED_BYTES_MAX))).collect();
         let (earlier, started, active_until) = (Notify::new(), Instant::now(), AtomicU64::new(0));
-        Self { me, nodes, forwarded, queue, state: Mutex::default(), earlier, started, active_until }
+        Self {
+            me,
+            nodes,
+            forwarded,
+            queue,
+            progress: OnceLock::new(),
+            state: Mutex::default(),
+            earlier,
+            started,
+            active_until,
+        }
     }
 
     /// Until this is called, it ignores what it is told.
     pub(crate) fn begin(&self, leader: LeaderOf) {
         let state = State { dispatcher: Dispatcher::new(self.me, self.nodes.len()), leader, armed: None };
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
+    }
+
+    /// See [`Dispatcher::on_progress`]. Without this, our node is never taken to lag.
+    #[doc(hidden)]
+    pub fn follow_progress(&self, progress: impl Fn() -> (InstanceId, InstanceId) + Send + Sync + 'static) {
+        drop(self.progress.set(Box::new(progress)));
     }
 
     /// Whether envelopes have come to this frontend lately. If not, the node need not report requests and decisions.
@@ -243,6 +263,9 @@ impl Dispatch {
         let Some(State { dispatcher, leader, armed }) = state.as_mut() else { return };
         let (now, mut outlet) = (Instant::now(), Exits(self));
         dispatcher.follow(self.leader(leader()), now, &mut outlet);
+        if let Some(progress) = self.progress.get() {
+            dispatcher.on_progress(progress(), now);
+        }
         work(dispatcher, now, &mut outlet);
         if let Some(deadline) = dispatcher.deadline().filter(|due| armed.is_none_or(|armed| *due < armed)) {
             *armed = Some(deadline);
@@ -285,6 +308,10 @@ impl Outlet<Waiting> for Exits<'_> {
     fn acknowledge(&mut self, envelope: Waiting) {
         let counters = self.0.queue.counters();
         counters.shared.fetch_add(u64::from(envelope.acknowledge(counters)), Ordering::Relaxed);
+    }
+
+    fn give_up(&mut self, envelope: Waiting) {
+        envelope.give_up(self.0.queue.counters());
     }
 
     fn forward(&mut self, leader: ReplicaId, waiting: &Waiting) {

@@ -197,6 +197,12 @@ impl Waiting {
     pub(crate) fn acknowledge(self, counters: &RelayCounters) -> bool {
         self.waiter.acknowledge(counters)
     }
+
+    /// Tells its client before the deadline what it would be told then.
+    pub(crate) fn give_up(self, counters: &RelayCounters) {
+        let is_told = self.waiter.done.is_some_and(|done| done.send(Err(SubmitError::TimedOut)).is_ok());
+        counters.timed_out.fetch_add(u64::from(is_told), Ordering::Relaxed);
+    }
 }
 
 impl Waiter {

@@ -79,6 +79,10 @@ impl Prepared {
         let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
         // A node that transfers state executes nothing, so only what the others have too may wait for it.
         let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
+        let (status, protocol) = (host.status.clone(), Arc::clone(&host.protocol));
+        self.frontend
+            .dispatch()
+            .follow_progress(move || (status.borrow().delivered, protocol.highest_claimed_by_most()));
         let weak = Arc::downgrade(&host);
         self.frontend.reconnect_by(move || {
             let (ours, session) = tokio::io::duplex(IN_PROCESS_BYTES);

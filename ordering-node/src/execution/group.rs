@@ -209,6 +209,7 @@ pub(crate) async fn start_in_node(
         validator,
         inbox: replica.inbox.clone(),
         status: replica.status.clone(),
+        protocol: Arc::clone(&replica.protocol),
         table,
         observer,
         pruned_pace: LogPace::default(),

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
 use mod_smart::action::{Answer, Statement};
-use mod_smart::{Action, Digest, InstanceId, Message, Regency, Replica, Sealed};
+use mod_smart::{Action, Digest, InstanceId, Message, Regency, Replica, Sealed, Time};
 
 use crate::histogram::{Distribution, Histogram};
 
@@ -20,6 +20,7 @@ pub struct ProtocolMetrics {
     decision_latency: Histogram,
     regency_asked: AtomicU64,
     highest_believed: AtomicU64,
+    highest_claimed_by_most: AtomicU64,
     is_founder: AtomicBool,
     transfers_in_a_row: AtomicU64,
 }
@@ -56,6 +57,13 @@ impl ProtocolMetrics {
         InstanceId(self.highest_believed.load(Ordering::Relaxed))
     }
 
+    /// See [`Replica::highest_claimed_by_most`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn highest_claimed_by_most(&self) -> InstanceId {
+        InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
+    }
+
     /// Whether the replica has founded its group since its start.
     #[doc(hidden)]
     #[must_use]
@@ -70,9 +78,10 @@ impl ProtocolMetrics {
         self.transfers_in_a_row.load(Ordering::Relaxed) > 1
     }
 
-    pub(super) fn follow(&self, replica: &Replica, transfers_in_a_row: u64) {
+    pub(super) fn follow(&self, replica: &Replica, transfers_in_a_row: u64, now: Time) {
         self.transfers_in_a_row.store(transfers_in_a_row, Ordering::Relaxed);
         self.highest_believed.store(replica.highest_believed().0, Ordering::Relaxed);
+        self.highest_claimed_by_most.store(replica.highest_claimed_by_most(now).0, Ordering::Relaxed);
         self.is_founder.store(replica.is_founder(), Ordering::Relaxed);
     }
 }
@@ -200,7 +209,7 @@ mod tests {
         let view = View::flat(GroupId([0; 32]), 4).expect("a valid size");
         let (metrics, replica) = (ProtocolMetrics::default(), Replica::new(ReplicaId(0), view, Limits::default()));
         for (in_a_row, repeats) in [(1, false), (2, true), (0, false)] {
-            metrics.follow(&replica, in_a_row);
+            metrics.follow(&replica, in_a_row, Time(0));
             assert_eq!(metrics.repeats_transfers(), repeats, "{in_a_row}");
         }
     }

@@ -219,7 +219,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             }
         }
         tracker.follow(group, &ids, &replica);
-        metrics.follow(&replica, transfers.in_a_row());
+        metrics.follow(&replica, transfers.in_a_row(), now);
         status.send_if_modified(|known| {
             let pending_since = replica.oldest_pending().map(|since| clock.past(since));
             let current = ReplicaStatus {

@@ -62,6 +62,7 @@ impl World {
         seat: Seat,
         work: impl FnOnce(&mut Dispatcher<Admitted>, Instant, &mut Exits),
     ) -> Option<()> {
+        let time = self.now;
         let (now, mut exits, run) = (self.instant(), Exits::default(), self.run_mut(seat)?);
         let (me, leader) = (run.me, run.replica.leader());
         let leader = match run.replica.is_synced() {
@@ -70,6 +71,7 @@ impl World {
             true => Leader::Other { replica: leader, cooperates: true },
         };
         run.dispatcher.follow(leader, now, &mut exits);
+        run.dispatcher.on_progress((run.replica.delivered(), run.replica.highest_claimed_by_most(time)), now);
         work(&mut run.dispatcher, now, &mut exits);
         for Admitted { route, envelope } in exits.submitted {
             let number = self.submit(&route, route.envelopes(route.era.config.sequence(), envelope));
@@ -110,6 +112,8 @@ impl Outlet<Admitted> for Exits {
     fn acknowledge(&mut self, envelope: Admitted) {
         self.acknowledged.push(envelope);
     }
+
+    fn give_up(&mut self, _: Admitted) {}
 
     fn forward(&mut self, leader: ReplicaId, envelope: &Admitted) {
         self.forwarded.push((leader, envelope.clone()));

@@ -29,6 +29,56 @@ fn a_slow_group_or_a_member_that_lags_adds_hardly_any_copies_to_the_load() {
 }
 
 #[test]
+fn a_member_that_the_group_has_left_behind_gives_envelopes_up_instead_of_adding_copies() {
+    // It falls behind at once, or executes at half the speed until it lags by 6 s.
+    for (at_once, steps) in [(6000 * MS, 0), (Duration::ZERO, 600)] {
+        let mut group = with_gateway(10);
+        group.lag[2] = at_once;
+        for _ in 0..steps {
+            group.lag[2] += 10 * MS;
+            group.send(1, 10 * MS, |_| ALL.to_vec());
+        }
+        group.send(1500, 10 * MS, |_| ALL.to_vec());
+        group.finish();
+        assert!(group.duplicates <= 20 && group.given_up >= 1400, "{} {}", group.duplicates, group.given_up);
+    }
+}
+
+#[test]
+fn a_member_that_lags_gives_up_nothing_of_clients_that_send_only_to_it() {
+    let mut group = Group { lag: [0, 0, 9000, 0].map(|ms| ms * MS), ..with_gateway(10) };
+    for _ in 0..10 {
+        group.send(100, 10 * MS, |_| vec![0]);
+        // The second try of each waits for its first.
+        let copy = Copy { sent: Some(group.now), ..tiny(group.next + 1) };
+        (0..2).for_each(|_| group.at(Duration::ZERO, 2, Event::Client(copy.clone(), Source(copy.number))));
+        (group.next, group.inside) = (group.next + 1, group.inside + 2);
+    }
+    group.finish();
+    assert_eq!(group.given_up, 0);
+}
+
+/// No quorum could answer a gateway then.
+#[test]
+fn a_group_that_is_slow_as_a_whole_gives_no_envelope_up() {
+    let mut group = Group { lag: [6000, 6500, 7000, 7500].map(|ms| ms * MS), ..with_gateway(10) };
+    group.send(1000, 10 * MS, |_| ALL.to_vec());
+    group.finish();
+    assert_eq!(group.given_up, 0);
+}
+
+#[test]
+fn a_member_that_has_caught_up_submits_what_a_stalled_group_does_not_order() {
+    let mut group = Group { lag: [0, 0, 6000, 0].map(|ms| ms * MS), ..with_gateway(10) };
+    group.send(1000, 10 * MS, |_| ALL.to_vec());
+    group.finish();
+    (group.given_up, group.lag) = (0, [8000 * MS; MEMBERS]);
+    group.send(100, 10 * MS, |_| vec![2]);
+    group.finish();
+    assert_eq!(group.given_up, 0);
+}
+
+#[test]
 fn what_comes_during_a_leader_change_is_submitted_by_the_new_leader_alone() {
     let (mut group, change) = (with_gateway(10), 1000 * MS);
     (group.leader, group.leaderless_until) = (1, Some(group.now + change));

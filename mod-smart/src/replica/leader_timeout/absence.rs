@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::StopReason;
 use crate::action::{Action, Recipients};
-use crate::id::{Regency, ReplicaId, Time};
+use crate::id::{InstanceId, Regency, ReplicaId, Time};
 use crate::message::Message;
 use crate::quorum::Voters;
 use crate::replica::Replica;
@@ -68,6 +68,21 @@ impl Replica {
             None => now < absence.listens_since.after(silence_max),
         };
         self.view.replicas().filter(is_present).chain([self.me]).collect()
+    }
+
+    /// The highest instance that enough other running replicas claim to have delivered for a client that counts heads, as
+    /// Fabric's gateway does. It is no lower than our own. Up to there, such a client can do without this replica.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn highest_claimed_by_most(&self, now: Time) -> InstanceId {
+        let (n, silence_max) = (self.view.n(), self.limits.status_interval * STATUSES_MISSED_WHILE_BUSY_MAX);
+        let heads = (n + (n - 1) / 3 + 1).div_ceil(2);
+        let heard = &self.leader_timeout.absence.heard;
+        let runs = |replica| heard.get(replica).is_some_and(|heard| now < heard.at.after(silence_max));
+        let ahead = self.peers.iter().filter(|(replica, peer)| peer.delivered > self.delivered && runs(*replica));
+        let mut claims: Vec<_> = ahead.map(|(_, peer)| peer.delivered).collect();
+        claims.sort_unstable();
+        claims.into_iter().nth_back(heads - 1).unwrap_or(self.delivered)
     }
 
     /// The longest that a running replica is not heard.
@@ -148,3 +163,6 @@ impl Replica {
 
 /// Five seconds by default, which is also the election timeout of Fabric's sample for Raft.
 const STATUSES_MISSED_MAX: u32 = 10;
+
+/// A replica that catches up is slow to read what the others send.
+const STATUSES_MISSED_WHILE_BUSY_MAX: u32 = 4;

@@ -315,6 +315,7 @@ impl World {
             validator,
             inbox: idle_replica(),
             status: tokio::sync::watch::Sender::default().subscribe(),
+            protocol: Arc::default(),
             table: Arc::new(SessionTable::default()),
             observer: Default::default(),
             departures: Arc::default(),
