@@ -147,11 +147,19 @@ impl StoppedNode {
 
     /// Reads from every source, unless this node has the recovery block already. Then it returns that block.
     pub(super) async fn read_all(&self, chain: &Chain) -> anyhow::Result<Option<Tip>> {
-        if chain.recovered()?.is_none() {
-            self.read_named(chain).await?;
-            self.read_unnamed(chain).await?;
-            // The sources may have filled the gap before the blocks in this node's `damaged-*` files.
+        while chain.recovered()?.is_none() {
+            let read = async {
+                self.read_named(chain).await?;
+                self.read_unnamed(chain).await
+            };
+            let (read, height) = (read.await, chain.ledger.height());
+            // The sources may have filled the gap before the blocks in this node's `damaged-*` files, and those may fill
+            // the gap before a pruned source.
             chain.ledger.take_back_set_aside()?;
+            if chain.ledger.height() == height {
+                read?;
+                break;
+            }
         }
         check_anchor(chain)?;
         let recovered = chain.recovered()?;
