@@ -1,4 +1,7 @@
 //! The frontends inside the nodes, with the real dispatcher: an envelope is submitted, forwarded to the leader, or awaited.
+//!
+//! A dispatcher must acknowledge only what is ordered, let each client's envelope out before Broadcast's deadline, and
+//! give one up only while a gateway's quorum of other members is ahead.
 
 use std::time::{Duration, Instant};
 
@@ -6,23 +9,28 @@ use bytes::Bytes;
 use channel_life::serving::Verdict;
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{self, Dispatcher, EnvelopeDigest, Leader, Outlet, Source};
+use frontend_client::limits::SUBMIT_TIMEOUT;
 use mod_smart::{ReplicaId, Voters};
 
 use super::chain::Route;
 use super::faults::Deed;
 use super::{Happening, NODES, Seat, World};
+use crate::queue::Place;
 
 /// An envelope with what its frontend knew of the channel when it came.
 #[derive(Clone, Debug)]
 pub(super) struct Admitted {
     route: Route,
     envelope: Bytes,
+    /// The number of the client's call that waits for it. None waits for a forwarded copy.
+    call: Option<u64>,
 }
 
 #[derive(Default)]
 pub(super) struct Exits {
     submitted: Vec<Admitted>,
     acknowledged: Vec<Admitted>,
+    given_up: Vec<Admitted>,
     forwarded: Vec<(ReplicaId, Admitted)>,
 }
 
@@ -34,16 +42,36 @@ impl World {
 
     /// A client sends to one node, or to all as a gateway does.
     pub(super) fn broadcast(&mut self, id: &ChannelId, envelope: &Bytes) {
-        self.on_sent(id, envelope);
         let (first, count) = (self.random.usize(..NODES), if self.random.bool() { 1 } else { NODES });
+        self.broadcast_to(id, envelope, (first, count));
+    }
+
+    pub(super) fn broadcast_to(&mut self, id: &ChannelId, envelope: &Bytes, (first, count): (Place, usize)) {
+        self.on_sent(id, envelope);
         for place in (first..first + count).map(|place| place % NODES) {
             let takes = !self.is_faulty(place) && self.verdict(place, id).is_some_and(Verdict::takes_envelopes);
             let Some(route) = self.route(place, id).filter(|_| takes) else { continue };
             let (seat, from) = ((place, route.era.group.id()), (Envelope::digest_of(envelope), Source(count as u64)));
-            self.dispatch(seat, |it, now, exits| {
-                it.on_client(Admitted { route, envelope: envelope.clone() }, from, now, exits)
-            });
+            let admitted = Admitted { route, envelope: envelope.clone(), call: self.begin_call(seat) };
+            self.dispatch(seat, |it, now, exits| it.on_client(admitted, from, now, exits));
         }
+    }
+
+    fn begin_call(&mut self, seat: Seat) -> Option<u64> {
+        let now = self.now;
+        let calls = &mut self.run_mut(seat)?.calls;
+        let call = calls.last_key_value().map_or(0, |(last, _)| last + 1);
+        calls.insert(call, now);
+        Some(call)
+    }
+
+    /// The node's timer, as exact as a tick.
+    pub(super) fn wake_dispatcher(&mut self, seat: Seat) {
+        self.dispatch(seat, |dispatcher, now, exits| {
+            if dispatcher.deadline().is_some_and(|deadline| deadline <= now) {
+                dispatcher.on_wake(now, exits);
+            }
+        });
     }
 
     pub(super) fn take_forwarded(&mut self, seat: Seat, member: ReplicaId, admitted: Admitted) {
@@ -73,19 +101,57 @@ impl World {
         run.dispatcher.follow(leader, now, &mut exits);
         run.dispatcher.on_progress((run.replica.delivered(), run.replica.highest_claimed_by_most(time)), now);
         work(&mut run.dispatcher, now, &mut exits);
-        for Admitted { route, envelope } in exits.submitted {
+        self.check_deadline(seat, &exits);
+        for Admitted { route, envelope, .. } in exits.submitted {
             let number = self.submit(&route, route.envelopes(route.era.config.sequence(), envelope));
             self.submissions.get_mut(&number)?.frontend_at = Some(seat.0);
         }
         for Admitted { envelope, .. } in exits.acknowledged {
             self.count("envelopes acknowledged without a request of their frontend");
+            self.check_ordered(seat, &envelope);
             self.on_acknowledged(&envelope);
+        }
+        for _ in exits.given_up {
+            self.count("envelopes given up");
+            self.check_left_behind(seat);
         }
         for (leader, admitted) in exits.forwarded {
             let to = (self.hosted(seat)?.members[leader.index()], seat.1);
             self.after_delay(Happening::Forward(to, me, admitted));
         }
         Some(())
+    }
+
+    /// Ends the calls whose envelopes have left. Each tick comes here, so one that stays is noticed.
+    fn check_deadline(&mut self, seat @ (place, group): Seat, exits: &Exits) {
+        let now = self.now;
+        let Some(run) = self.run_mut(seat) else { return };
+        let left = exits.submitted.iter().chain(&exits.acknowledged).chain(&exits.given_up);
+        for call in left.filter_map(|admitted| admitted.call) {
+            run.calls.remove(&call);
+        }
+        if run.calls.values().any(|since| now > since.after(SUBMIT_TIMEOUT)) {
+            self.violate("dispatch", format!("node {place} holds an envelope for group {group} past the deadline"));
+        }
+    }
+
+    /// One envelope fills a block here, so an ordered one is in a block at once.
+    fn check_ordered(&mut self, (place, _): Seat, envelope: &Bytes) {
+        if !self.blocks.values().any(|block| block.data.contains(envelope)) {
+            self.violate("dispatch", format!("node {place} acknowledges an envelope that no group has ordered"));
+        }
+    }
+
+    /// No member of these worlds lies in its STATUS, so the claims are true.
+    fn check_left_behind(&mut self, seat @ (place, _): Seat) {
+        let (Some(hosted), Some(run)) = (self.hosted(seat), self.run_of(seat)) else { return };
+        let (now, ours, members) = (self.now, run.replica.delivered(), hosted.members.len());
+        let ahead =
+            run.claims.values().filter(|(theirs, heard)| *theirs > ours && now < heard.after(SILENCE_MAX)).count();
+        if 2 * ahead <= members + (members - 1) / 3 {
+            let what = format!("node {place} gives an envelope up while only {ahead} of {members} members are ahead");
+            self.violate("dispatch", what);
+        }
     }
 }
 
@@ -113,13 +179,18 @@ impl Outlet<Admitted> for Exits {
         self.acknowledged.push(envelope);
     }
 
-    fn give_up(&mut self, _: Admitted) {}
+    fn give_up(&mut self, envelope: Admitted) {
+        self.given_up.push(envelope);
+    }
 
     fn forward(&mut self, leader: ReplicaId, envelope: &Admitted) {
-        self.forwarded.push((leader, envelope.clone()));
+        self.forwarded.push((leader, Admitted { call: None, ..envelope.clone() }));
     }
 
     fn report_copy(&mut self, _: ReplicaId, _: EnvelopeDigest) {}
 
     fn announce(&mut self, _: ReplicaId, _: Vec<EnvelopeDigest>) {}
 }
+
+/// A member whose last STATUS is so old has been silent for 2 s. It may have stopped, and then answers no gateway.
+const SILENCE_MAX: Duration = Duration::from_millis(2500);

@@ -103,6 +103,10 @@ pub(super) struct Run {
     pub since: Time,
     pub own_requests: OwnRequests,
     pub dispatcher: Dispatcher<Admitted>,
+    /// When each client's envelope came that has not left the dispatcher, by the number of its call.
+    pub calls: BTreeMap<u64, Time>,
+    /// The last delivery that each member has reported, and when.
+    pub claims: BTreeMap<ReplicaId, (InstanceId, Time)>,
     /// When each of its own requests was last asked for.
     pub asked: BTreeMap<Bytes, Time>,
     pub wake_at: Option<Time>,

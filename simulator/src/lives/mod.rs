@@ -67,6 +67,10 @@ fn run(seed: u64, tells_story: bool) -> Outcome {
         world = World::new(!seed, world.trace, world.counts);
         result = world.operate_briefly();
     }
+    if result.is_ok() && world.violation.is_none() {
+        world = World::new(seed ^ (1 << 63), world.trace, world.counts);
+        result = world.stall_under_a_gateway();
+    }
     let violation = world.violation.or(result.err());
     let (counts, hash) = (world.counts, world.trace.hash());
     Outcome { counts, violation, hash, story: world.trace.into_lines().collect(), ..Outcome::default() }
@@ -105,6 +109,8 @@ struct World {
     faulty: Option<Faulty>,
     /// A node whose replicas get no message and no request.
     hanging: Option<Place>,
+    /// Nodes whose replicas get nothing from others but STATUS.
+    stalled: Vec<Place>,
     /// Two nodes whose replicas have no link with each other.
     cut_link: Option<[Place; 2]>,
     submissions: BTreeMap<u64, Submission>,
@@ -157,6 +163,7 @@ impl World {
             late: None,
             faulty: None,
             hanging: None,
+            stalled: Vec::new(),
             cut_link: None,
             submissions: BTreeMap::new(),
             numbers: 0,
@@ -194,7 +201,7 @@ impl World {
             Happening::Message { to, .. } | Happening::Request(to, _) if self.hanging == Some(to.0) => {}
             Happening::Message { to, from, .. } if self.is_cut(from, to.0) => {}
             Happening::Message { to, from, bytes } => self.take_message(to, from, bytes),
-            Happening::Request(to, number) if self.lacks_session(number, to.0) => {}
+            Happening::Request(to, number) if self.lacks_session(number, to.0) || self.stalled.contains(&to.0) => {}
             Happening::Request(seat, number) => self.take_request(seat, number),
             Happening::Forward(seat, from, envelope) => self.take_forwarded(seat, from, envelope),
             Happening::Broadcast(id, envelope) => self.broadcast(&id, &envelope),

@@ -6,6 +6,7 @@ mod levels;
 mod migration;
 mod outages;
 mod renewal;
+mod stalls;
 mod stopping;
 mod updates;
 

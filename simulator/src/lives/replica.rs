@@ -57,6 +57,8 @@ impl World {
             since: self.now,
             own_requests: OwnRequests::new(me, SessionId(self.now.0 / 1000 + 1)),
             dispatcher: Dispatcher::new(me, members.len()),
+            calls: BTreeMap::new(),
+            claims: BTreeMap::new(),
             asked: BTreeMap::new(),
             wake_at: None,
             state,
@@ -131,7 +133,12 @@ impl World {
     pub(super) fn take_message(&mut self, to: Seat, from: Place, bytes: Bytes) {
         let Some(Hosted { group, run: Some(_), .. }) = self.hosted(to) else { return };
         let Some(sender) = group.replica_of(from as u32 + 1) else { return };
-        if let Ok(message) = Sealed::<Message>::open(bytes, sender, group.view(), &Keys) {
+        let Ok(message) = Sealed::<Message>::open(bytes, sender, group.view(), &Keys) else { return };
+        let now = self.now;
+        if let (Message::Status(status), Some(run)) = (message.value(), self.run_mut(to)) {
+            run.claims.insert(sender, (status.delivered, now));
+        }
+        if from == to.0 || !self.stalled.contains(&to.0) || matches!(message.value(), Message::Status(_)) {
             self.work(to, [Event::Message(message)].into());
         }
     }

@@ -74,7 +74,7 @@ impl World {
             self.ask(seat, Bytes::new(), Duration::ZERO);
         }
         self.ask_again(seat);
-        self.dispatch(seat, |dispatcher, now, exits| _ = dispatcher.on_wake(now, exits));
+        self.wake_dispatcher(seat);
         if self.does(seat, Deed::Withhold) { None } else { self.pass_on(seat) }
     }
 
