@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use block_store::ledger::Ledger;
+use block_store::ledger::{Ledger, LedgerError};
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
@@ -21,8 +21,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 async fn only_one_certified_chain_is_gathered_and_signers_start_over_when_a_higher_one_turns_up() {
     let orderers = Orderers::prepare_cutting(5, false).await;
-    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
-    (1..=4).for_each(|_| chain.push(after(&orderers, chain.last().unwrap(), 3)));
+    let chain = chain_up_to(&orderers, 4);
     let files = |name: &str, blocks: &[Block]| {
         let dir = orderers.file(name);
         fs::create_dir_all(format!("{dir}/{CHANNEL}")).unwrap();
@@ -123,7 +122,11 @@ async fn a_source_that_is_read_later_gives_the_block_that_is_damaged_in_an_earli
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let source = orderers.file("source");
-    let backup = damaged_segment(&orderers, &PathBuf::from(&source).join(CHANNEL).join("blocks-000000.seg"));
+    let backup = damaged_segment(
+        &orderers,
+        &chain_up_to(&orderers, 4),
+        &PathBuf::from(&source).join(CHANNEL).join("blocks-000000.seg"),
+    );
     let damaged = format!("{join} --ledgers {source}");
     recovery.is_refused(&orderers, ("gather", 1, &damaged), "its block 2 is damaged: name a source");
     let said = recovery.take(&orderers, "gather", 1, &format!("{damaged} --ledgers {backup}"));
@@ -135,7 +138,11 @@ async fn a_node_takes_back_the_blocks_that_it_has_set_aside_once_a_source_has_fi
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     recovery.take(&orderers, "gather", 1, &join);
-    let backup = damaged_segment(&orderers, &orderers.data(1).join("ledger").join(CHANNEL).join(SET_ASIDE));
+    let backup = damaged_segment(
+        &orderers,
+        &chain_up_to(&orderers, 4),
+        &orderers.data(1).join("ledger").join(CHANNEL).join(SET_ASIDE),
+    );
     let said = recovery.take(&orderers, "gather", 1, &format!("--ledgers {backup}"));
     assert!(said.contains("the certified chain ends with block 4"), "{said}");
 }
@@ -146,7 +153,7 @@ async fn blocks_that_a_source_has_set_aside_behind_a_gap_are_named_until_they_ar
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let source = orderers.file("source");
     let file = PathBuf::from(&source).join(CHANNEL).join(SET_ASIDE);
-    let backup = damaged_segment(&orderers, &file);
+    let backup = damaged_segment(&orderers, &chain_up_to(&orderers, 4), &file);
     let sources = format!("{join} --ledgers {source} --ledgers {backup}");
     let said = recovery.take(&orderers, "gather", 1, &sources);
     assert!(said.contains("has blocks up to 4 in its damaged-* files") && said.contains("has block 2,"), "{said}");
@@ -157,27 +164,54 @@ async fn blocks_that_a_source_has_set_aside_behind_a_gap_are_named_until_they_ar
     assert!(!said.contains("in its damaged-* files"), "{said}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_source_is_read_again_once_the_blocks_that_a_node_takes_back_reach_it() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    recovery.take(&orderers, "gather", 1, &join);
+    // The backup gives block 2, the node's own file blocks 3 and 4, and the pruned source the rest.
+    let (chain, pruned) = (chain_up_to(&orderers, 6), orderers.file("pruned"));
+    let backup = damaged_segment(&orderers, &chain, &orderers.data(1).join("ledger").join(CHANNEL).join(SET_ASIDE));
+    write_ledger(&pruned, &chain, Ledger::sync).prune(5, b"{}").unwrap();
+    recovery.is_refused(&orderers, ("gather", 1, &format!("--ledgers {pruned}")), "it lacks block 2");
+    let said = recovery.take(&orderers, "gather", 1, &format!("--ledgers {pruned} --ledgers {backup}"));
+    assert!(said.contains("the certified chain ends with block 6"), "{said}");
+}
+
 /// Writes a segment with blocks 0 to 4, of which block 2 is destroyed. Returns a source that has blocks 0 to 2.
-fn damaged_segment(orderers: &Orderers, file: &Path) -> String {
-    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
-    (1..=4).for_each(|_| chain.push(after(orderers, chain.last().unwrap(), 3)));
+fn damaged_segment(orderers: &Orderers, chain: &[Block], file: &Path) -> String {
     let (whole, backup) = (orderers.file("whole"), orderers.file("backup"));
-    for (source, height) in [(&whole, 5), (&backup, 3)] {
-        let ledger = Ledger::open(format!("{source}/{CHANNEL}").as_ref()).unwrap();
-        for (number, block) in (0..height).zip(&chain) {
-            ledger.append(number, block.encode_to_vec().into()).unwrap();
-            ledger.certify(number, block.metadata.as_ref().unwrap().metadata[0].clone()).unwrap();
-            // Otherwise the damage would pass for a torn tail.
-            ledger.sync().unwrap();
-        }
+    drop(write_ledger(&whole, &chain[..5], Ledger::sync));
+    drop(write_ledger(&backup, &chain[..3], Ledger::sync));
+    fs::create_dir_all(file.parent().unwrap()).unwrap();
+    fs::copy(format!("{whole}/{CHANNEL}/blocks-000000.seg"), file).unwrap();
+    destroy(file, &chain[2]);
+    backup
+}
+
+fn chain_up_to(orderers: &Orderers, newest: u64) -> Vec<Block> {
+    let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];
+    (1..=newest).for_each(|_| chain.push(after(orderers, chain.last().unwrap(), 3)));
+    chain
+}
+
+/// Each block is made durable, or damage would pass for a torn tail.
+fn write_ledger(source: &str, chain: &[Block], make_durable: fn(&Ledger) -> Result<(), LedgerError>) -> Ledger {
+    let ledger = Ledger::open(format!("{source}/{CHANNEL}").as_ref()).unwrap();
+    for (number, block) in (0..).zip(chain) {
+        ledger.append(number, block.encode_to_vec().into()).unwrap();
+        ledger.certify(number, block.metadata.as_ref().unwrap().metadata[0].clone()).unwrap();
+        make_durable(&ledger).unwrap();
     }
-    let mut bytes = fs::read(format!("{whole}/{CHANNEL}/blocks-000000.seg")).unwrap();
-    let entry = &chain[2].data.as_ref().unwrap().data[0];
+    ledger
+}
+
+fn destroy(file: impl AsRef<Path>, block: &Block) {
+    let mut bytes = fs::read(&file).unwrap();
+    let entry = &block.data.as_ref().unwrap().data[0];
     let at = bytes.windows(entry.len()).position(|window| window == &entry[..]).unwrap();
     bytes[at..at + entry.len()].fill(0xff);
-    fs::create_dir_all(file.parent().unwrap()).unwrap();
-    fs::write(file, bytes).unwrap();
-    backup
+    fs::write(&file, bytes).unwrap();
 }
 
 /// A new block after this one, which so many consenters have signed.
