@@ -134,6 +134,82 @@ async fn a_source_that_is_read_later_gives_the_block_that_is_damaged_in_an_earli
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_source_may_have_lost_any_block_that_another_one_has() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (chain, join) = (chain_up_to(&orderers, 4), joining(orderers.file("genesis.block")));
+    let [whole, newest, pruned, archive, holed] =
+        ["whole", "newest", "pruned", "archive", "holed"].map(|name| orderers.file(name));
+    drop(write_ledger(&whole, &chain, Ledger::sync));
+    // A closed segment has an index, so only a read finds its damage.
+    drop(write_ledger(&newest, &chain, Ledger::close_segment));
+    destroy(format!("{newest}/{CHANNEL}/blocks-000004.seg"), &chain[4]);
+    write_ledger(&pruned, &chain, Ledger::close_segment).prune(3, b"{}").unwrap();
+    destroy(format!("{pruned}/{CHANNEL}/pruned"), &chain[2]);
+    for dir in [&archive, &holed] {
+        fs::create_dir_all(format!("{dir}/{CHANNEL}")).unwrap();
+        for (number, block) in chain.iter().enumerate() {
+            fs::write(format!("{dir}/{CHANNEL}/{number}.block"), block.encode_to_vec()).unwrap();
+        }
+    }
+    fs::remove_file(format!("{holed}/{CHANNEL}/2.block")).unwrap();
+    fs::write(format!("{holed}/{CHANNEL}/4.block"), [0xff; 8]).unwrap();
+
+    for (id, damaged, words, other) in [
+        (1, format!("--ledgers {newest}"), "its block 4 is damaged", format!("--ledgers {whole}")),
+        (2, format!("--ledgers {pruned}"), "it lacks block 2", format!("--ledgers {whole}")),
+        (3, format!("--blocks {holed}"), "it lacks block 2", format!("--blocks {archive}")),
+    ] {
+        let [alone, together] = ["alone", "together"].map(|name| Recovery::new(&orderers, &format!("{name}-{id}")));
+        alone.is_refused(&orderers, ("gather", id, &format!("{join} {damaged}")), words);
+        let said = together.take(&orderers, "gather", id, &format!("{join} {damaged} {other}"));
+        assert!(said.contains("the certified chain ends with block 4"), "{damaged}: {said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_newest_block_does_not_hide_that_a_source_has_another_chain() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let (whole, forked, other) = (orderers.file("whole"), orderers.file("forked"), chain_up_to(&orderers, 2));
+    drop(write_ledger(&whole, &chain_up_to(&orderers, 2), Ledger::sync));
+    drop(write_ledger(&forked, &other, Ledger::close_segment));
+    destroy(format!("{forked}/{CHANNEL}/blocks-000002.seg"), &other[2]);
+    let sources = format!("{join} --ledgers {whole} --ledgers {forked}");
+    recovery.is_refused(&orderers, ("gather", 1, &sources), "two chains differ at block 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_whose_end_is_destroyed_is_named_until_another_one_has_more() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let (whole, cut, chain) = (orderers.file("whole"), orderers.file("cut"), chain_up_to(&orderers, 4));
+    drop(write_ledger(&whole, &chain, Ledger::sync));
+    drop(write_ledger(&cut, &chain, Ledger::sync));
+    destroy(format!("{cut}/{CHANNEL}/blocks-000000.seg"), &chain[4]);
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {cut}"));
+    assert!(said.contains("is damaged at its end, and may have had blocks from 4 on"), "{said}");
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {cut} --ledgers {whole}"));
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+    assert!(!said.contains("is damaged at its end"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_source_is_read_without_its_genesis_block_an_index_and_the_head_of_a_segment() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let (source, chain) = (orderers.file("source"), chain_up_to(&orderers, 4));
+    drop(write_ledger(&source, &chain, Ledger::close_segment));
+    destroy(format!("{source}/{CHANNEL}/blocks-000000.seg"), &chain[0]);
+    for file in ["blocks-000001.idx", "blocks-000002.seg"].map(|name| format!("{source}/{CHANNEL}/{name}")) {
+        let mut bytes = fs::read(&file).unwrap();
+        bytes[..16].fill(0xff);
+        fs::write(&file, bytes).unwrap();
+    }
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {source}"));
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_takes_back_the_blocks_that_it_has_set_aside_once_a_source_has_filled_the_gap() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));

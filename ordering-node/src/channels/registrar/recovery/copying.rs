@@ -16,7 +16,7 @@ use replica_host::disk::presence;
 
 use super::StoppedNode;
 use super::chain::Chain;
-use super::origins::{BlockReader, is_not_found, open_named_ledger};
+use super::origins::{BlockReader, Unreadable, is_not_found, open_named_ledger};
 use super::turns::{Filling, take_turns};
 use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
 use crate::channels::registrar::ledgers::repair::{hashes_of, verify};
@@ -46,11 +46,6 @@ pub(super) struct Fork {
 struct Gap {
     next: u64,
 }
-
-/// An origin cannot read the block that comes next.
-#[derive(Debug, thiserror::Error)]
-#[error("its block {0} is damaged: name a source that has it (docs/disaster-recovery.md#when-something-goes-wrong)")]
-struct DamagedBlock(u64);
 
 /// Another operator may bring it.
 #[derive(Debug, thiserror::Error)]
@@ -101,7 +96,7 @@ impl StoppedNode {
             let (height, mut behind_gaps) = (chain.ledger.certified_height(), Vec::new());
             for (name, mut origin) in origins {
                 match self.read(chain, &name, &mut origin).await {
-                    Err(error) if error.is::<Gap>() || error.is::<DamagedBlock>() => {
+                    Err(error) if error.is::<Gap>() || error.is::<Unreadable>() => {
                         behind_gaps.push(((name, origin), error));
                     }
                     read => read?,
@@ -201,7 +196,9 @@ impl StoppedNode {
     async fn copy(&self, chain: &Chain, origin: &mut BlockReader<'_>, ledger: &Ledger) -> anyhow::Result<u64> {
         let Some(newest) = origin.newest().await? else { return Ok(0) };
         if newest < ledger.certified_height() {
-            compare(chain, ledger, &origin.block(newest, newest).await?, newest)?;
+            if let Some((number, block)) = origin.last_readable(newest).await? {
+                compare(chain, ledger, &block, number)?;
+            }
             return Ok(newest + 1);
         }
         let next = ledger.certified_height();
@@ -214,8 +211,7 @@ impl StoppedNode {
         let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
         while verified.next() <= newest {
             let number = verified.next();
-            let block = origin.block(number, newest).await.map_err(|error| name_damage(error, number))?;
-            let block = vouched_for(chain, block)?;
+            let block = vouched_for(chain, origin.block(number, newest).await?)?;
             check_link(&verified, &block)?;
             let block =
                 verified.verify_trusted(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
@@ -310,11 +306,6 @@ fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
              not read. Copy those files into a copy of a ledger that has block {next}, and name that with --ledgers"
         ));
     }
-}
-
-fn name_damage(error: anyhow::Error, number: u64) -> anyhow::Error {
-    let is_damage = error.downcast_ref::<LedgerError>().is_some_and(LedgerError::is_damage);
-    if is_damage { error.context(DamagedBlock(number)) } else { error }
 }
 
 /// A fork does, and a failure of our own disk. So does damage where a verified block is to be stored, because the chain

@@ -28,6 +28,17 @@ pub(super) enum BlockReader<'a> {
     Files(BTreeMap<u64, PathBuf>),
 }
 
+/// A ledger or an archive cannot give a block. Another origin may.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Unreadable {
+    #[error(
+        "its block {0} is damaged: name a source that has it (docs/disaster-recovery.md#when-something-goes-wrong)"
+    )]
+    Damaged(u64),
+    #[error("it lacks block {0}")]
+    Absent(u64),
+}
+
 impl BlockReader<'_> {
     /// The files named `NUMBER.block` in a folder.
     pub(super) fn files(dir: &Path) -> anyhow::Result<Self> {
@@ -76,9 +87,9 @@ impl BlockReader<'_> {
 
     /// Block `number`, without what a peer has added. Those up to `last` are asked for with it.
     pub(super) async fn block(&mut self, number: u64, last: u64) -> anyhow::Result<Block> {
-        let missing = || format!("it lacks block {number}");
         let mut block = match self {
             Self::Deliver(source, stream) => {
+                let missing = || format!("it lacks block {number}");
                 let mut blocks = match stream.take().filter(|open| open.1 == number) {
                     Some(open) => open.0,
                     None => source.open(Seek::range(number, last), ANSWER_TIMEOUT).await?,
@@ -88,13 +99,32 @@ impl BlockReader<'_> {
                 *stream = (number < last).then(|| Box::new((blocks, number + 1)));
                 block
             }
-            Self::Ledger(ledger) => Block::decode(ledger.read(number)?.with_context(missing)?.encoded())?,
-            Self::Files(files) => Block::decode(read_file(files.get(&number).with_context(missing)?)?)?,
+            Self::Ledger(ledger) => match ledger.read(number) {
+                Err(error) if error.is_damage() => {
+                    return Err(anyhow::Error::new(error).context(Unreadable::Damaged(number)));
+                }
+                read => Block::decode(read?.ok_or(Unreadable::Absent(number))?.encoded())?,
+            },
+            Self::Files(files) => {
+                let path = files.get(&number).ok_or(Unreadable::Absent(number))?;
+                Block::decode(read_file(path)?).context(Unreadable::Damaged(number))?
+            }
         };
         if let Some(metadata) = &mut block.metadata {
             metadata.metadata.iter_mut().skip(Slot::LastConfig as usize + 1).for_each(|slot| *slot = Bytes::new());
         }
         Ok(block)
+    }
+
+    /// The last block up to `newest` that is not [`Unreadable`], with its number.
+    pub(super) async fn last_readable(&mut self, newest: u64) -> anyhow::Result<Option<(u64, Block)>> {
+        for number in (0..=newest).rev() {
+            match self.block(number, number).await {
+                Err(error) if error.is::<Unreadable>() => {}
+                block => return Ok(Some((number, block?))),
+            }
+        }
+        Ok(None)
     }
 }
 
