@@ -91,6 +91,12 @@ impl Ledger {
         !self.flaws().files.is_empty()
     }
 
+    /// The height at the opening, if damage lay behind the last intact block. It may have cost any number of blocks.
+    #[must_use]
+    pub fn cut_at(&self) -> Option<u64> {
+        self.flaws().cut_at
+    }
+
     /// Reports that the ledger has lost its newest blocks, with cause and remedy, until it has all that it expects.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);

@@ -81,6 +81,7 @@ impl StoppedNode {
         let gap = self.read_each(chain, origins).await?.into_iter().next().map(|(_, gap)| gap);
         for (name, ledger) in &ledgers {
             warn_of_set_aside(chain, name, ledger);
+            warn_of_lost_end(chain, name, ledger);
         }
         gap.map_or(Ok(()), Err)
     }
@@ -304,6 +305,16 @@ fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
         chain.say(format!(
             "WARNING: {name} has blocks up to {newest} in its damaged-* files, which do not continue its ledger and are \
              not read. Copy those files into a copy of a ledger that has block {next}, and name that with --ledgers"
+        ));
+    }
+}
+
+/// It is no refusal, because the damage may have cost no block, or one that nobody else has.
+fn warn_of_lost_end(chain: &Chain, name: &str, source: &Ledger) {
+    if let Some(height) = source.cut_at().filter(|height| *height >= chain.ledger.certified_height()) {
+        chain.say(format!(
+            "WARNING: {name} is damaged at its end, and may have had blocks from {height} on. Name every source that \
+             may have them"
         ));
     }
 }
