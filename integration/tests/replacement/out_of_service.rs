@@ -2,6 +2,7 @@
 
 mod client_certificates;
 mod frontends;
+mod hung_disk;
 mod identity;
 mod quorum;
 mod serving;

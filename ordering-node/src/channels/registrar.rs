@@ -284,7 +284,7 @@ impl Registrar {
         // In a task, so that a caller that goes away leaves nothing half done.
         let registrar = self.clone();
         let joining = spawn(async move { registrar.join_in_turn(block, patience).await });
-        patience.outcome(&self.0.life, joining).await.map_err(JoinError::Refused)?
+        patience.outcome(&self.0.life, joining, LIST_CHANNEL).await.map_err(JoinError::Refused)?
     }
 
     async fn join_in_turn(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
@@ -326,7 +326,7 @@ impl Registrar {
     pub(crate) async fn remove_within(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
         let removing = spawn(async move { registrar.remove_in_turn(&id, patience).await });
-        patience.outcome(&self.0.life, removing).await.map_err(RemoveError::Failed)?
+        patience.outcome(&self.0.life, removing, LIST_CHANNEL).await.map_err(RemoveError::Failed)?
     }
 
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
@@ -356,6 +356,8 @@ impl Inner {
         self.entries().keys().cloned().collect()
     }
 }
+
+const LIST_CHANNEL: &str = "List the channel";
 
 /// The folder of join blocks.
 pub(crate) const JOINED: &str = "joined";

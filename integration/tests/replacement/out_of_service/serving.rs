@@ -616,7 +616,12 @@ async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
 }
 
 /// The same for any system calls: those on these files, or all if none is named.
-async fn delay(orderers: &Orderers, id: u16, (calls, by): (&str, Duration), files: &[PathBuf]) -> Option<Process> {
+pub(super) async fn delay(
+    orderers: &Orderers,
+    id: u16,
+    (calls, by): (&str, Duration),
+    files: &[PathBuf],
+) -> Option<Process> {
     let mut command = Command::new("strace");
     command.args(["-f", "-o", "/dev/null", "-p", &orderers.process(id).id().to_string()]);
     for file in files {

@@ -15,10 +15,11 @@ use anyhow::Context as _;
 use blockcutter::Level;
 use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk as _, DiskError, presence};
+use tokio::time::Instant;
 
 use super::{HostedGroup, Hosting, Running};
-use crate::channels::registrar::Registrar;
 use crate::channels::registrar::life_lock::Work;
+use crate::channels::registrar::{Patience, Registrar};
 use crate::keys::LevelMessage;
 use crate::tasks::{spawn, spawn_blocking};
 
@@ -29,7 +30,9 @@ impl Registrar {
             level > Level::FIRST,
             "every group has level 1: to hold a new one there, set BFT.Ordering.Level"
         );
-        let (change, inner) = (self.0.life.hold(Work::Node("consenting to a level")).await, Arc::clone(&self.0));
+        let (patience, inner) = (Patience::Since(Instant::now()), Arc::clone(&self.0));
+        let change =
+            patience.lock(&self.0.life, Work::Node("consenting to a level")).await.map_err(anyhow::Error::msg)?;
         // In a task, so that a consent on the disk is in force even if the operator hangs up.
         let consenting = spawn(async move {
             let (_change, hosting, store) = (change, &inner.hosting, Arc::clone(&inner.hosting.store));
@@ -40,7 +43,7 @@ impl Registrar {
             hosting.announce_levels().await;
             anyhow::Ok(highest)
         });
-        consenting.await?
+        patience.outcome(&self.0.life, consenting, "Run the command `level`").await.map_err(anyhow::Error::msg)?
     }
 }
 

@@ -13,9 +13,11 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::BlockData;
 use mod_smart::GroupId;
 use prost::Message as _;
+use tokio::time::Instant;
 
 use super::{Change, archive, kept_blocks, statement};
-use crate::channels::registrar::{Entry, HostedGroup, Inner, Registrar};
+use crate::channels::registrar::life_lock::Work;
+use crate::channels::registrar::{Entry, HostedGroup, Inner, Patience, Registrar};
 use crate::tasks::spawn_blocking;
 
 /// The highest block that a ledger may begin with.
@@ -29,6 +31,9 @@ impl Registrar {
     /// Drops the blocks of a channel below `first`, after writing them to the archive if one is named. Returns what was
     /// done, for the operator.
     pub(crate) async fn prune(&self, id: ChannelId, first: u64, archive: Option<PathBuf>) -> anyhow::Result<String> {
+        // A pruning that has begun has no time limit, so none begins while the node's changes are held up.
+        let work = Work::Channel(id.clone(), "beginning its pruning");
+        drop(Patience::Since(Instant::now()).lock(&self.0.life, work).await.map_err(anyhow::Error::msg)?);
         let _turn = self.0.prunings.of(&id).write_owned().await;
         let ledger = self.0.entries().get(&id).and_then(Entry::ledger).cloned();
         let ledger = ledger.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;

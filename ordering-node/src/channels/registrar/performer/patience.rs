@@ -1,4 +1,4 @@
-//! Bounds the wait for a join or a removal.
+//! Bounds the wait for a change that an administrator has asked for.
 //!
 //! All changes of a node take turns, and one that waits for a disk or a token cannot be broken off.
 
@@ -13,7 +13,7 @@ use crate::channels::registrar::life_lock::{Held, LifeLock, REMEDY, Work};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Patience {
     Unlimited,
-    /// For a request that came at this time, and whose connection is closed if it gets no answer.
+    /// For a request that came at this time, and whose sender waits for the answer.
     Since(Instant),
 }
 
@@ -30,15 +30,17 @@ impl Patience {
         })
     }
 
-    /// Waits for the end of a change. One that takes longer goes on, so that nothing is left half done.
+    /// Waits for the end of a change. One that takes longer goes on, so that nothing is left half done. `look` tells
+    /// the operator how to see its outcome then.
     pub(in crate::channels::registrar) async fn outcome<T, L>(
         self,
         life: &LifeLock<L>,
         change: JoinHandle<T>,
+        look: &str,
     ) -> Result<T, String> {
         let ended = self.wait(OUTCOME_WAIT_MAX, change).await.ok_or_else(|| {
             let (seconds, advice) = (OUTCOME_WAIT_MAX.as_secs(), advice(life));
-            format!("it is not finished after {seconds} s, and goes on; {advice}. List the channel to see the outcome")
+            format!("it is not finished after {seconds} s, and goes on; {advice}. {look} to see the outcome")
         })?;
         ended.map_err(|error| error.to_string())
     }
@@ -81,7 +83,7 @@ mod tests {
             *count += 1;
             Ok::<(), String>(())
         });
-        patience.outcome(changes, changing).await?
+        patience.outcome(changes, changing, "Count").await?
     }
 
     #[tokio::test(start_paused = true)]
