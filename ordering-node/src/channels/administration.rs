@@ -1,6 +1,7 @@
 //! Implements the channel participation API for this node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use block_store::ledger::Ledger;
 use bytes::Bytes;
@@ -12,13 +13,14 @@ use futures::future::BoxFuture;
 use ordering_frontend::api::service::Service;
 use ordering_frontend::channels::Channels;
 use prost::Message as _;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::channels::participation::{
     BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError, RemoveError,
     UpdateError,
 };
 use crate::channels::registrar::{Patience, Registrar};
+use crate::operations::status::hung_disk;
 use crate::tasks::spawn_blocking;
 
 /// What an administrator of this node can do.
@@ -106,9 +108,16 @@ impl crate::channels::participation::Registrar for Administration {
             }
             let ledger = self.readable_ledger(&id, &info)?;
             let reading = spawn_blocking(move || read(&ledger, which));
-            reading.await.unwrap_or_else(|_| Err(FetchError::Unreadable("this node is stopping".to_owned())))
+            let ended = timeout(READ_WAIT_MAX, reading).await.map_err(|_| overdue(&id))?;
+            ended.unwrap_or_else(|_| Err(FetchError::Unreadable("this node is stopping".to_owned())))
         })
     }
+}
+
+fn overdue(id: &ChannelId) -> FetchError {
+    let cause = hung_disk().unwrap_or_else(|| "see whether its disk hangs".to_owned());
+    let seconds = READ_WAIT_MAX.as_secs();
+    FetchError::Unreadable(format!("the ledger of channel {id} has given no block within {seconds} s; {cause}"))
 }
 
 /// A block that clients may see. Reads files.
@@ -136,3 +145,6 @@ fn last_config(encoded: &Bytes) -> Result<u64, FetchError> {
     let block = Block::decode(encoded.clone()).map_err(|error| unreadable(error.to_string()))?;
     last_config_index(&block).map_err(|error| unreadable(error.to_string()))
 }
+
+/// Ends before the HTTP server gives up on the request.
+const READ_WAIT_MAX: Duration = Duration::from_secs(100);
