@@ -73,7 +73,7 @@ use crate::config::GroupLife;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::operations::status::subject::Warning;
-use crate::tasks::spawn;
+use crate::tasks::{aside, spawn};
 
 /// What a registrar begins with.
 #[derive(Debug)]
@@ -283,7 +283,7 @@ impl Registrar {
     pub(crate) async fn join_within(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
         // In a task, so that a caller that goes away leaves nothing half done.
         let registrar = self.clone();
-        let joining = spawn(async move { registrar.join_in_turn(block, patience).await });
+        let joining = spawn(aside(async move { registrar.join_in_turn(block, patience).await }));
         patience.outcome(&self.0.life, joining, LIST_CHANNEL).await.map_err(JoinError::Refused)?
     }
 

@@ -36,7 +36,7 @@ use crate::channels::catch_up::TipAnswers;
 use crate::config::orderer_yaml::holds_fabrics_log;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
-use crate::tasks::spawn_blocking;
+use crate::tasks::{aside, spawn_blocking};
 
 impl Inner {
     /// Joins the channels whose chains a Fabric orderer left here. Returns those that fail, with the causes. Blocks the
@@ -230,12 +230,12 @@ impl Asking {
 
     async fn mark(&self, inner: &Inner, tip: Tip) -> anyhow::Result<()> {
         let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        Ok(inner.store.mark(&self.id, Mark::Asking(tip.number))?)
+        Ok(aside(async { inner.store.mark(&self.id, Mark::Asking(tip.number)) }).await?)
     }
 
     async fn is_open(&self, inner: &Inner) -> anyhow::Result<()> {
         let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        inner.end_asking(&self.id)
+        aside(async { inner.end_asking(&self.id) }).await
     }
 }
 

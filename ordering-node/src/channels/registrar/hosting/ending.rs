@@ -21,6 +21,7 @@ use super::{HostedGroup, Hosting, Joining, Membership, Running, SPOOL_FOLDER, Tr
 use crate::error_text::describe;
 use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
+use crate::tasks::aside;
 
 /// What a group is started with, besides its folder.
 #[derive(Clone, Debug)]
@@ -155,7 +156,7 @@ impl Hosting {
         };
         let wanted: Vec<GroupId> = self.ended().values_mut().flatten().filter_map(wanted).collect();
         for group in wanted {
-            self.start_again(group).await;
+            aside(self.start_again(group)).await;
         }
     }
 

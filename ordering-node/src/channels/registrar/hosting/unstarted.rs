@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use super::{Hosting, Joining};
 use crate::error_text::describe;
+use crate::tasks::aside;
 
 /// A group without channels whose last start has failed.
 #[derive(Debug)]
@@ -40,15 +41,19 @@ impl Hosting {
         let is_due = |it: &&Unstarted| it.since.elapsed() >= RETRY_AFTER;
         let due: Vec<_> = self.unstarted().values().filter(is_due).map(|it| it.joining.clone()).collect();
         for joining in due {
-            let group = joining.group.id();
-            if !self.has_worked(group) {
-                // It would start from an empty state.
-                self.note_unstarted(joining, "its folder is gone: put it back, or restart the node".to_owned());
-            } else if joining.former.is_empty() && self.find(group).is_none() && self.on_call(group).is_some() {
-                self.start_again(group).await;
-            } else if let Some(error) = self.attach_former(joining).await.err().filter(|_| self.find(group).is_some()) {
-                tracing::warn!(%group, error = describe(&error), "a former group does not take a channel back");
-            }
+            aside(self.retry_start(joining)).await;
+        }
+    }
+
+    async fn retry_start(&self, joining: Joining) {
+        let group = joining.group.id();
+        if !self.has_worked(group) {
+            // It would start from an empty state.
+            self.note_unstarted(joining, "its folder is gone: put it back, or restart the node".to_owned());
+        } else if joining.former.is_empty() && self.find(group).is_none() && self.on_call(group).is_some() {
+            self.start_again(group).await;
+        } else if let Some(error) = self.attach_former(joining).await.err().filter(|_| self.find(group).is_some()) {
+            tracing::warn!(%group, error = describe(&error), "a former group does not take a channel back");
         }
     }
 
