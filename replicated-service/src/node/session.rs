@@ -194,7 +194,7 @@ impl Session<'_> {
     async fn on_message(&mut self, payload: Bytes) -> anyhow::Result<()> {
         let (peer, bytes) = (self.peer, payload.len());
         let message = match ToMember::decode(payload)? {
-            ToMember::Query { membership, id, operation } if self.is_admitted() => {
+            ToMember::Query { membership, id, operation } if self.may_read() => {
                 return self.on_query(Query { peer, membership, id, operation }, bytes).await;
             }
             other => other,
@@ -293,9 +293,15 @@ impl Session<'_> {
     }
 
     fn ask_for_reply(&self, number: u64, permit: ClientRoom) {
-        if self.is_admitted() {
+        if self.may_read() {
             drop(self.reads.send((Read::Reply(self.peer, number), permit)));
         }
+    }
+
+    /// A fill can keep the service's thread for hours. Reads that waited for it would use up the quota, and the member
+    /// would then tell nobody how it is.
+    fn may_read(&self) -> bool {
+        self.is_admitted() && !self.shared.host.execution.progress.is_filling.load(Ordering::Relaxed)
     }
 
     fn is_admitted(&self) -> bool {
