@@ -5,24 +5,23 @@
 
 use std::convert::Infallible;
 use std::future::poll_fn;
-use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::Poll;
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
 use mod_smart::{Event, Request, Sealed};
-use replica_host::net::framing::{COALESCE_BYTES, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
 use replica_host::net::listener::{Accepted, Socket};
-use replica_host::net::outbox::Outbox;
+use replica_host::net::outbox::write_frames;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 use service_protocol::command::validate;
 use service_protocol::identity::{Caller, Introduction, Peer};
 use service_protocol::message::{ToClient, ToMember};
 use service_protocol::server::Query;
-use tokio::io::{ReadHalf, WriteHalf};
+use tokio::io::ReadHalf;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
@@ -46,8 +45,9 @@ pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<
         while tasks.try_join_next().is_some() {}
         let (shared, reads) = (Arc::clone(&shared), reads.clone());
         tasks.spawn(async move {
-            let address = connection.peer;
-            let Err(why) = serve(&shared, reads, connection).await;
+            let (address, dismissal) = (connection.peer, connection.socket.dismissal());
+            let ended = dismissal.run_until_cancelled(serve(&shared, reads, connection)).await;
+            let Err(why) = ended.unwrap_or_else(|| Err(anyhow!("its place went to another connection")));
             tracing::debug!(%address, "a client's connection has ended: {why:#}");
         });
     }
@@ -91,7 +91,7 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
     let (work, connection) = (host.client_pool.client(spki), &place.connection);
     let mut session = Session { shared, peer, connection, work, reads, verified: None, questions };
     let writing = async {
-        connection.replaced.run_until_cancelled(write(&connection.outbox, writer)).await.transpose()?;
+        connection.replaced.run_until_cancelled(write_frames(&connection.outbox, writer)).await.transpose()?;
         bail!("a later connection has taken its place, or it does not read")
     };
     let (mut reading, mut writing) = (pin!(session.read(reader)), pin!(writing));
@@ -104,39 +104,6 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
         match reading.as_mut().poll(cx) {
             Poll::Pending if connection.outbox.bytes() > 0 => writing.as_mut().poll(cx),
             other => other,
-        }
-    })
-    .await
-}
-
-/// Writes until the outbox is closed and empty, or the connection has lost its place.
-///
-/// A session that waits for quota does not read, so only this tells it of that loss. Otherwise each new connection of
-/// its client would leave a task and a socket behind.
-async fn write(outbox: &Outbox, socket: WriteHalf<Socket>) -> io::Result<()> {
-    let mut writer = FrameWriter::new(socket);
-    loop {
-        let next = tokio::select! {
-            biased;
-            next = outbox.next() => next,
-            error = dismissal(&mut writer) => return Err(error),
-        };
-        let Some(first) = next else { return writer.shutdown().await };
-        writer.write_frame(first).await?;
-        while let Some(frame) = outbox.pop() {
-            writer.write_frame(frame).await?;
-        }
-        writer.flush().await?;
-    }
-}
-
-/// Flushing an idle [`Socket`] sends nothing. It fails if the place is lost, or else has the task woken when it is.
-async fn dismissal(writer: &mut FrameWriter<WriteHalf<Socket>>) -> io::Error {
-    poll_fn(|cx| {
-        let flushing = pin!(writer.flush());
-        match flushing.poll(cx) {
-            Poll::Ready(Err(error)) => Poll::Ready(error),
-            _ => Poll::Pending,
         }
     })
     .await

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 use std::time::{Duration, Instant};
 
 use futures::task::AtomicWaker;
+use tokio_util::sync::CancellationToken;
 
 use crate::tls::Spki;
 
@@ -91,7 +92,7 @@ pub(super) struct Place {
 pub(super) struct Presence {
     /// When it last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
-    is_dismissed: AtomicBool,
+    pub(super) dismissal: CancellationToken,
     /// Reading and writing may be done by two tasks.
     reader: AtomicWaker,
     writer: AtomicWaker,
@@ -237,11 +238,11 @@ impl Presence {
             Half::Reading => self.reader.register(waker),
             Half::Writing => self.writer.register(waker),
         }
-        self.is_dismissed.load(Ordering::Acquire)
+        self.dismissal.is_cancelled()
     }
 
     fn dismiss(&self) {
-        self.is_dismissed.store(true, Ordering::Release);
+        self.dismissal.cancel();
         self.reader.wake();
         self.writer.wake();
     }

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
+use tokio_util::sync::CancellationToken;
 
 use super::places::{Half, Place};
 
@@ -37,6 +38,16 @@ impl Socket {
     #[must_use]
     pub const fn is_tls(&self) -> bool {
         matches!(self.stream, Stream::Tls(_))
+    }
+
+    /// Is cancelled when the place goes to another connection.
+    ///
+    /// Only a task that reads or writes sees the socket fail. One that can wait long for anything else must run under
+    /// this, or each new connection of its peer leaves a task and a socket behind.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn dismissal(&self) -> CancellationToken {
+        self.place.presence.dismissal.child_token()
     }
 
     /// Fails once the connection is evicted, and wakes a waiting task then.

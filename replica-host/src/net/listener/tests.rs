@@ -228,6 +228,24 @@ async fn connections_of_a_door_are_bounded_and_those_of_others_not_touched() {
     assert_joined(dialled, next(&mut world.grpc).await).await;
 }
 
+#[tokio::test]
+async fn a_connection_that_neither_reads_nor_writes_learns_that_it_has_lost_its_place() {
+    let mut world = world(ListenerLimits::default(), 1).await;
+    let limits = PlaceLimits { per_client_max: 1, ..FRONTEND_PLACES };
+    let (frontend, mut accepted) =
+        classifying_acceptor(limits, Arc::new(|_: &CertificateDer<'static>| Priority::Client));
+    let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
+    let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+    world.listener = listener.start(Security::Tls(config(&world.server)), acceptors, ListenerLimits::default());
+    let _first = world.dial(Some(&world.client), ALPN_FRONTEND).await.unwrap();
+    let earlier = next(&mut accepted).await;
+    let dismissal = earlier.socket.dismissal();
+    assert!(!dismissal.is_cancelled());
+    let _second = world.dial(Some(&world.client), ALPN_FRONTEND).await.unwrap();
+    let later = next(&mut accepted).await;
+    assert!(dismissal.is_cancelled() && !later.socket.dismissal().is_cancelled());
+}
+
 /// Self-signed certificates, for more frontends than there are places.
 #[tokio::test]
 async fn strangers_take_no_place_from_frontends_nor_from_members() {
