@@ -49,6 +49,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use self::dispatch_messages::DispatchMessages;
 use self::inbound::Session;
 use self::outbound::{refuse, write_all};
+use self::table::Leaving;
 use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
 use crate::execution::observer::Observer;
@@ -202,6 +203,7 @@ where
     let work = if caller.is_member() { work.of_member() } else { work };
     // The session is registered before the welcome, so that no answer is lost between the two.
     let seat = host.table.insert_with((frontend, owner), answers.clone(), || work.sit(host.view.group(), frontend));
+    let _leaving = Leaving { table: &host.table, frontend, answers: &answers };
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
     let first = ToFrontend::Welcome(welcome).encode();
     let refusal = watch::Sender::new(None);
@@ -229,7 +231,6 @@ where
         () = seat.taken() => Ok(()),
         () = host.inbox.closed() => Ok(()),
     };
-    host.table.remove(frontend, &answers);
     // A refused frontend may close the connection before we do.
     let refused = refusal.borrow().clone();
     refused.map_or(ended, |reason| Err(SessionEnd::Refused(reason)))

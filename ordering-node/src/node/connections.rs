@@ -70,11 +70,16 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
                 }
                 registrar.hosting().session_hosts()
             };
+            let dismissal = socket.dismissal();
             let session = async {
                 let (greeting, caller) = (Greeting::read(socket).await?, Caller::Tls(certificate));
                 match greeting.first.kind {
+                    // A trial has a deadline, and must not be cancelled while it starts a group.
                     Inquiry::KIND => registrar.serve_trial(greeting, &caller).await,
-                    _ => sessions::serve_among(hosts, greeting, caller).await,
+                    _ => {
+                        let serving = sessions::serve_among(hosts, greeting, caller);
+                        dismissal.run_until_cancelled(serving).await.unwrap_or(Ok(()))
+                    }
                 }
             };
             match Stage::SessionSocket.follow(session).await {

@@ -25,6 +25,19 @@ pub struct SessionTable {
     refused: AtomicU64,
 }
 
+/// Removes a session from the table when it is dropped, since a session may be cancelled at any wait.
+pub(super) struct Leaving<'a> {
+    pub(super) table: &'a SessionTable,
+    pub(super) frontend: FrontendId,
+    pub(super) answers: &'a mpsc::Sender<Bytes>,
+}
+
+impl Drop for Leaving<'_> {
+    fn drop(&mut self) {
+        self.table.remove(self.frontend, self.answers);
+    }
+}
+
 impl Clients for SessionTable {
     /// Passes on what became of a request. A frontend that does not take its answers loses them and asks again.
     fn answer(&self, id: RequestId, digest: Digest, answer: Answer) {
@@ -71,7 +84,7 @@ impl SessionTable {
     }
 
     /// Removes this session, unless a later one has taken its place.
-    pub(super) fn remove(&self, frontend: FrontendId, answers: &mpsc::Sender<Bytes>) {
+    fn remove(&self, frontend: FrontendId, answers: &mpsc::Sender<Bytes>) {
         let mut table = self.lock();
         let Some(sessions) = table.get_mut(&frontend) else { return };
         sessions.retain(|_, open| !open.same_channel(answers));

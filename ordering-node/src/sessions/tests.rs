@@ -446,6 +446,33 @@ async fn a_reader_whose_connection_breaks_has_sent_no_garbage() {
     assert!(matches!(end, Err(SessionEnd::Garbage(_))), "{end:?}");
 }
 
+/// The node drops a session whose connection has lost its place.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_session_that_is_dropped_leaves_the_table() {
+    let world = World::of_two_organizations(&[]);
+    let ledger = world.ledger();
+    world.grow(&ledger, 3, 0);
+    let node = Node::start(&world, &ledger).await;
+    let (identity, group, hosts) = (world.tls_of(0), node.host.view.group(), [Arc::clone(&node.host)]);
+    let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), &identity).unwrap();
+    let terms = Box::new(node.host.parameters.clone());
+    let hello = ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms });
+    let (ours, theirs) = tokio::io::duplex(1 << 20);
+    let mut writer = FrameWriter::new(ours);
+    writer.write_frame(hello.encode()).await.unwrap();
+    writer.flush().await.unwrap();
+    let beginning = async {
+        while node.host.table.count() == 0 {
+            tokio::time::sleep(Duration::from_millis(2)).await;
+        }
+    };
+    tokio::select! {
+        ended = serve(&hosts, theirs, Caller::Tls(identity.certificate().clone())) => panic!("{ended:?}"),
+        begun = timeout(TIMEOUT, beginning) => begun.unwrap(),
+    }
+    assert_eq!(node.host.table.count(), 0);
+}
+
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// So long nothing comes where nothing should.
