@@ -1,7 +1,7 @@
 //! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use mod_smart::{Decision, InstanceId, Sealed};
@@ -92,8 +92,8 @@ impl<S: Service> QuickQueries for Locked<S> {
 /// What the thread makes known.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The membership under which it serves.
-    pub(super) serving: watch::Sender<Option<u64>>,
+    /// The membership under which it served after its last job. See [`Self::serving`].
+    pub(super) served: watch::Sender<Option<u64>>,
     pub(super) calls: AtomicU64,
     /// The membership that the state has reached.
     pub(super) membership: AtomicU64,
@@ -104,7 +104,7 @@ pub(super) struct Progress {
     pub(super) reading: AtomicU64,
     /// The microseconds between that and the agreed time.
     pub(super) clock_offset: AtomicU64,
-    pub(super) is_filling: AtomicBool,
+    pub(super) is_filling: watch::Sender<bool>,
     trail: Mutex<Trail>,
     stop: CancellationToken,
     /// Why the thread has ended.
@@ -112,6 +112,12 @@ pub(super) struct Progress {
 }
 
 impl Progress {
+    /// The membership under which it serves. A fill is one job, which can take hours.
+    pub(super) fn serving(&self) -> Option<u64> {
+        let served = *self.served.borrow();
+        served.filter(|_| !*self.is_filling.borrow())
+    }
+
     pub(super) fn has_ended(&self) -> bool {
         self.ended.borrow().is_some()
     }
@@ -148,7 +154,7 @@ impl Execution {
                     .downcast_ref::<Error>()
                     .map_or_else(|| "the service has panicked".to_owned(), Error::to_string),
             };
-            shown.serving.send_replace(None);
+            shown.served.send_replace(None);
             shown.ended.send_replace(Some(Error::Node(why)));
         };
         std::thread::Builder::new().name("service".to_owned()).spawn(work).map_err(Error::node)?;
@@ -250,7 +256,7 @@ fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: S
         let serving = server.is_serving().then_some(number);
         progress.calls.store(server.calls(), Ordering::Relaxed);
         progress.membership.store(number, Ordering::Relaxed);
-        progress.serving.send_if_modified(|before| std::mem::replace(before, serving) != serving);
+        progress.served.send_if_modified(|before| std::mem::replace(before, serving) != serving);
         if has_changed {
             let image = offered_image(server, &mut around);
             *progress.changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(image);
@@ -304,12 +310,12 @@ fn restore<S: Service>(
     }
     *around.progress.trail() = Trail::default();
     if let Some(storage) = server.storage() {
-        around.progress.is_filling.store(true, Ordering::Relaxed);
+        around.progress.is_filling.send_replace(true);
         if around.filler.fill(storage, &image, saving)? == Fill::Outdated {
             server.forgo(image, &mut around.peers);
             return Ok(());
         }
-        around.progress.is_filling.store(false, Ordering::Relaxed);
+        around.progress.is_filling.send_replace(false);
         around.exports.on_checkpoint(&image);
     }
     server.restore(image, &mut around.peers)

@@ -1,7 +1,6 @@
 //! Asks other nodes what the supervisor wants to know. Each is asked apart, so a slow one holds up no other.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use service_protocol::membership::Member;
@@ -23,7 +22,7 @@ pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec
                 let group = shared.group(supervisor.lineage().newest().number());
                 let idle = group.and_then(|group| group.status.borrow().progressed).map(|at| at.elapsed());
                 // A service without its state does not notice a change, however well its replica decides.
-                let is_filling = shared.host.execution.progress.is_filling.load(Ordering::Relaxed);
+                let is_filling = *shared.host.execution.progress.is_filling.borrow();
                 for (asked, member) in supervisor.inquiries(idle.filter(|_| !is_filling)) {
                     if in_flight.insert((asked, member.key)) {
                         answers.push(ask(asked, member));

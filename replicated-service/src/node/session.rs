@@ -55,12 +55,14 @@ pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<
 
 /// Sends the status as soon as it changes, so that no client need wait for its next ping.
 async fn push_changes(shared: Arc<Shared>) {
-    let (mut lineage, mut serving) = (shared.lineage.subscribe(), shared.host.execution.progress.serving.subscribe());
+    let (mut lineage, progress) = (shared.lineage.subscribe(), &shared.host.execution.progress);
+    let (mut served, mut filling) = (progress.served.subscribe(), progress.is_filling.subscribe());
     loop {
         shared.host.peers.send_statuses(|membership| shared.status(membership));
         tokio::select! {
             Ok(()) = lineage.changed() => {}
-            Ok(()) = serving.changed() => {}
+            Ok(()) = served.changed() => {}
+            Ok(()) = filling.changed() => {}
             else => return,
         }
     }
@@ -268,7 +270,7 @@ impl Session<'_> {
     /// A fill can keep the service's thread for hours. Reads that waited for it would use up the quota, and the member
     /// would then tell nobody how it is.
     fn may_read(&self) -> bool {
-        self.is_admitted() && !self.shared.host.execution.progress.is_filling.load(Ordering::Relaxed)
+        self.is_admitted() && !*self.shared.host.execution.progress.is_filling.borrow()
     }
 
     fn is_admitted(&self) -> bool {

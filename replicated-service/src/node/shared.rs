@@ -39,7 +39,7 @@ impl Shared {
     /// What this node says to a client that goes by this membership.
     pub(super) fn status(&self, membership: u64) -> Status {
         let progress = &self.host.execution.progress;
-        let serving = *progress.serving.borrow();
+        let serving = progress.serving();
         self.lineage.borrow().status(membership, serving, progress.calls.load(Ordering::Relaxed), self.host.folder)
     }
 

@@ -76,7 +76,7 @@ impl NodeStatus {
             has_write_fault: group.as_ref().is_some_and(|group| group.has_write_fault()),
             repeats_transfers: group.as_ref().is_some_and(|group| group.protocol.repeats_transfers()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
-            is_filling: progress.is_filling.load(Ordering::Relaxed),
+            is_filling: *progress.is_filling.borrow(),
             since_decision: replica.and_then(|replica| replica.progressed).map(|at| at.elapsed()),
             has_replica: replica.is_some(),
             lacks_founding: replica.is_none() && founded < membership.number(),

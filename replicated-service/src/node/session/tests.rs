@@ -1,6 +1,7 @@
 //! What the connections of clients hold at a member whose service takes no job.
 #![allow(clippy::unwrap_used)]
 
+use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -11,7 +12,7 @@ use replica_host::work_pool::CLIENT_BYTES_MAX;
 use service_protocol::identity::{Caller, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::{ToClient, ToMember};
-use service_protocol::service::{At, BadState, Service, State};
+use service_protocol::service::{At, BadState, Service, State, Storage};
 use tempfile::TempDir;
 use tokio::sync::{Mutex, oneshot};
 use tokio::time::{sleep, timeout};
@@ -21,7 +22,7 @@ use crate::link::{Link, frame};
 use crate::node::execution::Job;
 use crate::node::{Node, NodeConfig};
 
-/// Its snapshot waits while the test holds the lock.
+/// Its snapshots and fills wait while the test holds the lock.
 struct Gated(Arc<Mutex<()>>);
 
 impl Service for Gated {
@@ -40,6 +41,29 @@ impl Service for Gated {
 
     fn restore(&mut self, _: State) -> Result<(), BadState> {
         Ok(())
+    }
+
+    fn storage(&mut self) -> Option<&mut dyn Storage> {
+        Some(self)
+    }
+}
+
+impl Storage for Gated {
+    fn version(&self) -> u64 {
+        0
+    }
+
+    fn version_of(&self, _: &State) -> u64 {
+        drop(self.0.blocking_lock());
+        0
+    }
+
+    fn copy(&mut self, _: u64) -> io::Result<Box<dyn Read + Send>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn replace(&mut self, _: &mut dyn Read) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
     }
 }
 
@@ -101,7 +125,7 @@ async fn a_member_that_is_filled_answers_any_number_of_pings_and_declines_querie
     let (execution, closed) = (&lone.node.shared.host.execution, lone.gate.lock().await);
     // As in a fill, the thread stays in one job.
     execution.send(Job::Image(oneshot::channel().0));
-    execution.progress.is_filling.store(true, Ordering::Relaxed);
+    execution.progress.is_filling.send_replace(true);
     let mut link = Link::visit(&lone.member, &lone.user).await.unwrap();
     // A key has quota for 512 small messages.
     for number in 1..=600 {
@@ -116,5 +140,28 @@ async fn a_member_that_is_filled_answers_any_number_of_pings_and_declines_querie
     timeout(Duration::from_secs(60), answering).await.unwrap();
     assert_eq!(answer, ToClient::Answer { id: 1, result: None });
     drop(closed);
+    lone.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_running_member_tells_its_clients_that_it_does_not_serve_while_it_is_filled() {
+    let lone = Lone::start().await;
+    let execution = &lone.node.shared.host.execution;
+    let image = execution.ask(Job::Image).await.unwrap();
+    let reading = || execution.progress.reading.load(Ordering::Relaxed);
+    let before = reading();
+    until("it serves another state than the image's", || reading() != before && lone.node.is_serving()).await;
+    let mut link = Link::visit(&lone.member, &lone.user).await.unwrap();
+    let told = link.ask(&ToMember::Ping { membership: 0, awaited: None }).await.unwrap();
+    assert!(matches!(told, ToClient::Status(status) if status.is_serving));
+
+    let closed = lone.gate.lock().await;
+    execution.send(Job::Restore(image, None));
+    until("the fill has begun", || lone.node.status().is_filling).await;
+    assert!(!lone.node.is_serving());
+    // The member closes a silent connection, which bounds this wait.
+    while !matches!(link.incoming.next().await.unwrap(), ToClient::Status(status) if !status.is_serving) {}
+    drop(closed);
+    until("it serves again", || lone.node.is_serving()).await;
     lone.node.stop().await;
 }
