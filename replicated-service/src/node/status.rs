@@ -167,6 +167,8 @@ impl NodeStatus {
         } else if is_late(self.since_decision) && is_late(self.lag) {
             "it has had no decision for five seconds; check that a quorum runs, votes, and can reach each other. If it \
              has missed changes of the members, start it with the newest membership file"
+        } else if self.since_decision.is_none() {
+            "it has had no decision since it started or the members changed; wait for five seconds"
         } else if is_late(self.lag) || is_late(self.since_decision) {
             "its service is more than five seconds behind; wait until it has caught up"
         } else if self.unconfirmed_checkpoints >= UNCONFIRMED_MAX {
@@ -288,6 +290,11 @@ mod tests {
         assert_eq!([stalled.trouble(), troubled.trouble()], [Some("stall"), Some("trouble")]);
         assert_eq!(NodeStatus { lag: None, since_decision: None, ..stalled }.trouble(), Some("stall"));
         assert!(says(&NodeStatus { lag: None, ..troubled }, "behind"));
+    }
+
+    #[test]
+    fn a_new_membership_without_a_decision_does_not_blame_the_service() {
+        assert!(says(&NodeStatus { since_decision: None, ..well() }, "the members changed"));
     }
 
     #[test]
