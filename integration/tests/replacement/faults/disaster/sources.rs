@@ -254,6 +254,78 @@ async fn a_pruned_source_is_read_again_once_the_blocks_that_a_node_takes_back_re
     assert!(said.contains("the certified chain ends with block 6"), "{said}");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_node_keeps_the_longest_history_that_its_sources_have_and_warns_if_that_is_pruned() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 6);
+    let [from_3, from_5] = [3, 5].map(|first| pruned_source(&orderers, &chain, first));
+    let [below_2, below_5] = [2, 5].map(|end| archive_source(&orderers, &chain[..end]));
+
+    // The first node leaves a pruned ledger in the folder. The last one's archive does not reach any other source.
+    for (id, sources, first) in [(1, from_5, 5), (2, below_5, 0), (3, from_3, 3), (4, below_2, 5)] {
+        let said = recovery.take(&orderers, "gather", id, &format!("{join} {sources}"));
+        assert!(said.contains("the certified chain ends with block 6"), "{said}");
+        let ledger = Ledger::open(&orderers.data(id).join("ledger").join(CHANNEL)).unwrap();
+        assert_eq!(ledger.first(), first, "{said}");
+        assert_eq!(said.contains(&format!("now begins at block {first}")), first > 0, "{said}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_later_join_block_needs_a_whole_source_and_a_join_block_that_is_not_used_is_named() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("config.block")));
+    let mut chain = chain_up_to(&orderers, 0);
+    chain.push(with_entry(&orderers, &chain[0], 3, (chain[0].entries()[0].clone(), 1)));
+    for _ in 2..=5 {
+        chain.push(with_entry(&orderers, chain.last().unwrap(), 3, (orderers.user.transaction_of_size(10), 1)));
+    }
+    fs::write(orderers.file("config.block"), chain[1].encode_to_vec()).unwrap();
+    let pruned = pruned_source(&orderers, &chain, 4);
+    let [short, whole] = [3, 4].map(|end| archive_source(&orderers, &chain[..end]));
+
+    recovery.is_refused(&orderers, ("gather", 1, &format!("{join} {pruned} {short}")), "only the genesis block can");
+    let genesis = joining(orderers.file("genesis.block"));
+    recovery.is_refused(&orderers, ("gather", 1, &format!("{genesis} {pruned}")), "genesis.block is not used");
+    let said = recovery.take(&orderers, "gather", 2, &format!("{join} {pruned} {whole}"));
+    assert!(said.contains("the certified chain ends with block 5"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_node_names_the_ledger_to_move_away_if_the_folder_ends_before_its_first_block() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 6);
+    let pruned = format!("{join} {}", pruned_source(&orderers, &chain, 5));
+    Recovery::new(&orderers, "earlier").take(&orderers, "gather", 1, &pruned);
+    recovery.take(&orderers, "gather", 2, &format!("{join} {}", archive_source(&orderers, &chain[..3])));
+
+    let shared = recovery.folder.join(CHANNEL).join("ledger");
+    recovery.is_refused(&orderers, ("gather", 1, ""), &format!("move {} away", shared.display()));
+    fs::rename(&shared, orderers.file("away")).unwrap();
+    recovery.take(&orderers, "gather", 1, "");
+    let said = recovery.take(&orderers, "gather", 2, &archive_source(&orderers, &chain[..5]));
+    assert!(said.contains("the certified chain ends with block 6"), "{said}");
+}
+
+/// The option that names a new ledger, which has this chain from block `first` on.
+fn pruned_source(orderers: &Orderers, chain: &[Block], first: u64) -> String {
+    let dir = orderers.file(&format!("from-{first}"));
+    write_ledger(&dir, chain, Ledger::sync).prune(first, b"{}").unwrap();
+    format!("--ledgers {dir}")
+}
+
+/// The option that names a new archive of these blocks, which begin with block 0.
+fn archive_source(orderers: &Orderers, blocks: &[Block]) -> String {
+    let dir = orderers.file(&format!("below-{}", blocks.len()));
+    fs::create_dir_all(format!("{dir}/{CHANNEL}")).unwrap();
+    for (number, block) in blocks.iter().enumerate() {
+        fs::write(format!("{dir}/{CHANNEL}/{number}.block"), block.encode_to_vec()).unwrap();
+    }
+    format!("--blocks {dir}")
+}
+
 /// Writes a segment with blocks 0 to 4, of which block 2 is destroyed. Returns a source that has blocks 0 to 2.
 fn damaged_segment(orderers: &Orderers, chain: &[Block], file: &Path) -> String {
     let (whole, backup) = (orderers.file("whole"), orderers.file("backup"));

@@ -18,7 +18,8 @@ use super::StoppedNode;
 use super::chain::Chain;
 use super::origins::{BlockReader, Unreadable, is_not_found, open_named_ledger};
 use super::turns::{Filling, take_turns};
-use crate::channels::registrar::ledgers::kept_blocks::KeptBlocks;
+use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::ledgers::kept_blocks::{KeptBlocks, Start};
 use crate::channels::registrar::ledgers::repair::{hashes_of, verify};
 use crate::channels::registrar::ledgers::statement;
 use crate::channels::registrar::sources::{Source, has_status};
@@ -45,6 +46,16 @@ pub(super) struct Fork {
 )]
 struct Gap {
     next: u64,
+    /// Where the origin begins, if it is pruned and can begin a ledger there.
+    first: Option<u64>,
+}
+
+/// May a ledger begin anew where a pruned origin does? It loses its blocks by that.
+#[derive(Clone, Copy)]
+enum FastForward {
+    Never,
+    IfEmpty,
+    Always,
 }
 
 /// Another operator may bring it.
@@ -55,10 +66,14 @@ pub(super) struct NoChain(u64);
 /// With its name for the operator.
 type NamedReader<'a> = (String, BlockReader<'a>);
 
+/// An origin that has more blocks, and why it cannot give them yet.
+type Waiting<'a> = (NamedReader<'a>, anyhow::Error);
+
 impl StoppedNode {
     /// Reads from the operators' folder and from the sources that the operator names. Each of them has to work.
     pub(super) async fn read_named(&self, chain: &Chain) -> anyhow::Result<()> {
         chain.say(format!("this node has height {}", chain.ledger.certified_height()));
+        let was_empty = is_empty(&chain.ledger);
         let mut ledgers = vec![("the folder".to_owned(), chain.exchange.ledger()?)];
         for dir in folders_of(chain, &self.request.ledgers) {
             ledgers.push((dir.display().to_string(), open_named_ledger(&dir)?));
@@ -67,9 +82,10 @@ impl StoppedNode {
         for dir in folders_of(chain, &self.request.blocks) {
             origins.push((dir.display().to_string(), BlockReader::files(&dir)?));
         }
-        let behind_gaps = self.read_each(chain, origins).await?;
+        let mut behind_gaps = self.read_each(chain, origins).await?;
         // The blocks so far may name further TLS authorities.
-        let (sources, mut origins) = (self.named_servers(chain)?, Vec::new());
+        let config = if was_empty { newest_config_with(chain, &mut behind_gaps).await? } else { newest_config(chain)? };
+        let (sources, mut origins) = (self.named_servers(&config), Vec::new());
         for source in &sources {
             if lacks_channel(source).await {
                 chain.say(format!("{} does not have the channel", source.name()));
@@ -78,7 +94,12 @@ impl StoppedNode {
             }
         }
         origins.extend(behind_gaps.into_iter().map(|(origin, _)| origin));
-        let gap = self.read_each(chain, origins).await?.into_iter().next().map(|(_, gap)| gap);
+        let mut behind_gaps = self.read_each(chain, origins).await?;
+        // Then the sources still have all that the ledger loses. Blocks that it has set aside may yet fill the gap.
+        if was_empty && (is_empty(&chain.ledger) || chain.ledger.newest_set_aside().is_none()) {
+            behind_gaps = self.skip_gaps(chain, behind_gaps).await?;
+        }
+        let gap = behind_gaps.into_iter().next().map(|(_, gap)| gap);
         for (name, ledger) in &ledgers {
             warn_of_set_aside(chain, name, ledger);
             warn_of_lost_end(chain, name, ledger);
@@ -92,11 +113,11 @@ impl StoppedNode {
         &self,
         chain: &Chain,
         mut origins: Vec<NamedReader<'a>>,
-    ) -> anyhow::Result<Vec<(NamedReader<'a>, anyhow::Error)>> {
+    ) -> anyhow::Result<Vec<Waiting<'a>>> {
         loop {
             let (height, mut behind_gaps) = (chain.ledger.certified_height(), Vec::new());
             for (name, mut origin) in origins {
-                match self.read(chain, &name, &mut origin).await {
+                match self.read(chain, &name, &mut origin, FastForward::Never).await {
                     Err(error) if error.is::<Gap>() || error.is::<Unreadable>() => {
                         behind_gaps.push(((name, origin), error));
                     }
@@ -108,6 +129,23 @@ impl StoppedNode {
             }
             origins = behind_gaps.into_iter().map(|(origin, _)| origin).collect();
         }
+    }
+
+    /// Begins the ledger at the pruned origin with the longest history, as often as a gap remains before one.
+    async fn skip_gaps<'a>(&self, chain: &Chain, mut waiting: Vec<Waiting<'a>>) -> anyhow::Result<Vec<Waiting<'a>>> {
+        while let Some(lowest) = lowest_pruned(&waiting) {
+            let ((name, mut origin), _) = waiting.remove(lowest);
+            let height = chain.ledger.certified_height();
+            match self.read(chain, &name, &mut origin, FastForward::Always).await {
+                Err(error) if error.is::<Unreadable>() => waiting.insert(lowest, ((name, origin), error)),
+                read => read?,
+            }
+            if chain.ledger.certified_height() > height {
+                let origins: Vec<_> = waiting.into_iter().map(|(origin, _)| origin).collect();
+                waiting = self.read_each(chain, origins).await?;
+            }
+        }
+        Ok(waiting)
     }
 
     /// The operator has named each source for its blocks. Going on without them could lose the newest.
@@ -122,7 +160,8 @@ impl StoppedNode {
         }
         let mut without: BTreeSet<_> = self.request.orderer.iter().chain(&self.request.peers.peer).cloned().collect();
         for chain in chains {
-            for source in self.named_servers(chain)? {
+            let sources = self.named_servers(&newest_config(chain)?);
+            for source in sources {
                 if without.contains(source.name()) && !lacks_channel(&source).await {
                     without.remove(source.name());
                 }
@@ -135,12 +174,11 @@ impl StoppedNode {
         )
     }
 
-    fn named_servers(&self, chain: &Chain) -> anyhow::Result<Vec<Source>> {
-        let config = newest_config(chain)?;
-        let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, &config, |_| true));
+    fn named_servers(&self, config: &ChannelConfig) -> Vec<Source> {
+        let orderers = self.request.orderer.iter().map(|address| self.puller.source(address, config, |_| true));
         let peers =
-            self.request.peers.peer.iter().map(|address| self.reader.source(address, &config, |_| true).of_peer());
-        Ok(orderers.chain(peers).collect())
+            self.request.peers.peer.iter().map(|address| self.reader.source(address, config, |_| true).of_peer());
+        orderers.chain(peers).collect()
     }
 
     /// Reads from the endpoints and anchor peers in the channel's configuration. They may be down, and may lie.
@@ -168,24 +206,44 @@ impl StoppedNode {
             chain.say(format!("the folder gets no blocks, because block {number} is damaged here"));
             return Ok(());
         }
-        self.copy(chain, &mut BlockReader::Ledger(&chain.ledger), &shared).await.context("writing to the folder")?;
+        let copied = self.copy(chain, &mut BlockReader::Ledger(&chain.ledger), &shared, FastForward::IfEmpty).await;
+        // The folder takes blocks only from a node's own ledger, so a source that is named here would not help.
+        ensure!(
+            !copied.as_ref().is_err_and(|error| error.is::<Gap>()),
+            "the folder lacks block {}, and this node's ledger begins at block {}: let an operator whose ledger is not \
+             pruned so far gather with a source that has the blocks between, or move {} away. Then gather again here \
+             (docs/disaster-recovery.md#when-something-goes-wrong)",
+            shared.certified_height(),
+            chain.ledger.first(),
+            self.request.folder.join(chain.id().as_str()).join("ledger").display()
+        );
+        copied.context("writing to the folder")?;
         Ok(shared.sync()?)
     }
 
-    /// Takes what other operators have put into the folder since, and prints nothing.
+    /// Takes what other operators have put into the folder since, and prints only warnings.
     pub(super) async fn read_folder(&self, chain: &Chain) -> anyhow::Result<()> {
         let shared = chain.exchange.ledger()?;
-        self.copy(chain, &mut BlockReader::Ledger(&shared), &chain.ledger).await.context("the folder")?;
+        self.copy(chain, &mut BlockReader::Ledger(&shared), &chain.ledger, FastForward::IfEmpty)
+            .await
+            .context("the folder")?;
         Ok(chain.ledger.sync()?)
     }
 
-    async fn read(&self, chain: &Chain, name: &str, origin: &mut BlockReader<'_>) -> anyhow::Result<()> {
+    async fn read(
+        &self,
+        chain: &Chain,
+        name: &str,
+        origin: &mut BlockReader<'_>,
+        forward: FastForward,
+    ) -> anyhow::Result<()> {
         self.mend(chain, name, origin).await;
         let is_peer = matches!(origin, BlockReader::Deliver(source, _) if source.is_peer());
         let advise = |error: anyhow::Error| {
             if is_peer && has_status(&error, Status::Forbidden) { error.context(FORBIDDEN) } else { error }
         };
-        let height = self.copy(chain, origin, &chain.ledger).await.map_err(advise).with_context(|| name.to_owned())?;
+        let height =
+            self.copy(chain, origin, &chain.ledger, forward).await.map_err(advise).with_context(|| name.to_owned())?;
         chain.say(format!("{name} has height {height}"));
         if is_peer {
             chain.exchange.write_peer(name, height)?;
@@ -194,7 +252,13 @@ impl StoppedNode {
     }
 
     /// Returns the height of the origin.
-    async fn copy(&self, chain: &Chain, origin: &mut BlockReader<'_>, ledger: &Ledger) -> anyhow::Result<u64> {
+    async fn copy(
+        &self,
+        chain: &Chain,
+        origin: &mut BlockReader<'_>,
+        ledger: &Ledger,
+        forward: FastForward,
+    ) -> anyhow::Result<u64> {
         let Some(newest) = origin.newest().await? else { return Ok(0) };
         if newest < ledger.certified_height() {
             if let Some((number, block)) = origin.last_readable(newest).await? {
@@ -204,9 +268,13 @@ impl StoppedNode {
         }
         let next = ledger.certified_height();
         if !origin.continues_at(next).await? {
-            // A ledger that holds blocks would lose them by a fast-forward.
-            let first =
-                origin.first().await?.filter(|first| *first > next && ledger.height() <= 1).ok_or(Gap { next })?;
+            let is_allowed = match forward {
+                FastForward::Never => false,
+                FastForward::IfEmpty => is_empty(ledger),
+                FastForward::Always => true,
+            };
+            let first = origin.first().await?.filter(|first| *first > next);
+            let first = first.filter(|_| is_allowed).ok_or(Gap { next, first })?;
             self.begin_at(chain, origin, first, ledger).await.context("it is pruned")?;
         }
         let mut verified = VerifiedChain::below(ledger, ledger.certified_height())?;
@@ -227,7 +295,7 @@ impl StoppedNode {
         Ok(verified.next())
     }
 
-    /// Begins an empty ledger where a pruned one does.
+    /// Begins a ledger where a pruned one does.
     async fn begin_at(
         &self,
         chain: &Chain,
@@ -237,15 +305,72 @@ impl StoppedNode {
     ) -> anyhow::Result<()> {
         // No hash links the config blocks of a pruned ledger, so a source could invent those before a later join block.
         // They decide the group's id.
-        let has_no_history = chain.join.number > 0 && chain.ledger.height() <= 1;
+        let is_own = std::ptr::eq(to, &chain.ledger);
+        let has_no_history = is_own && chain.join.number > 0;
         ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
-        let mut kept = KeptBlocks::for_recovery(first);
-        while let Some(number) = kept.wanted() {
-            kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
+        let start = kept_below(chain, origin, first).await?;
+        // The blocks that the ledger gives up may be of another chain.
+        for encoded in &start.blocks {
+            let block = Block::decode(encoded.clone())?;
+            let number = block.header.as_ref().map_or(0, |header| header.number);
+            if (1..to.certified_height()).contains(&number) {
+                compare(chain, to, &block, number)?;
+            }
         }
-        let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
-        Ok(to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
+        to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?;
+        if is_own {
+            chain.say(format!(
+                "WARNING: this node's ledger now begins at block {first}, as a pruned source does. Keep every archive \
+                 and ledger that has earlier blocks. To have those here, move {} away before the node starts, and gather \
+                 again with sources that have them all",
+                chain.dir.display()
+            ));
+        }
+        Ok(())
     }
+}
+
+/// It has at most a genesis block.
+fn is_empty(ledger: &Ledger) -> bool {
+    ledger.height() <= 1
+}
+
+/// The first block of the pruned origin that has failed so.
+fn pruned_at(error: &anyhow::Error) -> Option<u64> {
+    error.downcast_ref::<Gap>()?.first
+}
+
+/// The position of the pruned origin that begins first.
+fn lowest_pruned(waiting: &[Waiting<'_>]) -> Option<usize> {
+    let firsts = waiting.iter().enumerate().filter_map(|(position, (_, error))| Some((pruned_at(error)?, position)));
+    firsts.min().map(|(_, position)| position)
+}
+
+/// What a ledger that begins at `first` keeps of the origin's blocks, verified.
+async fn kept_below(chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> anyhow::Result<Start> {
+    let mut kept = KeptBlocks::for_recovery(first);
+    while let Some(number) = kept.wanted() {
+        kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
+    }
+    kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })
+}
+
+/// Like [`newest_config`], with what the genesis block vouches for in pruned origins that are not read yet.
+async fn newest_config_with(chain: &Chain, waiting: &mut [Waiting<'_>]) -> anyhow::Result<ChannelConfig> {
+    let mut config = newest_config(chain)?;
+    for ((_, origin), error) in waiting {
+        if chain.join.number > 0 || pruned_at(error).is_none() {
+            continue;
+        }
+        let Some(newest) = origin.newest().await? else { continue };
+        // What is wrong with an origin is reported when it is read.
+        let Ok(kept) = kept_below(chain, origin, newest + 1).await else { continue };
+        let theirs = kept.blocks.into_iter().rev().find_map(|block| JoinBlock::decode(block).ok());
+        if let Some(newer) = theirs.filter(|theirs| theirs.config.sequence() > config.sequence()) {
+            config = newer.config;
+        }
+    }
+    Ok(config)
 }
 
 /// A chain that is read from sources that nobody has named.
@@ -267,7 +392,10 @@ impl Filling for Unnamed<'_> {
 
     async fn read(&self, source: &Source) -> anyhow::Result<()> {
         let read = match take_genesis(self.chain, source).await {
-            Ok(()) => self.node.read(self.chain, source.name(), &mut BlockReader::Deliver(source, None)).await,
+            Ok(()) => {
+                let mut origin = BlockReader::Deliver(source, None);
+                self.node.read(self.chain, source.name(), &mut origin, FastForward::IfEmpty).await
+            }
             Err(error) => Err(error.context(source.name().to_owned())),
         };
         match read {

@@ -240,9 +240,19 @@ impl StoppedNode {
             if self.joined.insert(channel.clone()) {
                 self.store.keep(channel, &join.encoded)?;
             }
-            let kept = JoinBlock::decode(self.store.read(channel)?).ok().filter(|kept| kept.number == join.number);
+            let kept = JoinBlock::decode(self.store.read(channel)?).ok();
+            let Some(kept) = kept.filter(|_| given.contains(path)) else { continue };
+            if kept.number != join.number && step == Step::Gather {
+                let line = format!(
+                    "{} is not used, because this node has joined with block {}. If it is needed, move \
+                     joined/{channel}.block out of the data folder",
+                    path.display(),
+                    kept.number
+                );
+                say(channel, line);
+            }
             ensure!(
-                kept.is_none_or(|kept| kept.header_hash == join.header_hash) || !given.contains(path),
+                kept.number != join.number || kept.header_hash == join.header_hash,
                 "this node has joined channel {channel} with another block {} than {}. If that one was wrong, move \
                  joined/{channel}.block and ledger/{channel} out of the data folder",
                 join.number,
