@@ -1,5 +1,6 @@
 //! A group loses more disks than it tolerates and is recovered, and a group that lives cannot be forked that way.
 
+mod absent;
 mod endpoints;
 mod sources;
 

@@ -29,7 +29,8 @@ use crate::error_text::describe;
 /// Two chains that cannot both be the channel's.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "two chains differ at block {number}: it has the hash {} here and {} there \
+    "two chains differ at block {number}: it has the hash {} here and {} there. If the others have finished without \
+     this node's block, do not start it: move the channel's folder out of `ledger`, keep it, and run this command again \
      (docs/disaster-recovery.md#when-something-goes-wrong)", hex::encode(.ours), hex::encode(.theirs)
 )]
 pub(super) struct Fork {
