@@ -19,6 +19,15 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
 }
 
+/// Whether a search that finds no move also compares the orderers' blocks with ours.
+///
+/// A recovery may have given the number of one of our blocks to its own. Then no move follows our chain, and the others
+/// refuse the links that would carry their [samples](crate::forks).
+#[must_use]
+pub const fn compares_chains(verdict: &Verdict) -> bool {
+    matches!(verdict.reason(), Some(Reason::NoQuorum | Reason::Forked))
+}
+
 /// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its
 /// blocks that found a span, oldest first, and `next` is its first block without a certificate.
 ///

@@ -145,6 +145,8 @@ impl Judge {
         let is_unserved = self.unserved_since.is_some() && !self.verdict.takes_probes();
         self.warns_frontends = is_unserved && (self.warns_frontends || is_lasting);
         self.has_other_chain |= self.verdict.reason() == Some(Reason::OtherChain);
+        self.has_other_chain |= self.verdict.reason() == Some(Reason::Forked)
+            && matches!(&evidence.role, Role::Consenter(it) if it.is_contradicted);
         self.has_other_chain &= !self.verdict.takes_updates();
         self.has_served |= self.verdict == Verdict::Serving;
         self.is_returning &= !self.verdict.is_well();

@@ -176,6 +176,15 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
         let what = "no quorum of its consenters answers";
         return (!consenter.has_heartbeats).then(|| Obstacle::new(Reason::NoQuorum, what));
     }
+    if consenter.is_contradicted {
+        let what = format!(
+            "{} (not linked: {}). If the channel was recovered without this node, stop it, and see \
+             docs/disaster-recovery.md#a-higher-block-turns-up",
+            Reason::Forked.cause(),
+            group.names_outside(linked)
+        );
+        return Some(Obstacle::new(Reason::Forked, what));
+    }
     let what = format!("no quorum of its consenters answers (not linked: {})", group.names_outside(linked));
     let refusals = group.members.iter().filter_map(|member| match &member.presence {
         Presence::Away(Some(why)) => Some(format!("node {} refuses the link: {why}", member.id)),

@@ -101,6 +101,7 @@ impl World {
             has_heartbeats: true,
             is_starved: false,
             is_blocked: false,
+            is_contradicted: false,
             has_storage_failed: false,
             identity_fault: None,
             link_fault: None,
@@ -142,6 +143,18 @@ fn members_on_another_branch_do_not_count_and_one_of_them_stops_nothing() {
     assert!(world.judge.verdict().to_string().contains("(node 3, node 4)"), "{}", world.judge.verdict());
     world.leaves(3);
     assert_eq!(world.after(0), "waiting too_few_sign");
+}
+
+#[test]
+fn orderers_with_other_blocks_explain_a_missing_quorum_and_stop_no_group_that_has_one() {
+    let mut world = World::serving();
+    world.change = |it| it.is_contradicted = true;
+    assert_eq!(world.after(60), "serving");
+    (2..=4).for_each(|id| world.leaves(id));
+    assert_eq!([world.after(0), world.after(15)], ["waiting forked", "stuck forked"]);
+    assert!(crate::missed_move::compares_chains(world.judge.verdict()) && world.judge.has_other_chain());
+    world.change = |_| {};
+    assert_eq!(world.after(0), "waiting no_quorum");
 }
 
 #[test]

@@ -138,6 +138,7 @@ impl World {
             has_heartbeats: true,
             is_starved: heights.stored < heights.cut,
             is_blocked: false,
+            is_contradicted: false,
             has_storage_failed: false,
             identity_fault: None,
             link_fault: None,

@@ -8,19 +8,26 @@
 //! Where one node could sign such blocks, a correct consenter must be among those that show the same one.
 //! That block is the last that the group ordered, so the node leaves the group and follows the channel to its new
 //! consenters.
+//!
+//! If no move follows our chain because the others have another one, the node stays, and its verdict says so.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
+use channel_life::forks;
 use channel_life::life::Event;
 use channel_life::missed_move::{self, Searches, Showing, Shown, Testimony};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
+use fabric_proto::block::Tip;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
 use mod_smart::GroupId;
@@ -29,14 +36,20 @@ use tokio::time::{Instant, timeout};
 use super::Inner;
 use super::join_block::group_of;
 use super::performer::Reporter;
-use super::sources::Source;
+use super::serving::Headers;
+use super::sources::{Source, witnesses};
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn_blocking;
 
 /// Runs for as long as the group orders the channel here.
-pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: Arc<JoinedChannel>) {
+pub(super) async fn watch_for_move(
+    reporter: Reporter,
+    group: GroupId,
+    channel: Arc<JoinedChannel>,
+    is_contradicted: Arc<AtomicBool>,
+) {
     let (id, began) = (&reporter.id, Instant::now());
     let mut searches = Searches::new(Duration::ZERO, channel.ledger.first());
     loop {
@@ -44,10 +57,13 @@ pub(super) async fn watch_for_move(reporter: Reporter, group: GroupId, channel: 
         let Some(inner) = reporter.inner.upgrade() else { return };
         // A group that is not attached yet is starting.
         let is_at_work = inner.hosting.find(group).is_none() || inner.is_at_work(&channel);
+        let compares = missed_move::compares_chains(&inner.judges.last_verdict(id));
+        is_contradicted.fetch_and(compares, Ordering::Relaxed);
         if !searches.is_due(began.elapsed(), is_at_work, channel.ledger.first()) {
             continue;
         }
         match inner.has_ended(id, &channel, group).await {
+            Ok(false) if compares => is_contradicted.store(inner.is_contradicted(&channel).await, Ordering::Relaxed),
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!(channel = %id, %group, height = channel.ledger.height(),
@@ -65,6 +81,24 @@ impl Inner {
     pub(super) fn is_at_work(&self, channel: &JoinedChannel) -> bool {
         let orders = *channel.open.borrow() && channel.moved.borrow().is_none();
         missed_move::is_at_work(&self.judges.last_verdict(channel.served.id()), orders)
+    }
+
+    /// Do orderers that include a correct one have other blocks than this node?
+    async fn is_contradicted(&self, channel: &JoinedChannel) -> bool {
+        let (config, ledger) = (channel.served.config(), Arc::clone(&channel.ledger));
+        let (Some(tip), Ok(witnesses)) = (ledger.tip(), witnesses(&config)) else { return false };
+        let asked = self.puller.endpoints_and_consenters(&config).into_iter().map(|source| async move {
+            let theirs = timeout(BLOCK_TIMEOUT, newest_up_to(&source, tip.number)).await.ok()?.ok()?;
+            // Another genesis block is a wrong join, and no fork.
+            (theirs.number > 0).then(|| (source.name().to_owned(), theirs))
+        });
+        let shown: Vec<(String, Tip)> = join_all(asked).await.into_iter().flatten().collect();
+        let comparing = spawn_blocking(move || {
+            let differing = shown.iter().filter(|(_, theirs)| forks::differing(&Headers(&ledger), *theirs).is_some());
+            let differing: BTreeSet<_> = differing.map(|(address, _)| address.as_str()).collect();
+            witnesses.include_correct(differing)
+        });
+        comparing.await.unwrap_or(false)
     }
 
     /// Do the orderers prove that the channel has other consenters now?
@@ -108,6 +142,18 @@ impl Inner {
              config block",
         )
     }
+}
+
+/// This orderer's block with that number, or its newest if it has fewer.
+async fn newest_up_to(source: &Source, number: u64) -> anyhow::Result<Tip> {
+    let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
+    let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
+    let mut header = the_one(&mut blocks).await?.header.context("a block without a header")?;
+    if header.number > number {
+        blocks.seek(Seek::range(number, number).with_content(Content::HeadersWithSignatures)).await?;
+        header = the_one(&mut blocks).await?.header.context("a block without a header")?;
+    }
+    Ok(Tip { number: header.number, header_hash: header.hash() })
 }
 
 /// This orderer's first config block behind what is known that names other consenters.

@@ -1,6 +1,7 @@
 //! Takes a channel into its group, and into those that have ordered it before (docs/internals/membership.md#succession).
 
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -54,8 +55,10 @@ impl Performer<'_> {
         // A member that learnt of the move from a tombstone has not been told its configuration.
         channel.on_config(span.config.clone());
         let awaits_takeover = opening == Opening::Takeover;
-        let tasks = inner.watch_consenter(&reporter, &joining.group, &channel, awaits_takeover);
-        let entry = Entry::Consenter { group, channel: Arc::clone(&channel), awaits_takeover, _tasks: tasks };
+        let is_contradicted = Arc::new(AtomicBool::new(false));
+        let tasks = inner.watch_consenter(&reporter, &joining.group, &channel, awaits_takeover, &is_contradicted);
+        let entry =
+            Entry::Consenter { group, channel: Arc::clone(&channel), awaits_takeover, is_contradicted, _tasks: tasks };
         inner.entries().insert(id.clone(), entry);
         self.attach(Joining { channels: vec![(id, channel)], arrival, ..joining }).await
     }
@@ -167,11 +170,12 @@ impl Inner {
         group: &OrderingGroup,
         channel: &Arc<JoinedChannel>,
         awaits_takeover: bool,
+        is_contradicted: &Arc<AtomicBool>,
     ) -> Vec<AbortOnDropHandle<()>> {
         let (served, joined) = (|| Arc::clone(&channel.served), || Arc::clone(channel));
         let mut tasks = vec![
             spawn(wait_for_end(reporter.clone(), self.hosting.collects(), joined())),
-            spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined())),
+            spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined(), Arc::clone(is_contradicted))),
             spawn(fitness::watch_consenter(self.keys.clone(), joined())),
             spawn(guarding::log_findings(served(), self.hosting.settings().clone())),
         ];

@@ -16,7 +16,7 @@ use crate::execution::joined::JoinedChannel;
 
 /// An entry, as it can be looked at without the lock of all entries.
 pub(super) enum Standing {
-    Consenter { group: GroupId, channel: Arc<JoinedChannel>, awaits_takeover: bool },
+    Consenter { group: GroupId, channel: Arc<JoinedChannel>, awaits_takeover: bool, is_contradicted: bool },
     Follower(Following),
     HeldBack(GroupId),
     Other(Role<'static>),
@@ -25,9 +25,12 @@ pub(super) enum Standing {
 impl Standing {
     pub(super) fn of(entry: &Entry) -> Self {
         match entry {
-            Entry::Consenter { group, channel, awaits_takeover, .. } => {
-                Self::Consenter { group: *group, channel: Arc::clone(channel), awaits_takeover: *awaits_takeover }
-            }
+            Entry::Consenter { group, channel, awaits_takeover, is_contradicted, .. } => Self::Consenter {
+                group: *group,
+                channel: Arc::clone(channel),
+                awaits_takeover: *awaits_takeover,
+                is_contradicted: is_contradicted.load(Ordering::Relaxed),
+            },
             Entry::Follower { following, .. } => Self::Follower(following.clone()),
             Entry::HeldBack { group, .. } => Self::HeldBack(*group),
             Entry::Changing { .. } => Self::Other(Role::Changing),
@@ -46,7 +49,7 @@ impl Inner {
         groups: &'a mut BTreeMap<GroupId, Option<Group>>,
     ) -> Evidence<'a> {
         let role = match standing {
-            Standing::Consenter { group: id, channel, awaits_takeover } => {
+            Standing::Consenter { group: id, channel, awaits_takeover, is_contradicted } => {
                 let hosted = self.hosting.find(*id);
                 let group = groups
                     .entry(*id)
@@ -59,7 +62,12 @@ impl Inner {
                 if let Some((hosted, group)) = hosted.as_deref().zip(group) {
                     learn_signers(&channel.served, hosted, group);
                 }
-                let evidence = self.consenter_evidence((*id, hosted.as_deref(), group), channel, *awaits_takeover);
+                let evidence = self.consenter_evidence(
+                    (*id, hosted.as_deref(), group),
+                    channel,
+                    *awaits_takeover,
+                    *is_contradicted,
+                );
                 Role::Consenter(Box::new(evidence))
             }
             Standing::Follower(Following { relayed: Some(relayed), progress, .. }) => Role::Relay(Relay {
@@ -88,6 +96,7 @@ impl Inner {
         (group_id, hosted, group): (GroupId, Option<&HostedGroup>, Option<&'a Group>),
         channel: &JoinedChannel,
         awaits_takeover: bool,
+        is_contradicted: bool,
     ) -> Consenter<'a> {
         let (served, collects) = (&channel.served, self.hosting.collects());
         let (config, mut heights, is_opened) = (served.config(), served.heights(), *channel.open.borrow());
@@ -114,6 +123,7 @@ impl Inner {
             has_moved,
             has_heartbeats: !served.has_outage(Outage::NoQuorum),
             is_starved,
+            is_contradicted,
             is_blocked: hosted.and_then(|it| it.frontend.as_ref()).is_some_and(|it| it.is_blocked(served.id())),
             has_storage_failed: served.state() == ChannelState::Errored,
             identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.identity_fault(&config)),
