@@ -20,6 +20,7 @@ mod evidence;
 mod lag;
 mod need;
 mod peer_ahead;
+mod peer_behind;
 mod reason;
 mod relay;
 mod signatures;
@@ -40,6 +41,9 @@ pub use self::need::Need;
 use self::need::Others;
 use self::peer_ahead::{Part, PeerWatch};
 pub use self::peer_ahead::{PeerAhead, PeerRequest};
+use self::peer_behind::BehindWatch;
+#[doc(hidden)]
+pub use self::peer_behind::PeerBehind;
 pub use self::reason::Reason;
 use self::relay::Pace;
 pub use self::verdict::{Obstacle, Verdict};
@@ -78,6 +82,7 @@ pub struct Judge {
     warns_frontends: bool,
     has_other_chain: bool,
     peers: PeerWatch,
+    behind: BehindWatch,
     verdict: Verdict,
 }
 
@@ -102,6 +107,7 @@ impl Judge {
             warns_frontends: false,
             has_other_chain: false,
             peers: PeerWatch::default(),
+            behind: BehindWatch::default(),
             verdict: Verdict::starting(),
         }
     }
@@ -155,13 +161,8 @@ impl Judge {
     }
 
     /// Compares the `requests` since the last look with the evidence of the last verdict, which must be newer than they
-    /// are. Returns a finding that is news.
-    pub fn look_at_peers(
-        &mut self,
-        now: Duration,
-        evidence: &Evidence<'_>,
-        requests: Vec<PeerRequest>,
-    ) -> Option<&PeerAhead> {
+    /// are. Returns the findings that are news, as lines for the log.
+    pub fn look_at_peers(&mut self, now: Duration, evidence: &Evidence<'_>, requests: Vec<PeerRequest>) -> Vec<String> {
         let (is_alone, height) = match &evidence.role {
             // A standalone frontend may serve a block before it is certified here.
             Role::Consenter(it) => {
@@ -174,13 +175,22 @@ impl Judge {
             Verdict::Serving => Part::OneOfSeveral,
             _ => Part::NotServing,
         };
-        self.peers.look(now, (part, height), requests)
+        let behind = self.behind.look(now, &requests).map(ToString::to_string);
+        let ahead = self.peers.look(now, (part, height), requests).map(ToString::to_string);
+        ahead.into_iter().chain(behind).collect()
     }
 
     /// What [`Self::look_at_peers`] has found, while that stands.
     #[must_use]
     pub const fn peer_ahead(&self) -> Option<&PeerAhead> {
         self.peers.found()
+    }
+
+    /// The peers whose next block is pruned here, as far as [`Self::look_at_peers`] knows.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn peers_behind(&self) -> &[PeerBehind] {
+        self.behind.found()
     }
 
     /// Why the channel may stop if the node does, as of the last verdict.

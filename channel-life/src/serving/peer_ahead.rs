@@ -21,6 +21,37 @@ pub struct PeerRequest {
     pub organisation: String,
     /// Has the channel no other application organisation?
     pub is_only_organisation: bool,
+    /// The node's first block, if it has refused `block` because that is pruned.
+    pub pruned_below: Option<u64>,
+}
+
+impl PeerRequest {
+    pub(super) fn is_of_same_peer(&self, other: &Self) -> bool {
+        self.organisation == other.organisation && self.peer == other.peer
+    }
+}
+
+impl fmt::Display for PeerRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} at {} asked for the blocks from {} on", self.peer, self.address, self.block)
+    }
+}
+
+/// Keeps readers from filling the log.
+#[derive(Debug, Default)]
+pub(super) struct Telling {
+    told_at: Option<Duration>,
+}
+
+impl Telling {
+    /// May a finding be logged now? If so, the next one must wait.
+    pub(super) fn take_turn(&mut self, now: Duration) -> bool {
+        let is_due = self.told_at.is_none_or(|at| now >= at + PATIENCE);
+        if is_due {
+            self.told_at = Some(now);
+        }
+        is_due
+    }
 }
 
 /// Requests that no lag of this node explains. It is displayed as the warning.
@@ -57,7 +88,7 @@ pub(super) struct PeerWatch {
     /// Oldest first.
     claims: Vec<Claim>,
     found: Option<PeerAhead>,
-    told_at: Option<Duration>,
+    telling: Telling,
 }
 
 /// A request that began beyond the next block.
@@ -98,10 +129,9 @@ impl PeerWatch {
         let named_before = self.peers_named();
         self.watch(now, part, height);
         self.conclude(height);
-        if self.peers_named() <= named_before || self.told_at.is_some_and(|at| now < at + PATIENCE) {
+        if self.peers_named() <= named_before || !self.telling.take_turn(now) {
             return None;
         }
-        self.told_at = Some(now);
         self.found.as_ref()
     }
 
@@ -184,14 +214,13 @@ impl Claim {
 
     /// A peer that was reset asks for blocks that the node had all along.
     fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
-        self.is_of(&request.organisation) && self.request.peer == request.peer && request.block <= self.height
+        self.request.is_of_same_peer(request) && request.block <= self.height
     }
 }
 
 impl fmt::Display for Claim {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (PeerRequest { block, peer, address, .. }, height) = (&self.request, self.height);
-        write!(f, "{peer} at {address} asked for the blocks from {block} on, while the height here was {height}")
+        write!(f, "{}, while the height here was {}", self.request, self.height)
     }
 }
 
@@ -216,9 +245,9 @@ const SETTLED: Duration = Duration::from_secs(2);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// Longer than the hour that a refused peer waits at most, by default, before it asks some orderer again.
-const MEMORY: Duration = Duration::from_secs(90 * 60);
+pub(super) const MEMORY: Duration = Duration::from_secs(90 * 60);
 
-const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
+pub(super) const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
 
 #[cfg(test)]
 mod tests {
@@ -229,7 +258,8 @@ mod tests {
 
     fn request(organisation: &str, block: u64) -> PeerRequest {
         let (peer, address) = (format!("peer0.{organisation}"), "host".to_owned());
-        PeerRequest { block, peer, address, organisation: organisation.to_owned(), is_only_organisation: false }
+        let organisation = organisation.to_owned();
+        PeerRequest { block, peer, address, organisation, is_only_organisation: false, pruned_below: None }
     }
 
     /// Each look has its second, the node's part and height, and the block that a peer has asked for. Gives the seconds

@@ -148,8 +148,8 @@ impl DeliverHandler {
         let mut access = Access::new(envelope, self.pool.clone(), self.timing.clone());
         access.check(&channel).await?;
         self.counters.on_reader_admitted();
-        beyond::note(&channel, &seek, access.request(), &client.address, &self.counters);
-        BlockRange::resolve(channel, (&seek, tolerance), access, counted).map_err(RequestReject::Position)
+        let peer = beyond::note(&channel, &seek, access.request(), &client.address, &self.counters);
+        BlockRange::resolve(channel, (&seek, tolerance), access, counted, peer).map_err(RequestReject::Position)
     }
 }
 

@@ -22,8 +22,8 @@ pub(super) struct Service {
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
-    /// By MSP ID, so the channel's organisations bound it.
-    peer_requests: Mutex<BTreeMap<String, PeerRequest>>,
+    /// By MSP ID and whether the block was pruned, so the channel's organisations bound it.
+    peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
 }
 
 #[doc(hidden)]
@@ -102,7 +102,8 @@ impl Channel {
         Some(timeout.max(ELECTION_TIMEOUT_MIN))
     }
 
-    /// Of each organisation's requests since the last call, the one that began furthest.
+    /// Of each organisation's requests since the last call, the one that began furthest, and the furthest that was
+    /// refused as pruned.
     #[must_use]
     pub fn take_peer_requests(&self) -> Vec<PeerRequest> {
         let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
@@ -111,8 +112,9 @@ impl Channel {
 
     pub(crate) fn on_peer_request(&self, request: PeerRequest) {
         let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
-        if requests.get(&request.organisation).is_none_or(|known| known.block < request.block) {
-            requests.insert(request.organisation.clone(), request);
+        let place = (request.organisation.clone(), request.pruned_below.is_some());
+        if requests.get(&place).is_none_or(|known| known.block < request.block) {
+            requests.insert(place, request);
         }
     }
 

@@ -96,7 +96,8 @@ impl NodeStatus {
         if let Some(key) = self.registrar.token() {
             ordering_frontend::process::status::TokenReport::add_to(&mut client_side, key);
         }
-        let services: Vec<_> = self.registrar.services().iter().map(ServiceReport::of).collect();
+        let judged = self.registrar.services();
+        let services: Vec<_> = judged.iter().map(ServiceReport::of).collect();
         section(&mut client_side.sections, ServiceReport::SECTION, &services);
         let refusals = self.registrar.refusals_by_peers();
         if self.registrar.is_frontend() {
@@ -121,6 +122,13 @@ impl NodeStatus {
                 .into_iter()
                 .filter_map(|it| Some(Warning { subject: Subject::Channel(it.channel), text: it.peer_ahead?.warning })),
         );
+        for service in &judged {
+            // Another orderer may have kept the blocks, and one organisation must not fail the checks of all.
+            let subject = Subject::Reach(Some(service.info.id.to_string()));
+            warnings.extend(
+                service.peers_behind.iter().map(|it| Warning { subject: subject.clone(), text: it.to_string() }),
+            );
+        }
         let omissions: BTreeMap<_, _> = omissions.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
         if !omissions.is_empty() {
             section(&mut client_side.sections, OMISSIONS, &omissions);

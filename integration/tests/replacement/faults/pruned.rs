@@ -1,10 +1,12 @@
-//! A consenter that returns after the others have pruned the blocks that it lacks.
+//! A consenter or a peer that returns after the others have pruned the blocks that it lacks.
 
 use block_store::ledger::Ledger;
+use integration::crypto_folder::PEER_MSP_ID;
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
+use orderer_node::client::{DeliverClient, Seek};
 
-use crate::orderers::{CHANNEL, Orderers};
+use crate::orderers::{CHANNEL, Orderers, user_of};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn it_pulls_them_from_an_endpoint_that_has_kept_them() {
@@ -16,6 +18,41 @@ async fn it_pulls_them_from_an_endpoint_that_has_kept_them() {
 #[ignore = "long tier: slow"]
 async fn it_begins_at_the_start_of_the_consenters_if_it_reaches_no_endpoint() {
     assert!(return_with_endpoint(6, 20).await > 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_warns_of_a_peer_that_needs_pruned_blocks_until_it_has_them_and_of_no_other_reader() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 7).await).await;
+    orderers.stop(1, Signal::SIGTERM).await;
+    orderers.drop_below(1, 6);
+    orderers.start_again(1).await;
+    orderers.wait_until_ready(1).await;
+
+    let keys = (orderers.keys.peer().join("msp"), PEER_MSP_ID);
+    // Without node OUs, only the best effort tells a follower from a peer.
+    let (peer, follower) = (user_of(&keys), user_of(&keys).best_effort());
+    let connection = orderers.endpoint(1).connect().await.unwrap();
+    // The log would name block 3 if one of these counted.
+    let harmless = [(&peer, Seek::range(3, 3)), (&follower, Seek::from(3)), (&orderers.user, Seek::from(3))];
+    for (reader, seek) in harmless.into_iter().chain([(&peer, Seek::from(2)); 3]) {
+        let refusal = DeliverClient::open(&connection, reader, seek).await.unwrap().next().await.unwrap_err();
+        assert!(format!("{refusal:?}").contains("NOT_FOUND"), "{refusal:?}");
+    }
+    let words = "asked for the blocks from 2 on, while the first block here is 6.";
+    orderers.wait_for_log(1, words).await;
+    orderers.wait_until_ready(1).await;
+    orderers.wait_for_page(1, "/metrics", "ordering_warnings 0").await;
+    let status = orderers.command(1, &["status"]).unwrap();
+    let warning = status.lines().find(|line| line.contains(words)).unwrap_or_default();
+    assert!(warning.starts_with("WARNING") && warning.contains("peer0") && warning.contains("snapshot"), "{status}");
+
+    let mut blocks = DeliverClient::open(&connection, &peer, Seek::from(6)).await.unwrap();
+    assert!(blocks.next().await.unwrap().is_some());
+    let status = orderers.command(1, &["status"]).unwrap();
+    assert!(!status.contains("a peer needs pruned blocks"), "{status}");
+    assert_eq!(orderers.said(1).matches("a peer needs pruned blocks").count(), 1);
 }
 
 /// Node 5 follows the channel, and node 6 does not run. Returns the first block of node 4, once it is needed and works.

@@ -1,4 +1,4 @@
-//! Notes the heights that peers tell, to find those beyond the next block, for [`channel_life::serving::PeerAhead`].
+//! Notes the heights that peers tell, to find those beyond either end of the ledger, for [`channel_life::serving`].
 
 use channel_life::serving::PeerRequest;
 use fabric_proto::Envelope;
@@ -9,28 +9,39 @@ use replica_host::log::printable::{printable, truncated};
 use crate::channels::Channel;
 use crate::channels::traffic::Counters;
 
-/// Only for a request whose creator may read the channel.
+/// Only for a request whose creator may read the channel. Returns what it has noted.
 ///
 /// A peer asks from its height to the greatest number, for blocks and for headers alike. `peer channel fetch` asks for
 /// one block, and an application may wait for any block, so neither tells a height.
-pub(super) fn note(channel: &Channel, seek: &SeekInfo, request: &Envelope, address: &str, counters: &Counters) {
-    let (Some(block), Some(u64::MAX)) = (number_of(seek.start.as_ref()), number_of(seek.stop.as_ref())) else { return };
-    let Ok(header) = request.signature_header() else { return };
+pub(super) fn note(
+    channel: &Channel,
+    seek: &SeekInfo,
+    request: &Envelope,
+    address: &str,
+    counters: &Counters,
+) -> Option<PeerRequest> {
+    let (Some(block), Some(u64::MAX)) = (number_of(seek.start.as_ref()), number_of(seek.stop.as_ref())) else {
+        return None;
+    };
+    let header = request.signature_header().ok()?;
     let config = channel.config();
-    let Ok(identity) = config.msps().deserialise(&header.creator) else { return };
+    let identity = config.msps().deserialise(&header.creator).ok()?;
     let organisations = || config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
     // Without node OUs an orderer may be a peer too.
     if !identity.may_be_peer() || !organisations().any(|it| it == identity.msp_id()) {
-        return;
+        return None;
     }
     counters.on_peer_admitted();
-    channel.on_peer_request(PeerRequest {
+    let noted = PeerRequest {
         block,
         peer: printable(truncated(&identity.to_string(), NAME_BYTES_MAX)).into_owned(),
         address: printable(address).into_owned(),
         organisation: identity.msp_id().to_owned(),
         is_only_organisation: organisations().all(|it| it == identity.msp_id()),
-    });
+        pruned_below: None,
+    };
+    channel.on_peer_request(noted.clone());
+    Some(noted)
 }
 
 fn number_of(position: Option<&SeekPosition>) -> Option<u64> {

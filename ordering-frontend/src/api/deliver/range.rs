@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use block_store::ledger::{BlockPieces, PIECE_BYTES, StoredBlock, is_too_much_held};
 use bytes::Bytes;
+use channel_life::serving::PeerRequest;
 use fabric_proto::common::Status;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType};
@@ -44,6 +45,8 @@ pub(super) struct BlockRange {
     state: watch::Receiver<ChannelState>,
     access: Access,
     counted: CountedRequest,
+    /// If the reader is a peer that follows the chain.
+    peer: Option<PeerRequest>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +66,7 @@ impl BlockRange {
         (seek, tolerance): (&SeekInfo, Tolerance),
         access: Access,
         counted: CountedRequest,
+        peer: Option<PeerRequest>,
     ) -> Result<Self, Status> {
         let certified = channel.ledger().watch_certified();
         let (Some(start), Some(stop)) = (&seek.start, &seek.stop) else {
@@ -102,6 +106,7 @@ impl BlockRange {
             channel,
             access,
             counted,
+            peer,
         })
     }
 
@@ -122,7 +127,11 @@ impl BlockRange {
             }
             self.is_current = true;
         }
-        let stored = self.read(self.next).await?;
+        let stored = self.read(self.next).await.inspect_err(|status| {
+            if *status == Status::NotFound {
+                self.note_pruned();
+            }
+        })?;
         self.wait_for_config(&stored).await?;
         self.access.check(&self.channel).await.map_err(|reject| {
             debug!(channel = %self.channel.id(), %reject, "a reader is given no more blocks");
@@ -146,6 +155,14 @@ impl BlockRange {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));
         }
         Ok(Block::Whole(stored.message(), Some(stored)))
+    }
+
+    /// A follower, which may look like a peer, asks for the best effort. It fast-forwards by itself.
+    fn note_pruned(&self) {
+        if let (Some(peer), Tolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
+            let pruned_below = Some(self.channel.ledger().first());
+            self.channel.on_peer_request(PeerRequest { block: self.next, pruned_below, ..peer.clone() });
+        }
     }
 
     /// Marks the state as seen before it looks at the outages, so that no change is missed.

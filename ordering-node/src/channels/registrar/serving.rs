@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
-use channel_life::serving::{Group, Judge, Need, PeerAhead, Reason, Verdict};
+use channel_life::serving::{Group, Judge, Need, PeerAhead, PeerBehind, Reason, Verdict};
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
@@ -44,6 +44,8 @@ pub(crate) struct Service {
     pub(crate) need: Option<Need>,
     /// See [`Judge::peer_ahead`].
     pub(crate) peer_ahead: Option<PeerAhead>,
+    /// See [`Judge::peers_behind`].
+    pub(crate) peers_behind: Vec<PeerBehind>,
 }
 
 /// One look at some channels, which asks each of their groups once.
@@ -134,7 +136,7 @@ impl<'a> Round<'a> {
         let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
-        if let Some(found) = judge.look_at_peers(now, &evidence, requests) {
+        for found in judge.look_at_peers(now, &evidence, requests) {
             tracing::warn!(channel = %id, "{found}");
         }
         match &standing {
@@ -151,7 +153,8 @@ impl<'a> Round<'a> {
         }
         info.status = info::status(judge, &evidence, &standing);
         let (need, peer_ahead) = (judge.need().cloned(), judge.peer_ahead().cloned());
-        Some(Service { info, verdict, is_returning: judge.is_returning(now), need, peer_ahead })
+        let peers_behind = judge.peers_behind().to_vec();
+        Some(Service { info, verdict, is_returning: judge.is_returning(now), need, peer_ahead, peers_behind })
     }
 }
 

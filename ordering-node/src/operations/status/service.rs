@@ -43,7 +43,7 @@ pub(crate) struct PeerAheadReport {
 impl ServiceReport {
     pub(crate) const SECTION: &str = "service";
 
-    pub(super) fn of(Service { info, verdict, is_returning, need, peer_ahead }: &Service) -> Self {
+    pub(super) fn of(Service { info, verdict, is_returning, need, peer_ahead, .. }: &Service) -> Self {
         Self {
             channel: info.id.to_string(),
             state: verdict.state().to_owned(),

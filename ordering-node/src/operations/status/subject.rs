@@ -22,8 +22,8 @@ pub(crate) enum Subject {
     Channel(String),
     /// The BlockValidation policy of this channel.
     WeakPolicy(String),
-    /// Whether peers reach this node, in this channel or in all. A sound setup or a stranger can cause such a warning,
-    /// so nothing fails for it.
+    /// Whether peers reach this node and the blocks that they need, in this channel or in all. A sound setup or a
+    /// stranger can cause such a warning, so nothing fails for it.
     Reach(Option<String>),
     /// Ledgers that wait for the operator to delete them. They harm no channel, so no check fails for it.
     SetAside,
