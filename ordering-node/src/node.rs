@@ -90,6 +90,7 @@ impl Node {
         let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
+        Registrar::check_not_left_to_fabric(&config.data_dir)?;
         // That makes the name of a new folder durable.
         DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)

@@ -130,7 +130,9 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let spooled = first_group.join(format!("left-over/{:020}.left-over", 0));
     fs::write(&spooled, [&crc32c::crc32c(&backlog).to_be_bytes()[..], &backlog].concat()).unwrap();
     let said = export(&orderers, &[]).unwrap_err();
-    ["broken: TO DO: it was never taken over", "in no certified block yet"].iter().for_each(|what| says(&said, what));
+    for what in ["broken: TO DO: it was never taken over", "and keep it", "in no certified block yet"] {
+        says(&said, what);
+    }
     fs::remove_dir_all(broken).and_then(|()| fs::remove_file(spooled)).unwrap();
 
     let ledger = block_store::ledger::Ledger::open(&orderers.data(4).join("ledger").join(CHANNEL)).unwrap();
@@ -159,7 +161,70 @@ async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     says(&export(&orderers, &["--abandon-waiting"]).unwrap_err(), "a new export would be out of date");
     does_not_start(&mut orderers, 4, "this data folder would fork them").await;
     orderers.set(4..=4, "ORDERER_FILELEDGER_LOCATION", &to);
+    as_if_fabric_had_run(Path::new(&to));
     says(&orderers.command(4, &["rehearse"]).unwrap_err(), "it needs a new group");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nothing_of_ours_runs_on_a_fresh_export_and_the_return_can_still_be_called_off() {
+    let (mut orderers, to) = exported_after(1).await;
+    let (old, refusal) = (orderers.data(1), "is an export on which Fabric's orderer has not run");
+    let old_wal = orderers.environment(1)["ORDERER_CONSENSUS_WALDIR"].clone();
+    orderers.set(1..=1, "ORDERER_FILELEDGER_LOCATION", &to);
+    orderers.set(1..=1, "ORDERER_CONSENSUS_WALDIR", &format!("{to}/wal"));
+    // The second start would pass if the first had left `joined`.
+    for _ in 0..2 {
+        does_not_start(&mut orderers, 1, refusal).await;
+    }
+    let folder = orderers.file("recovery");
+    for command in [&["rehearse"][..], &["restore"][..], &["recover", "gather", "--folder", folder.as_str()][..]] {
+        says(&orderers.command(1, command).unwrap_err(), refusal);
+    }
+    orderers.set(1..=1, "ORDERER_FILELEDGER_LOCATION", old.to_str().unwrap());
+    orderers.set(1..=1, "ORDERER_CONSENSUS_WALDIR", &old_wal);
+    export_anyway(&orderers, &to).unwrap();
+
+    fs::rename(to, orderers.file("moved")).unwrap();
+    fs::remove_file(old.join("exported")).unwrap();
+    orderers.start_again(1).await;
+    orderers.wait_until_ready(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_on_which_fabric_has_run_is_taken_over_only_after_a_rehearsal() {
+    let mut orderers = prepare(|_, length| length).await;
+    let data = orderers.data(1);
+    fs::write(data.join("made-by-export"), "").unwrap();
+    as_if_fabric_had_run(&data);
+    does_not_start(&mut orderers, 1, "and no migration was rehearsed there").await;
+    orderers.command(1, &["rehearse"]).unwrap();
+    orderers.start_again(1).await;
+    // The manual allows that after the takeover.
+    orderers.kill(1);
+    for name in ["index", "rehearsal"] {
+        fs::remove_dir_all(data.join(name)).unwrap();
+    }
+    orderers.start_again(1).await;
+}
+
+fn as_if_fabric_had_run(location: &Path) {
+    fs::create_dir(location.join("index")).unwrap();
+    fs::write(location.join("index/CURRENT"), "MANIFEST-000000\n").unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_names_the_settings_for_fabric_and_the_logs_that_it_must_not_use() {
+    let (mut orderers, to) = exported_once().await;
+    let wal = orderers.file("old-wal");
+    let log = Path::new(&wal).join(CHANNEL);
+    fs::create_dir_all(&log).unwrap();
+    fs::write(log.join("1.wal"), "").unwrap();
+    orderers.set(1..=1, "ORDERER_CONSENSUS_WALDIR", &wal);
+    let said = export_anyway(&orderers, &to).unwrap();
+    says(&said, &format!("ORDERER_FILELEDGER_LOCATION={to}\n"));
+    says(&said, &format!("ORDERER_CONSENSUS_WALDIR={to}/wal\n"));
+    says(&said, &format!("ORDERER_CONSENSUS_SNAPDIR={to}/snapshots\n"));
+    says(&said, &format!("must not use the old write-ahead log {}", log.display()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,6 +238,7 @@ async fn no_step_of_a_recovery_works_on_an_exported_data_folder() {
     }
     says(&recover(&["--wait", "0"]).unwrap_err(), refusal);
     says(&orderers.command(1, &["restore"]).unwrap_err(), refusal);
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), refusal);
     assert!(!Path::new(&folder).exists());
 
     // The return is called off.

@@ -25,9 +25,10 @@ use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
+use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPORT};
 use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
-use crate::channels::registrar::stopped::{LoadedKeys, export_mark, lock_even_if_exported, say};
+use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
 use crate::config::Resolved;
 use crate::error_text::describe;
 use crate::node::folders;
@@ -113,11 +114,6 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to, &line) }
 }
 
-/// Has an export begun in this folder?
-pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
-    presence::exists(&dir.join(OURS)).unwrap_or(false)
-}
-
 /// Fabric's orderer may have gone on with any earlier export.
 fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()> {
     for earlier in export_mark::targets(data_dir)? {
@@ -142,8 +138,12 @@ fn claim_target(to: &Path) -> anyhow::Result<File> {
     let found = names(to)?;
     let has = |name: &str| found.iter().any(|it| it == name);
     ensure!(!has(INDEX) && !has(JOINED), "an orderer has used {}: name a new folder", to.display());
-    ensure!(found.is_empty() || has(OURS), "{} is neither empty nor an export: name a new folder", to.display());
-    let mark = fs::create_dir_all(to).and_then(|()| File::create(to.join(OURS)));
+    ensure!(
+        found.is_empty() || has(MADE_BY_EXPORT),
+        "{} is neither empty nor an export: name a new folder",
+        to.display()
+    );
+    let mark = fs::create_dir_all(to).and_then(|()| File::create(to.join(MADE_BY_EXPORT)));
     let mark = mark.with_context(|| format!("cannot write to {}", to.display()))?;
     match mark.try_lock() {
         Ok(()) => Ok(mark),
@@ -392,12 +392,8 @@ fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>)
     (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
 
-/// In the export: the chains until they are whole, and a file which says that they may be rewritten.
+/// In the export: the chains until they are whole.
 const UNFINISHED: &str = "chains.unfinished";
-const OURS: &str = "made-by-export";
-
-/// Fabric's orderer makes it at its first start.
-const INDEX: &str = "index";
 
 /// For a block that neither the ledger nor the archive can give.
 const REMEDY: &str =

@@ -40,12 +40,12 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
     let _watch = watch_command();
     let config = node.config();
     node.extras().choose_arithmetic();
+    export_mark::check_not_exported(&config.data_dir)?;
     let (location, found) = (config.data_dir.display(), stock::channels(&config.data_dir)?);
     ensure!(
         !found.is_empty(),
         "{location} holds no channel of Fabric's orderer: run this with its FileLedger.Location"
     );
-    export_mark::check_not_exported(&config.data_dir)?;
     ensure!(
         bytes_in(&config.data_dir.join(JOINED)) == 0,
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"

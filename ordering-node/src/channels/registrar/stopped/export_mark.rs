@@ -1,6 +1,6 @@
-//! The file in a node's data folder which says that its channels have gone to Fabric's orderer, and where.
+//! The files which say that a node's channels have gone to Fabric's orderer: one in its data folder, one in the export.
 //!
-//! It has a line with the absolute path of each export. It only grows, because the chains may go on in any of them.
+//! The first has a line with the absolute path of each export. It only grows, because the chains may go on in any of them.
 
 use std::fs::{self, File};
 use std::io::Write as _;
@@ -9,7 +9,9 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use replica_host::disk::presence;
 
-/// Refuses a data folder whose chains may have gone on elsewhere.
+use crate::channels::registrar::JOINED;
+
+/// Refuses a data folder whose chains may have gone on elsewhere, and an export that waits for Fabric's orderer.
 pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
     ensure!(
         !exists(data_dir)?,
@@ -19,7 +21,29 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
         targets(data_dir).unwrap_or_default().join(" and "),
         data_dir.join(EXPORTED).display()
     );
+    ensure!(
+        !is_untaken_export(data_dir) || is_filled(&data_dir.join(INDEX)),
+        "{} is an export on which Fabric's orderer has not run, and this program is not Fabric's: it would fork the \
+         chains. Once the export is complete, start Fabric's program `orderer` with these settings, or else call the \
+         return off (docs/return-to-fabric.md#call-the-return-off)",
+        data_dir.display()
+    );
     Ok(())
+}
+
+/// Has an export begun in this folder?
+pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
+    presence::exists(&dir.join(MADE_BY_EXPORT)).unwrap_or(false)
+}
+
+/// Is it an export that no node of this service has used? One that has lost only `joined` must get the remedy for that.
+pub(in crate::channels::registrar) fn is_untaken_export(dir: &Path) -> bool {
+    is_export(dir) && ![JOINED, "groups", "ledger"].iter().any(|name| is_filled(&dir.join(name)))
+}
+
+/// An empty volume shows no use. A folder that cannot be read may be another user's.
+fn is_filled(dir: &Path) -> bool {
+    !presence::names(dir).is_ok_and(|names| names.iter().all(presence::is_foreign))
 }
 
 /// A mark counts even if a crash has left it empty.
@@ -63,3 +87,9 @@ fn read(data_dir: &Path) -> anyhow::Result<String> {
 }
 
 const EXPORTED: &str = "exported";
+
+/// In an export. It says that the chains there may be rewritten until an orderer has used them.
+pub(in crate::channels::registrar) const MADE_BY_EXPORT: &str = "made-by-export";
+
+/// Fabric's orderer makes it at its first start.
+pub(in crate::channels::registrar) const INDEX: &str = "index";

@@ -16,8 +16,8 @@ use replica_host::disk::{OverlayDisk, presence};
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
-use crate::channels::registrar::migration::export::is_export;
 use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
+use crate::channels::registrar::stopped::export_mark::is_export;
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
 use crate::config::Resolved;
