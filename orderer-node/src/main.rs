@@ -107,9 +107,7 @@ fn main() -> ExitCode {
             let config = NodeBuilder::from_toml(&config.unwrap_or_default())?.config().clone();
             Ok((config.data_dir, config.journal_dir))
         }),
-        Command::Export { config, arguments } => {
-            with_node(&config, |node| migration::export(node.config(), node.extras(), &arguments))
-        }
+        Command::Export { config, arguments } => with_node(&config, |node| migration::export(node, &arguments)),
         Command::Running(command) => command.print(|| anyhow::bail!("name the status socket with --socket")),
     };
     match ended {

@@ -72,9 +72,7 @@ fn main() -> ExitCode {
         }
         Command::Restore(arguments) => load().and_then(|node| procedures::restore(node.config(), &arguments)),
         Command::Rehearse => load().and_then(|node| migration::rehearse(&node)),
-        Command::Export(arguments) => {
-            load().and_then(|node| migration::export(node.config(), node.extras(), &arguments))
-        }
+        Command::Export(arguments) => load().and_then(|node| migration::export(&node, &arguments)),
         Command::Verify(arguments) => verify::run(arguments, || {
             load().map(|node| (node.config().data_dir.clone(), node.config().journal_dir.clone()))
         }),

@@ -4,6 +4,7 @@
 //! and from then on this node does not start.
 
 use std::fs::{self, File, TryLockError};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
@@ -16,7 +17,6 @@ use channel_life::takeover;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
-use ordering_frontend::extras::Extras;
 use ordering_frontend::release::Stamp;
 use prost::Message as _;
 use replica_host::disk::presence;
@@ -29,10 +29,10 @@ use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPO
 use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
-use crate::config::Resolved;
+use crate::config::orderer_yaml::fabrics_logs;
 use crate::error_text::describe;
-use crate::node::folders;
 use crate::node::owned::{check_not_owned, check_not_owned_by_others};
+use crate::node::{NodeBuilder, folders};
 use crate::runtime::watch_command;
 
 /// What an operator asks for.
@@ -52,13 +52,14 @@ pub struct ExportArgs {
     abandon_waiting: bool,
 }
 
-/// Prints what is to do first, or else the end of each chain.
+/// Prints what is to do first, or else the end of each chain and the settings for Fabric's orderer.
 ///
 /// # Errors
 /// The folder is not ready for Fabric's orderer.
-pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> anyhow::Result<()> {
+pub fn export(node: &NodeBuilder, arguments: &ExportArgs) -> anyhow::Result<()> {
     let _watch = watch_command();
-    extras.choose_arithmetic();
+    let config = node.config();
+    node.extras().choose_arithmetic();
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
     let line = check_not_owned(&arguments.to, data_dir)
@@ -81,8 +82,13 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
     let (mut obstacles, mut chains) = (Obstacles::default(), Vec::new());
     for (id, dir) in fabric_ledger::chains(data_dir)? {
         if takeover::imports(store.marked(&id)?, false) && joins.joined.iter().all(|(joined, _)| *joined != id) {
-            obstacles
-                .add(&id, format!("it was never taken over, so the export would lack it: move {} away", dir.display()));
+            let what = format!(
+                "it was never taken over, so the export would lack it: move {} out of `{CHAINS}` and keep it, with its \
+                 write-ahead log and snapshots. It is this node's only copy \
+                 (docs/return-to-fabric.md#a-chain-that-was-never-taken-over)",
+                dir.display()
+            );
+            obstacles.add(&id, what);
         }
     }
     LoadedKeys::with(config, |loaded| {
@@ -111,7 +117,32 @@ pub fn export(config: &Resolved, extras: &Extras, arguments: &ExportArgs) -> any
         written.unwrap_or_else(|error| obstacles.add(chain.id, describe(&error)));
     }
     obstacles.check()?;
-    if arguments.ahead { Ok(()) } else { hand_over(data_dir, &arguments.to, &line) }
+    if !arguments.ahead {
+        hand_over(data_dir, &arguments.to, &line)?;
+        say_settings(&line, node.fabrics_wal(), &chains);
+    }
+    Ok(())
+}
+
+/// `to` is absolute. `old_wal` is `Consensus.WALDir`.
+fn say_settings(to: &str, old_wal: Option<&Path>, chains: &[Chain<'_>]) {
+    let logs = old_wal.map(fabrics_logs).unwrap_or_default();
+    for (id, log) in logs.iter().filter(|(id, _)| chains.iter().any(|chain| chain.id == *id)) {
+        let warning = format!(
+            "WARNING: Fabric's orderer must not use the old write-ahead log {} or its snapshots: other orderers could panic",
+            log.display()
+        );
+        say(id, warning);
+    }
+    let [wal, snapshots] = ["wal", "snapshots"].map(|name| Path::new(to).join(name));
+    // A closed output does not undo the export.
+    let _ = writeln!(
+        std::io::stdout(),
+        "When all nodes are exported, start Fabric's program, not this one, with all three settings:\n\
+         ORDERER_FILELEDGER_LOCATION={to}\nORDERER_CONSENSUS_WALDIR={}\nORDERER_CONSENSUS_SNAPDIR={}",
+        wal.display(),
+        snapshots.display()
+    );
 }
 
 /// Fabric's orderer may have gone on with any earlier export.
