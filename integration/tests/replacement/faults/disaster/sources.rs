@@ -273,6 +273,22 @@ async fn an_empty_node_keeps_the_longest_history_that_its_sources_have_and_warns
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_pruned_source_that_lacks_a_gathered_config_block_does_not_replace_the_chain() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let mut chain = chain_up_to(&orderers, 0);
+    chain.push(with_entry(&orderers, &chain[0], 3, (chain[0].entries()[0].clone(), 1)));
+    chain.push(with_entry(&orderers, &chain[1], 3, (orderers.user.transaction_of_size(10), 1)));
+    // It keeps blocks 0 and 4, so none of its blocks shows another hash.
+    let abandoned = pruned_source(&orderers, &chain_up_to(&orderers, 6), 5);
+
+    let sources = format!("{join} {} {abandoned}", archive_source(&orderers, &chain));
+    recovery.is_refused(&orderers, ("gather", 1, &sources), "two chains differ: block 1 is a config block here");
+    let ledger = Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
+    assert_eq!((ledger.first(), ledger.certified_height()), (0, 3));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_later_join_block_needs_a_whole_source_and_a_join_block_that_is_not_used_is_named() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("config.block")));

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
-use block_store::consenter_history::HistoryError;
+use block_store::consenter_history::{HistoryError, last_config};
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use block_store::verified_chain::VerifiedChain;
 use fabric_channel::ChannelConfig;
@@ -311,13 +311,7 @@ impl StoppedNode {
         ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
         let start = kept_below(chain, origin, first).await?;
         // The blocks that the ledger gives up may be of another chain.
-        for encoded in &start.blocks {
-            let block = Block::decode(encoded.clone())?;
-            let number = block.header.as_ref().map_or(0, |header| header.number);
-            if (1..to.certified_height()).contains(&number) {
-                compare(chain, to, &block, number)?;
-            }
-        }
+        check_continues(chain, to, &start)?;
         to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?;
         if is_own {
             chain.say(format!(
@@ -354,6 +348,33 @@ async fn kept_below(chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> 
         kept.push(vouched_for(chain, origin.block(number, number).await?)?)?;
     }
     kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })
+}
+
+/// A pruned origin keeps every config block, so the ledger's newest one must be among its blocks. That block cannot take
+/// the place of the join block in [`kept_below`], because no hash links it to the kept blocks before it.
+fn check_continues(chain: &Chain, ledger: &Ledger, start: &Start) -> anyhow::Result<()> {
+    let height = ledger.certified_height();
+    if height <= 1 {
+        return Ok(());
+    }
+    let mut kept = BTreeSet::new();
+    for encoded in &start.blocks {
+        let block = Block::decode(encoded.clone())?;
+        let number = block.header.as_ref().map_or(0, |header| header.number);
+        if (1..height).contains(&number) {
+            compare(chain, ledger, &block, number)?;
+        }
+        kept.insert(number);
+    }
+    let config = last_config(ledger, height - 1)?;
+    ensure!(
+        kept.contains(&config),
+        "two chains differ: block {config} is a config block here, and not there. Find out which chain the peers have. \
+         If it is this node's, leave that source out. Otherwise move {} away, keep it, and name only sources of their \
+         chain (docs/disaster-recovery.md#when-something-goes-wrong)",
+        chain.dir.display()
+    );
+    Ok(())
 }
 
 /// Like [`newest_config`], with what the genesis block vouches for in pruned origins that are not read yet.
