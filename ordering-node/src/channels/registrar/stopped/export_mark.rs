@@ -7,6 +7,7 @@ use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use block_store::fabric_ledger::CHAINS;
 use replica_host::disk::presence;
 
 use crate::channels::registrar::JOINED;
@@ -21,8 +22,10 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
         targets(data_dir).unwrap_or_default().join(" and "),
         data_dir.join(EXPORTED).display()
     );
+    // The mark outlives a second migration, after which the operator deletes the chains.
+    let has_chains = [CHAINS, UNFINISHED].iter().any(|name| is_filled(&data_dir.join(name)));
     ensure!(
-        !is_untaken_export(data_dir) || is_filled(&data_dir.join(INDEX)),
+        !has_chains || !is_untaken_export(data_dir) || is_filled(&data_dir.join(INDEX)),
         "{} is an export on which Fabric's orderer has not run, and this program is not Fabric's: it would fork the \
          chains. Once the export is complete, start Fabric's program `orderer` with these settings, or else call the \
          return off (docs/return-to-fabric.md#call-the-return-off)",
@@ -88,8 +91,32 @@ fn read(data_dir: &Path) -> anyhow::Result<String> {
 
 const EXPORTED: &str = "exported";
 
+/// Where an export has its chains until all are whole.
+const UNFINISHED: &str = "chains.unfinished";
+
 /// In an export. It says that the chains there may be rewritten until an orderer has used them.
 pub(in crate::channels::registrar) const MADE_BY_EXPORT: &str = "made-by-export";
 
 /// Fabric's orderer makes it at its first start.
 pub(in crate::channels::registrar) const INDEX: &str = "index";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_former_export_is_refused_only_while_it_holds_chains() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join(MADE_BY_EXPORT), "").unwrap();
+        check_not_exported(dir.path()).unwrap();
+        for name in ["chains", "chains.unfinished"] {
+            let chain = dir.path().join(name).join("channel");
+            fs::create_dir_all(&chain).unwrap();
+            let refusal = check_not_exported(dir.path()).unwrap_err().to_string();
+            assert!(refusal.contains("is an export on which Fabric's orderer has not run"), "{refusal}");
+            fs::remove_dir(chain).unwrap();
+            check_not_exported(dir.path()).unwrap();
+        }
+    }
+}
