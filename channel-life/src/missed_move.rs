@@ -6,8 +6,9 @@ use std::time::Duration;
 use fabric_channel::{BlockVerifier, ChannelConfig, Consenter, consenter_set};
 use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
-use mod_smart::{ReplicaId, View};
+use mod_smart::{ReplicaId, View, Voters};
 
+use crate::forks::{self, Chain};
 use crate::guard;
 use crate::serving::{Reason, Verdict};
 
@@ -19,13 +20,24 @@ pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
 }
 
-/// Whether a search that finds no move also compares the orderers' blocks with ours.
+/// Whether a search that fails or finds no move also compares the orderers' blocks with ours.
 ///
 /// A recovery may have given the number of one of our blocks to its own. Then no move follows our chain, and the others
 /// refuse the links that would carry their [samples](crate::forks).
 #[must_use]
 pub const fn compares_chains(verdict: &Verdict) -> bool {
     matches!(verdict.reason(), Some(Reason::NoQuorum | Reason::Forked))
+}
+
+/// Whether the members have another chain than `me`, if what they have `shown` decides that. Each shows its block with
+/// the number of our newest, or its own newest if it has fewer.
+#[must_use]
+pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
+    // Our address may lead to a forgotten frontend. Another genesis block is a wrong join, and no fork.
+    let others = || shown.iter().filter(|(member, theirs)| *member != me && theirs.number > 0);
+    let differing = others().filter(|(_, theirs)| forks::differing(chain, *theirs).is_some());
+    let differing: Voters = differing.map(|(member, _)| *member).collect();
+    Some(view.is_any_correct(differing))
 }
 
 /// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its

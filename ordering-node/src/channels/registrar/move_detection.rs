@@ -11,7 +11,6 @@
 //!
 //! If no move follows our chain because the others have another one, the node stays, and its verdict says so.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,7 +18,6 @@ use std::time::Duration;
 use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
-use channel_life::forks;
 use channel_life::life::Event;
 use channel_life::missed_move::{self, Searches, Showing, Shown, Testimony};
 use channel_life::notes::Mark;
@@ -30,14 +28,14 @@ use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt as _, StreamExt as _};
-use mod_smart::GroupId;
+use mod_smart::{GroupId, ReplicaId, View};
 use tokio::time::{Instant, timeout};
 
 use super::Inner;
 use super::join_block::group_of;
 use super::performer::Reporter;
 use super::serving::Headers;
-use super::sources::{Source, witnesses};
+use super::sources::Source;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
@@ -63,7 +61,6 @@ pub(super) async fn watch_for_move(
             continue;
         }
         match inner.has_ended(id, &channel, group).await {
-            Ok(false) if compares => is_contradicted.store(inner.is_contradicted(&channel).await, Ordering::Relaxed),
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!(channel = %id, %group, height = channel.ledger.height(),
@@ -74,6 +71,9 @@ pub(super) async fn watch_for_move(
                 tracing::warn!(channel = %id, error = describe(&error), "cannot look where the channel is ordered")
             }
         }
+        if compares && let Some(found) = inner.is_contradicted(&channel, group).await {
+            is_contradicted.store(found, Ordering::Relaxed);
+        }
     }
 }
 
@@ -83,22 +83,31 @@ impl Inner {
         missed_move::is_at_work(&self.judges.last_verdict(channel.served.id()), orders)
     }
 
-    /// Do orderers that include a correct one have other blocks than this node?
-    async fn is_contradicted(&self, channel: &JoinedChannel) -> bool {
+    /// Do the members have other blocks than this node? `None` if their answers leave that open.
+    async fn is_contradicted(&self, channel: &JoinedChannel, group: GroupId) -> Option<bool> {
         let (config, ledger) = (channel.served.config(), Arc::clone(&channel.ledger));
-        let (Some(tip), Ok(witnesses)) = (ledger.tip(), witnesses(&config)) else { return false };
-        let asked = self.puller.endpoints_and_consenters(&config).into_iter().map(|source| async move {
+        let tip = ledger.tip()?;
+        let (me, view, sources) = {
+            let hosted = self.hosting.find(group)?;
+            let host = &hosted.group.sessions;
+            // The configuration has the newest addresses, unless it is already that of the next group.
+            let configured = group_of(&config).ok().filter(|_| host.group.is_of(&config));
+            let members = configured.as_ref().unwrap_or(&host.group);
+            let of_member = |source: Source| {
+                let member = members.replica_of(missed_move::consenter_at(members.consenters(), source.name())?)?;
+                Some((member, source))
+            };
+            let sources: Vec<_> =
+                self.puller.endpoints_and_consenters(&config).into_iter().filter_map(of_member).collect();
+            (hosted.me, View::clone(&host.view), sources)
+        };
+        let asked = sources.into_iter().map(|(member, source)| async move {
             let theirs = timeout(BLOCK_TIMEOUT, newest_up_to(&source, tip.number)).await.ok()?.ok()?;
-            // Another genesis block is a wrong join, and no fork.
-            (theirs.number > 0).then(|| (source.name().to_owned(), theirs))
+            Some((member, theirs))
         });
-        let shown: Vec<(String, Tip)> = join_all(asked).await.into_iter().flatten().collect();
-        let comparing = spawn_blocking(move || {
-            let differing = shown.iter().filter(|(_, theirs)| forks::differing(&Headers(&ledger), *theirs).is_some());
-            let differing: BTreeSet<_> = differing.map(|(address, _)| address.as_str()).collect();
-            witnesses.include_correct(differing)
-        });
-        comparing.await.unwrap_or(false)
+        let shown: Vec<(ReplicaId, Tip)> = join_all(asked).await.into_iter().flatten().collect();
+        let comparing = spawn_blocking(move || missed_move::is_contradicted(&Headers(&ledger), me, &shown, &view));
+        comparing.await.ok()?
     }
 
     /// Do the orderers prove that the channel has other consenters now?
