@@ -31,13 +31,21 @@ pub const fn compares_chains(verdict: &Verdict) -> bool {
 
 /// Whether the members have another chain than `me`, if what they have `shown` decides that. Each shows its block with
 /// the number of our newest, or its own newest if it has fewer.
+///
+/// One member never shows a fork, even if `f` is 0: it may be the one that was left behind. Only a quorum takes a fork
+/// back, because fewer may have been left behind with us, and a shorter chain may end below the fork.
 #[must_use]
 pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
     // Our address may lead to a forgotten frontend. Another genesis block is a wrong join, and no fork.
     let others = || shown.iter().filter(|(member, theirs)| *member != me && theirs.number > 0);
     let differing = others().filter(|(_, theirs)| forks::differing(chain, *theirs).is_some());
     let differing: Voters = differing.map(|(member, _)| *member).collect();
-    Some(view.is_any_correct(differing))
+    let tip = chain.tip()?;
+    let agreeing = others().filter(|(_, theirs)| *theirs == tip).map(|(member, _)| *member).chain([me]).collect();
+    if view.is_quorum(agreeing) {
+        return Some(false);
+    }
+    (view.is_any_correct(differing) && differing.len() >= 2).then_some(true)
 }
 
 /// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its
@@ -166,6 +174,34 @@ mod tests {
         let heard = said.map(|(member, hash)| testimony.hear(member.map(ReplicaId), shown(hash, false), &view));
         assert_eq!(heard, [false, false, false, false, true]);
         assert!(Testimony::default().hear(None, shown(1, true), &view));
+    }
+
+    /// What member 0 of `n` finds with the chain `abc`, if members show these numbers and hashes.
+    fn found(n: usize, shown: &[(u16, u64, u8)]) -> Option<bool> {
+        let view = View::flat(mod_smart::GroupId([1; 32]), n).unwrap();
+        let shown: Vec<_> =
+            shown.iter().map(|&(id, number, hash)| (ReplicaId(id), Tip { number, header_hash: [hash; 32] })).collect();
+        is_contradicted(&&b"abc"[..], ReplicaId(0), &shown, &view)
+    }
+
+    #[test]
+    fn a_fork_takes_two_other_members_and_more_than_f_each_counted_once() {
+        let (own, first, second, third) = ((0, 2, b'C'), (1, 2, b'C'), (2, 1, b'B'), (3, 2, b'C'));
+        for n in 2..=4 {
+            assert_ne!(found(n, &[own, first, first]), Some(true), "{n}");
+        }
+        assert_eq!([3, 4].map(|n| found(n, &[first, second])), [Some(true); 2]);
+        assert_ne!(found(7, &[first, second]), Some(true));
+        assert_eq!(found(7, &[first, second, third]), Some(true));
+        assert_ne!(found(4, &[(1, 0, b'A'), (2, 0, b'A')]), Some(true));
+    }
+
+    #[test]
+    fn only_a_quorum_with_our_newest_block_takes_a_fork_back() {
+        assert_eq!(found(4, &[]), None);
+        assert_eq!(found(4, &[(1, 2, b'c'), (1, 2, b'c')]), None);
+        assert_eq!(found(4, &[(1, 1, b'b'), (2, 1, b'b'), (3, 1, b'b')]), None);
+        assert_eq!(found(4, &[(1, 2, b'c'), (2, 2, b'c'), (3, 2, b'C')]), Some(false));
     }
 
     #[test]

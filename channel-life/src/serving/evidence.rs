@@ -64,7 +64,7 @@ pub struct Consenter<'a> {
     pub is_starved: bool,
     /// Do the members keep ignoring the requests of the node's own frontend for the channel?
     pub is_blocked: bool,
-    /// Have orderers, a correct one among them, [shown](crate::missed_move::compares_chains) other blocks than those here?
+    /// Have enough members [shown](crate::missed_move::is_contradicted) other blocks than those here?
     pub is_contradicted: bool,
     /// Have storing or collecting its blocks ended?
     pub has_storage_failed: bool,

@@ -134,7 +134,7 @@ enum Entry {
         channel: Arc<JoinedChannel>,
         /// Did it enter with a chain of Fabric's orderers that the group had still to take up?
         awaits_takeover: bool,
-        /// Did the last search for a move find that the other orderers have another chain?
+        /// Has a search for a move found that the other members have another chain, and does that still stand?
         is_contradicted: Arc<AtomicBool>,
         /// Wait for the channel to move, and for the group to go on with one that was taken over.
         _tasks: Vec<AbortOnDropHandle<()>>,
