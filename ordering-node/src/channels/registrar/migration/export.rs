@@ -25,7 +25,7 @@ use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
-use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPORT};
+use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPORT, UNFINISHED};
 use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
@@ -422,9 +422,6 @@ impl<'a> Chain<'a> {
 fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>) {
     (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
-
-/// In the export: the chains until they are whole.
-const UNFINISHED: &str = "chains.unfinished";
 
 /// For a block that neither the ledger nor the archive can give.
 const REMEDY: &str =

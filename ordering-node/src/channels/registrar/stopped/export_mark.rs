@@ -92,7 +92,7 @@ fn read(data_dir: &Path) -> anyhow::Result<String> {
 const EXPORTED: &str = "exported";
 
 /// Where an export has its chains until all are whole.
-const UNFINISHED: &str = "chains.unfinished";
+pub(in crate::channels::registrar) const UNFINISHED: &str = "chains.unfinished";
 
 /// In an export. It says that the chains there may be rewritten until an orderer has used them.
 pub(in crate::channels::registrar) const MADE_BY_EXPORT: &str = "made-by-export";
