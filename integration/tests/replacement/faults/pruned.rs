@@ -4,7 +4,7 @@ use block_store::ledger::Ledger;
 use integration::crypto_folder::PEER_MSP_ID;
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
-use orderer_node::client::{DeliverClient, Seek};
+use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 
 use crate::orderers::{CHANNEL, Orderers, user_of};
 
@@ -34,14 +34,18 @@ async fn a_node_warns_of_a_peer_that_needs_pruned_blocks_until_it_has_them_and_o
     // Without node OUs, only the best effort tells a follower from a peer.
     let (peer, follower) = (user_of(&keys), user_of(&keys).best_effort());
     let connection = orderers.endpoint(1).connect().await.unwrap();
-    // The log would name block 3 if one of these counted.
-    let harmless = [(&peer, Seek::range(3, 3)), (&follower, Seek::from(3)), (&orderers.user, Seek::from(3))];
-    for (reader, seek) in harmless.into_iter().chain([(&peer, Seek::from(2)); 3]) {
+    let is_refused = async |reader: &EnvelopeFactory, seek: Seek| {
         let refusal = DeliverClient::open(&connection, reader, seek).await.unwrap().next().await.unwrap_err();
-        assert!(format!("{refusal:?}").contains("NOT_FOUND"), "{refusal:?}");
+        format!("{refusal:?}").contains("NOT_FOUND")
+    };
+    // The log would name block 3 if one of these counted.
+    for (reader, seek) in [(&peer, Seek::range(3, 3)), (&follower, Seek::from(3)), (&orderers.user, Seek::from(3))] {
+        assert!(is_refused(reader, seek).await);
     }
+    // The follower has the peer's name, so its request for a later block hides the refusals of the same look.
     let words = "asked for the blocks from 2 on, while the first block here is 6.";
-    orderers.wait_for_log(1, words).await;
+    let is_logged = async || Ok(is_refused(&peer, Seek::from(2)).await && orderers.said(1).contains(words));
+    wait_until("the peer that asks again and again is logged", is_logged).await.unwrap();
     orderers.wait_until_ready(1).await;
     orderers.wait_for_page(1, "/metrics", "ordering_warnings 0").await;
     let status = orderers.command(1, &["status"]).unwrap();
