@@ -59,6 +59,8 @@ pub struct ClientRoom {
     bytes: usize,
     _of_client: OwnedSemaphorePermit,
     _of_all: OwnedSemaphorePermit,
+    /// A job can outlast its session. If the share ended with that, the client's next one would get a new quota.
+    _share: Arc<Share>,
 }
 
 /// The session of a frontend, until a later one takes its place.
@@ -123,8 +125,8 @@ impl ClientWork {
         // Its own bound first, so that a client at its bound holds nothing of the shared one.
         let of_client = wait_for(&self.share.quota, CLIENT_BYTES_MAX).await?;
         let of_all = wait_for(&self.pool.clients.quota, CLIENTS_BYTES_MAX).await?;
-        let (pool, owner) = (self.pool.clone(), self.owner.clone());
-        Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all })
+        let (pool, owner, share) = (self.pool.clone(), self.owner.clone(), Arc::clone(&self.share));
+        Some(ClientRoom { pool, owner, bytes, _of_client: of_client, _of_all: of_all, _share: share })
     }
 
     /// Checks a message of this member. `None` if the job panicked. The caller bounds the bytes that wait.

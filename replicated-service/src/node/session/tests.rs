@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use replica_host::net::listener::FRONTEND_PLACES;
 use replica_host::work_pool::CLIENT_BYTES_MAX;
 use service_protocol::identity::{Caller, Peer};
@@ -116,6 +117,26 @@ async fn a_client_that_keeps_reconnecting_without_quota_leaves_no_more_sessions_
     }
     let sessions = || peers.iter().filter(|peer| host.peers.has(**peer)).count();
     until("the sessions without a place have ended", || sessions() <= places).await;
+    lone.node.stop().await;
+}
+
+#[tokio::test]
+async fn a_read_counts_against_its_key_until_the_service_takes_it_even_if_the_key_disconnects() {
+    let lone = Lone::start().await;
+    until("it serves", || lone.node.is_serving()).await;
+    let (host, closed) = (&lone.node.shared.host, lone.gate.lock().await);
+    host.execution.send(Job::Image(oneshot::channel().0));
+    let peer = Peer { caller: Caller([1; 32]), client: lone.user.public() };
+    let mut link = Link::dial(&lone.member, &lone.user, peer.caller).await.unwrap();
+    // The first status follows the read of the first ping.
+    link.ask(&ToMember::Ping { membership: 0, awaited: Some(1) }).await.unwrap();
+    drop(link);
+    until("its session has ended", || !host.peers.has(peer)).await;
+
+    let work = host.client_pool.client(lone.user.0.identity.spki().unwrap());
+    assert!(work.room(CLIENT_BYTES_MAX).now_or_never().is_none(), "its next connection gets a whole new quota");
+    drop(closed);
+    assert!(timeout(Duration::from_secs(60), work.room(CLIENT_BYTES_MAX)).await.unwrap().is_some());
     lone.node.stop().await;
 }
 
