@@ -179,7 +179,7 @@ async fn a_damaged_newest_block_does_not_hide_that_a_source_has_another_chain() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_source_whose_end_is_destroyed_is_named_until_another_one_has_more() {
+async fn a_source_whose_end_is_destroyed_is_named_even_if_another_one_has_more() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
     let (whole, cut, chain) = (orderers.file("whole"), orderers.file("cut"), chain_up_to(&orderers, 4));
@@ -189,6 +189,19 @@ async fn a_source_whose_end_is_destroyed_is_named_until_another_one_has_more() {
     let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {cut}"));
     assert!(said.contains("is damaged at its end, and may have had blocks from 4 on"), "{said}");
     let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {cut} --ledgers {whole}"));
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+    assert!(said.contains("is damaged at its end, and may have had blocks from 5 on"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_torn_tail_of_a_source_is_no_damage() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let (torn, chain) = (orderers.file("torn"), chain_up_to(&orderers, 4));
+    drop(write_ledger(&torn, &chain, Ledger::sync));
+    let segment = format!("{torn}/{CHANNEL}/blocks-000000.seg");
+    fs::write(&segment, [fs::read(&segment).unwrap(), vec![1; 200]].concat()).unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {torn}"));
     assert!(said.contains("the certified chain ends with block 4"), "{said}");
     assert!(!said.contains("is damaged at its end"), "{said}");
 }

@@ -459,9 +459,10 @@ fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
     }
 }
 
-/// It is no refusal, because the damage may have cost no block, or one that nobody else has.
+/// No other source's height shows where this one ended. It is no refusal, because the damage may have cost no block, or
+/// one that nobody else has.
 fn warn_of_lost_end(chain: &Chain, name: &str, source: &Ledger) {
-    if let Some(height) = source.cut_at().filter(|height| *height >= chain.ledger.certified_height()) {
+    if let Some(height) = source.cut_at().map(|height| height.max(chain.ledger.certified_height())) {
         chain.say(format!(
             "WARNING: {name} is damaged at its end, and may have had blocks from {height} on. Name every source that \
              may have them"
