@@ -286,6 +286,52 @@ async fn an_empty_node_keeps_the_longest_history_that_its_sources_have_and_warns
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_gather_that_has_failed_before_it_skipped_a_gap_is_repeated_with_the_same_archive() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 6);
+    recovery.take(&orderers, "gather", 1, &format!("{join} {}", pruned_source(&orderers, &chain, 5)));
+    let (archive, down) = (archive_source(&orderers, &chain[..3]), format!("--orderer {}", orderers.address(4)));
+    recovery.is_refused(&orderers, ("gather", 2, &format!("{join} {archive} {down}")), "has height 3");
+    let said = recovery.take(&orderers, "gather", 2, &archive);
+    assert!(said.contains("this node has height 3") && said.contains("now begins at block 5"), "{said}");
+    assert!(said.contains("the certified chain ends with block 6"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_is_told_to_give_the_genesis_block_skips_the_gap_with_it() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, chain) = (Recovery::new(&orderers, "recovery"), chain_up_to(&orderers, 6));
+    let mut later = chain[0].clone();
+    later.header.as_mut().unwrap().number = 4;
+    later.metadata = Some(block_metadata(4, ordered_by(1), Vec::new()));
+    fs::write(orderers.file("later.block"), later.encode_to_vec()).unwrap();
+    let sources = format!("{} {}", pruned_source(&orderers, &chain, 5), archive_source(&orderers, &chain[..3]));
+    let [later, genesis] = ["later.block", "genesis.block"].map(|name| joining(orderers.file(name)) + &sources);
+    recovery.is_refused(&orderers, ("gather", 1, &later), "give the genesis block with --join");
+    fs::remove_file(orderers.data(1).join(format!("joined/{CHANNEL}.block"))).unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &genesis);
+    assert!(said.contains("the certified chain ends with block 6"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_skips_no_gap_while_it_has_a_block_that_no_named_source_has() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 6);
+    let (pruned, archive) = (pruned_source(&orderers, &chain, 5), archive_source(&orderers, &chain[..4]));
+    // The folder has all of the node's blocks from now on, which is not enough.
+    recovery.take(&orderers, "gather", 1, &format!("{join} {archive}"));
+    let unsigned = Block { metadata: None, ..chain[2].clone() };
+    fs::write(format!("{}/{CHANNEL}/2.block", orderers.file("below-4")), unsigned.encode_to_vec()).unwrap();
+    for other in [String::new(), archive_source(&orderers, &chain[..3]), archive] {
+        recovery.is_refused(&orderers, ("gather", 1, &format!("{pruned} {other}")), "it lacks block 4");
+    }
+    let ledger = Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
+    assert_eq!((ledger.first(), ledger.certified_height()), (0, 4));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_pruned_source_that_lacks_a_gathered_config_block_does_not_replace_the_chain() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));

@@ -79,13 +79,10 @@ impl StoppedNode {
         for dir in folders_of(chain, &self.request.ledgers) {
             ledgers.push((dir.display().to_string(), open_named_ledger(&dir)?));
         }
-        let mut origins: Vec<_> = ledgers.iter().map(|(name, it)| (name.clone(), BlockReader::Ledger(it))).collect();
-        for dir in folders_of(chain, &self.request.blocks) {
-            origins.push((dir.display().to_string(), BlockReader::files(&dir)?));
-        }
-        let mut behind_gaps = self.read_each(chain, origins).await?;
+        let archives = folders_of(chain, &self.request.blocks);
+        let mut behind_gaps = self.read_each(chain, readers_of(&ledgers, &archives)?).await?;
         // The blocks so far may name further TLS authorities.
-        let config = if was_empty { newest_config_with(chain, &mut behind_gaps).await? } else { newest_config(chain)? };
+        let config = newest_config_with(chain, &mut behind_gaps).await?;
         let (sources, mut origins) = (self.named_servers(&config), Vec::new());
         for source in &sources {
             if lacks_channel(source).await {
@@ -96,9 +93,16 @@ impl StoppedNode {
         }
         origins.extend(behind_gaps.into_iter().map(|(origin, _)| origin));
         let mut behind_gaps = self.read_each(chain, origins).await?;
-        // Then the sources still have all that the ledger loses. Blocks that it has set aside may yet fill the gap.
-        if was_empty && (is_empty(&chain.ledger) || chain.ledger.newest_set_aside().is_none()) {
-            behind_gaps = self.skip_gaps(chain, behind_gaps).await?;
+        // Blocks that the ledger has set aside may yet fill the gap.
+        let may_fill = !is_empty(&chain.ledger) && chain.ledger.newest_set_aside().is_some();
+        if !may_fill && lowest_pruned(&behind_gaps).is_some() {
+            // Not the folder: it is not kept, and may have the blocks from this very ledger.
+            let mut named: Vec<_> = readers_of(&ledgers[1..], &archives)?.into_iter().map(|(_, it)| it).collect();
+            named.extend(sources.iter().map(|source| BlockReader::Deliver(source, None)));
+            // The sources must have all that the ledger loses. An empty one has just taken it from them.
+            if was_empty || have_every_block(chain, &mut named).await {
+                behind_gaps = self.skip_gaps(chain, behind_gaps).await?;
+            }
         }
         let gap = behind_gaps.into_iter().next().map(|(_, gap)| gap);
         for (name, ledger) in &ledgers {
@@ -328,6 +332,39 @@ impl StoppedNode {
 /// It has at most a genesis block.
 fn is_empty(ledger: &Ledger) -> bool {
     ledger.height() <= 1
+}
+
+fn readers_of<'a>(ledgers: &'a [(String, Ledger)], archives: &[PathBuf]) -> anyhow::Result<Vec<NamedReader<'a>>> {
+    let mut readers: Vec<_> = ledgers.iter().map(|(name, it)| (name.clone(), BlockReader::Ledger(it))).collect();
+    for dir in archives {
+        readers.push((dir.display().to_string(), BlockReader::files(dir)?));
+    }
+    Ok(readers)
+}
+
+/// Could these origins together fill the ledger again? A block that cannot be read or verified counts as absent.
+async fn have_every_block(chain: &Chain, origins: &mut [BlockReader<'_>]) -> bool {
+    let (ledger, height) = (&chain.ledger, chain.ledger.height());
+    let Ok(mut verified) = VerifiedChain::below(ledger, ledger.first().max(1)) else { return false };
+    while verified.next() < height {
+        let from = verified.next();
+        for origin in &mut *origins {
+            let Ok(Some(newest)) = origin.newest().await else { continue };
+            let last = newest.min(height - 1);
+            for number in verified.next()..=last {
+                let Ok(block) = origin.block(number, last).await else { break };
+                let Ok(block) = verified.verify(chain.id(), &block) else { break };
+                if ledger.header_hash(number).ok().flatten() != Some(block.hash()) {
+                    break;
+                }
+                verified.advance(block);
+            }
+        }
+        if verified.next() == from {
+            return false;
+        }
+    }
+    true
 }
 
 /// The first block of the pruned origin that has failed so.
