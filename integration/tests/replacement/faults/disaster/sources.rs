@@ -167,6 +167,34 @@ async fn a_source_may_have_lost_any_block_that_another_one_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_archive_file_may_be_damaged_in_any_part_if_another_source_has_the_block() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 5);
+    let other_data = Block { data: chain[1].data.clone(), ..chain[2].clone() };
+    let other_signatures = Block { metadata: chain[1].metadata.clone(), ..chain[3].clone() };
+    // Each archive ends with its damaged file, which is read both to copy it and to compare it.
+    let mut damaged = Vec::new();
+    for (number, bytes) in [
+        (1, Some(Vec::new())),
+        (2, Some(other_data.encode_to_vec())),
+        (3, Some(other_signatures.encode_to_vec())),
+        (4, None),
+    ] {
+        damaged.push(archive_source(&orderers, &chain[..=number]));
+        let file = format!("{}/{CHANNEL}/{number}.block", orderers.file(&format!("below-{}", number + 1)));
+        fs::remove_file(&file).unwrap();
+        // A folder stands for a file that the disk cannot read.
+        bytes.map_or_else(|| fs::create_dir(&file), |bytes| fs::write(&file, bytes)).unwrap();
+        let alone = format!("{join} {}", damaged[number - 1]);
+        recovery.is_refused(&orderers, ("gather", 1, &alone), &format!("its block {number} is damaged"));
+    }
+    let sources = format!("{join} {} {}", damaged.join(" "), archive_source(&orderers, &chain));
+    let said = recovery.take(&orderers, "gather", 2, &sources);
+    assert!(said.contains("the certified chain ends with block 5"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_newest_block_does_not_hide_that_a_source_has_another_chain() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));

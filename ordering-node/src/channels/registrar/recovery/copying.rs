@@ -287,8 +287,7 @@ impl StoppedNode {
             let number = verified.next();
             let block = vouched_for(chain, origin.block(number, newest).await?)?;
             check_link(&verified, &block)?;
-            let block =
-                verified.verify_trusted(chain.id(), &block).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+            let block = verified.verify_trusted(chain.id(), &block).map_err(|why| origin.rejection(number, &why))?;
             let own = ledger.read(number)?.map(|own| own.header.hash());
             let own = own.or((number == chain.join.number).then_some(chain.join.header_hash));
             if let Some(own) = own.filter(|own| *own != block.hash()) {

@@ -107,13 +107,23 @@ impl BlockReader<'_> {
             },
             Self::Files(files) => {
                 let path = files.get(&number).ok_or(Unreadable::Absent(number))?;
-                Block::decode(read_file(path)?).context(Unreadable::Damaged(number))?
+                match read_block(path) {
+                    // It would hit every file, and the archive would pass without being compared.
+                    Err(error) if is_denied(&error) => return Err(error),
+                    read => read.context(Unreadable::Damaged(number))?,
+                }
             }
         };
         if let Some(metadata) = &mut block.metadata {
             metadata.metadata.iter_mut().skip(Slot::LastConfig as usize + 1).for_each(|slot| *slot = Bytes::new());
         }
         Ok(block)
+    }
+
+    /// The error for a block that fails verification. A file has no checksum, so only that shows some of its damage.
+    pub(super) fn rejection(&self, number: u64, why: &str) -> anyhow::Error {
+        let error = anyhow::anyhow!("block {number}: {why}");
+        if matches!(self, Self::Files(_)) { error.context(Unreadable::Damaged(number)) } else { error }
     }
 
     /// The last block up to `newest` that is not [`Unreadable`], with its number.
@@ -126,6 +136,18 @@ impl BlockReader<'_> {
         }
         Ok(None)
     }
+}
+
+/// An empty file decodes too, and so does one whose entries have changed.
+fn read_block(path: &Path) -> anyhow::Result<Block> {
+    let block = Block::decode(read_file(path)?)?;
+    let header = block.header.as_ref().context("it has no header")?;
+    ensure!(header.fits_trusted(block.entries()), "its data hash is not that of its data");
+    Ok(block)
+}
+
+fn is_denied(error: &anyhow::Error) -> bool {
+    error.downcast_ref::<std::io::Error>().is_some_and(|error| error.kind() == ErrorKind::PermissionDenied)
 }
 
 /// Opens a ledger that the operator has named. It may be the last copy, so repairs stay in memory.
