@@ -32,8 +32,9 @@ pub const fn compares_chains(verdict: &Verdict) -> bool {
 /// Whether the members have another chain than `me`, if what they have `shown` decides that. Each shows its block with
 /// the number of our newest, or its own newest if it has fewer.
 ///
-/// One member never shows a fork, even if `f` is 0: it may be the one that was left behind. Only a quorum takes a fork
-/// back, because fewer may have been left behind with us, and a shorter chain may end below the fork.
+/// Members without which there is still a quorum show no fork, and one alone never does: they may be the ones that were
+/// left behind. Only a quorum takes a fork back, because fewer may have been left behind with us, and a shorter chain
+/// may end below the fork.
 #[must_use]
 pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
     // Our address may lead to a forgotten frontend. Another genesis block is a wrong join, and no fork.
@@ -45,7 +46,8 @@ pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, T
     if view.is_quorum(agreeing) {
         return Some(false);
     }
-    (view.is_any_correct(differing) && differing.len() >= 2).then_some(true)
+    let rest = view.replicas().filter(|member| !differing.contains(*member)).collect();
+    (!view.is_quorum(rest) && differing.len() >= 2).then_some(true)
 }
 
 /// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its
@@ -194,6 +196,15 @@ mod tests {
         assert_ne!(found(7, &[first, second]), Some(true));
         assert_eq!(found(7, &[first, second, third]), Some(true));
         assert_ne!(found(4, &[(1, 0, b'A'), (2, 0, b'A')]), Some(true));
+    }
+
+    #[test]
+    fn as_many_members_as_a_recovery_may_leave_behind_show_no_fork_to_the_others() {
+        let differing = |count: u16| (1..=count).map(|id| (id, 2, b'C')).collect::<Vec<_>>();
+        for (n, left_behind) in [(4, 1), (6, 2), (7, 2), (9, 3), (12, 4)] {
+            assert_eq!(found(n, &differing(left_behind)), None, "{n}");
+            assert_eq!(found(n, &differing(left_behind + 1)), Some(true), "{n}");
+        }
     }
 
     #[test]
