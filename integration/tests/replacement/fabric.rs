@@ -3,6 +3,7 @@
 mod block_validation;
 mod consenters;
 mod frontends;
+mod left_to_fabric;
 mod metrics;
 mod migration;
 mod new_network;

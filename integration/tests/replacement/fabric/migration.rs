@@ -190,24 +190,7 @@ async fn nothing_of_ours_runs_on_a_fresh_export_and_the_return_can_still_be_call
     orderers.wait_until_ready(1).await;
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn an_export_on_which_fabric_has_run_is_taken_over_only_after_a_rehearsal() {
-    let mut orderers = prepare(|_, length| length).await;
-    let data = orderers.data(1);
-    fs::write(data.join("made-by-export"), "").unwrap();
-    as_if_fabric_had_run(&data);
-    does_not_start(&mut orderers, 1, "and no migration was rehearsed there").await;
-    orderers.command(1, &["rehearse"]).unwrap();
-    orderers.start_again(1).await;
-    // The manual allows that after the takeover.
-    orderers.kill(1);
-    for name in ["index", "rehearsal"] {
-        fs::remove_dir_all(data.join(name)).unwrap();
-    }
-    orderers.start_again(1).await;
-}
-
-fn as_if_fabric_had_run(location: &Path) {
+pub fn as_if_fabric_had_run(location: &Path) {
     fs::create_dir(location.join("index")).unwrap();
     fs::write(location.join("index/CURRENT"), "MANIFEST-000000\n").unwrap();
 }
@@ -545,7 +528,7 @@ async fn exported_once() -> (Orderers, String) {
 }
 
 /// The same with so many blocks after the first.
-async fn exported_after(blocks: usize) -> (Orderers, String) {
+pub async fn exported_after(blocks: usize) -> (Orderers, String) {
     exported_among(&[1], blocks).await
 }
 
@@ -650,13 +633,13 @@ async fn marks_become_portable_only_at_level_5() {
     says(&format!("{refused:#}"), "the first portable mark of a channel needs level 5");
 }
 
-async fn does_not_start(orderers: &mut Orderers, id: u16, why: &str) {
+pub async fn does_not_start(orderers: &mut Orderers, id: u16, why: &str) {
     orderers.launch(id, std::process::Command::new(binary::orderer().unwrap()));
     assert_eq!(orderers.wait_for_end(id).await.code(), Some(1));
     says(&orderers.said(id), why);
 }
 
 #[track_caller]
-fn says(said: &str, what: &str) {
+pub fn says(said: &str, what: &str) {
     assert!(said.contains(what), "{said}");
 }

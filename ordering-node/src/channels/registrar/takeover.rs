@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use block_store::consenter_history::config_of;
 use block_store::ledger::Tip;
 use bytes::Bytes;
@@ -24,13 +24,12 @@ use fabric_channel::consenter_set;
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::GroupId;
-use replica_host::disk::presence;
 use tokio::time::{sleep, timeout};
 
 use super::life_lock::Work;
 use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
-use super::stopped::export_mark;
+use super::stopped::export_mark::{self, FirstUse};
 use super::store::StoredJoins;
 use super::{Inner, Registrar};
 use crate::channels::catch_up::TipAnswers;
@@ -40,20 +39,11 @@ use crate::execution::joined::JoinedChannel;
 use crate::tasks::{aside, spawn_blocking};
 
 impl Registrar {
-    /// Refuses a data folder that was exported, or an export that is not meant to be migrated again. Fabric's program has
-    /// the same name and settings as ours, so a start alone does not show that. Call it before `joined` is made.
+    /// Refuses a data folder that was exported, or an export that is not ready to be migrated again. Call it before `joined`
+    /// is made.
     pub(crate) fn check_not_left_to_fabric(data_dir: &Path) -> anyhow::Result<()> {
         export_mark::check_not_exported(data_dir)?;
-        if export_mark::is_untaken_export(data_dir) && !presence::exists(&data_dir.join(stock::REHEARSAL))? {
-            ensure!(
-                stock::channels(data_dir)?.is_empty(),
-                "Fabric's orderer has run on the export {}, and no migration was rehearsed there. This program is not \
-                 Fabric's, and could fork the chains: start Fabric's program `orderer`. To migrate again, first run \
-                 `orderer rehearse` and do what it says (docs/return-to-fabric.md#migrate-again)",
-                data_dir.display()
-            );
-        }
-        Ok(())
+        export_mark::check_first_use(data_dir, FirstUse::Start)
     }
 }
 
@@ -63,6 +53,9 @@ impl Inner {
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
         let (began, mut failed) = (Instant::now(), Vec::new());
         export_mark::check_not_exported(&self.data_dir)?;
+        if let Err(error) = export_mark::forget_passed(&self.data_dir) {
+            tracing::warn!(error = describe(&error), "after a rollback, this node would start without a new rehearsal");
+        }
         for (id, found) in stock::channels(&self.data_dir)? {
             let (is_joined, mark) = (joins.joined.iter().any(|(joined, _)| *joined == id), self.store.marked(&id)?);
             if let (Some(Mark::Open(last)), Found::Chain(dir)) = (mark, &found) {

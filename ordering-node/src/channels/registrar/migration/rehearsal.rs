@@ -41,6 +41,7 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
     let config = node.config();
     node.extras().choose_arithmetic();
     export_mark::check_not_exported(&config.data_dir)?;
+    export_mark::forget_passed(&config.data_dir)?;
     let (location, found) = (config.data_dir.display(), stock::channels(&config.data_dir)?);
     ensure!(
         !found.is_empty(),
@@ -71,7 +72,8 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
         }
         read.iter().try_for_each(|(config, group)| rehearsal.judge(config, group))?;
         rehearsal.obstacles.check()
-    })
+    })?;
+    export_mark::note_passed(&config.data_dir, found.keys())
 }
 
 /// The groups of earlier takeovers that were rolled back. No block shows that they have begun.

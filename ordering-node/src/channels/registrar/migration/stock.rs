@@ -28,6 +28,13 @@ pub enum Found {
     Join(PathBuf),
 }
 
+impl Found {
+    pub fn path(&self) -> &Path {
+        let (Self::Chain(path) | Self::Join(path)) = self;
+        path
+    }
+}
+
 pub fn channels(location: &Path) -> anyhow::Result<BTreeMap<ChannelId, Found>> {
     let mut all: BTreeMap<_, _> = chains(location)?.into_iter().map(|(id, dir)| (id, Found::Chain(dir))).collect();
     for (id, file) in pending_joins(location)? {

@@ -26,8 +26,10 @@ use replica_host::disk::DirDisk;
 use self::files::{Backup, Groups};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::{JoinBlock, group_of};
+use crate::channels::registrar::migration::stock;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
+use crate::channels::registrar::stopped::export_mark::{FirstUse, check_first_use};
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{
     LoadedKeys, check_not_running, is_busy, is_left_to_start, lock, lock_if_used, read_join_block, running, say,
@@ -118,6 +120,20 @@ impl RestoreArgs {
         }
     }
 
+    /// Without its notes, the node takes over each chain of Fabric's orderer whose channel is not restored.
+    fn check_fabrics_chains(&self, config: &Resolved, restored: &[&ChannelId]) -> anyhow::Result<()> {
+        for id in &self.leave_out {
+            if let Some(found) = stock::channels(&config.data_dir)?.get(id) {
+                bail!(
+                    "the node would take channel {id} over from Fabric's orderer, and could fork it: move {} out of the data \
+                     folder and keep it",
+                    found.path().display()
+                );
+            }
+        }
+        check_first_use(&config.data_dir, FirstUse::Restore(restored))
+    }
+
     async fn prepare(
         &self,
         (config, keys, store): (&Resolved, &LoadedKeys, Option<JoinStore>),
@@ -164,6 +180,9 @@ impl RestoreArgs {
             !channels.is_empty(),
             "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
         );
+        if store.is_none() {
+            self.check_fabrics_chains(config, &channels.keys().collect::<Vec<_>>())?;
+        }
         let has_journals = !groups.is_empty();
         let checks = channels.iter().map(async |(id, channel)| {
             check_channel(channel, are_newest.contains(id), has_journals, config, keys)

@@ -38,6 +38,7 @@ use self::naming::ConsenterName;
 pub(crate) use self::running::{recovered_channels, routes};
 use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;
+use super::stopped::export_mark::{FirstUse, check_first_use};
 pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
 pub(crate) use super::stopped::owner::AsOwner;
@@ -133,6 +134,7 @@ impl StoppedNode {
     pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
         check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
         let locked = lock_if_used(&config.data_dir)?;
+        check_first_use(&config.data_dir, FirstUse::Recovery)?;
         folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
         let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;
         if let Some(channel) = joins.removing.first() {

@@ -1,16 +1,30 @@
 //! The files which say that a node's channels have gone to Fabric's orderer: one in its data folder, one in the export.
 //!
 //! The first has a line with the absolute path of each export. It only grows, because the chains may go on in any of them.
+//! A third, which a rehearsal leaves in the export, lets a start take the chains back.
 
 use std::fs::{self, File};
 use std::io::Write as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use block_store::fabric_ledger::CHAINS;
+use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 
 use crate::channels::registrar::JOINED;
+use crate::channels::registrar::migration::stock::{self, REHEARSAL};
+
+/// What is about to make `joined`, after which an export is a data folder like any other.
+#[derive(Clone, Copy)]
+pub(in crate::channels::registrar) enum FirstUse<'a> {
+    /// It takes Fabric's chains over, which is safe for those that a rehearsal has passed.
+    Start,
+    /// Of these channels. A consenter returns only beside a quorum of this service, which has Fabric's blocks.
+    Restore(&'a [&'a ChannelId]),
+    /// It reads none of Fabric's blocks, and would sign others in their place.
+    Recovery,
+}
 
 /// Refuses a data folder whose chains may have gone on elsewhere, and an export that waits for Fabric's orderer.
 pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> anyhow::Result<()> {
@@ -34,13 +48,75 @@ pub(in crate::channels::registrar) fn check_not_exported(data_dir: &Path) -> any
     Ok(())
 }
 
+/// Refuses an export that holds a channel of Fabric's orderer which this use could fork. Fabric's program has the same name
+/// and settings as ours, so a command alone does not show that a second migration is meant.
+pub(in crate::channels::registrar) fn check_first_use(data_dir: &Path, first_use: FirstUse<'_>) -> anyhow::Result<()> {
+    if !is_untaken_export(data_dir) {
+        return Ok(());
+    }
+    let mut left = stock::channels(data_dir)?;
+    let remedy = match first_use {
+        FirstUse::Start => {
+            let passed = read(&passed_file(data_dir))?;
+            left.retain(|id, _| passed.lines().all(|line| line != id.as_str()));
+            "Move a chain that cannot be mended out of the data folder, and keep it. If the other nodes have migrated again \
+             already, run `orderer restore` with --join instead"
+        }
+        FirstUse::Restore(restored) => {
+            left.retain(|id, _| !restored.contains(&id));
+            "If the other nodes have migrated again already, give the newest config block of each such channel with \
+             --join, or move what is named here out of the data folder and keep it"
+        }
+        FirstUse::Recovery => {
+            "Only if this service has ordered those channels since Fabric's orderers stopped, move what is named here out \
+             of the data folder, keep it, and repeat this command"
+        }
+    };
+    let places: Vec<_> = left.values().map(|found| found.path().display().to_string()).collect();
+    ensure!(
+        places.is_empty(),
+        "Fabric's orderer has run on the export {}, and this program is not Fabric's: it could fork {}. Start Fabric's \
+         program `orderer`. To migrate again, repeat `orderer rehearse` until it has no line TO DO, and then start this \
+         node. {remedy} (docs/return-to-fabric.md#migrate-again)",
+        data_dir.display(),
+        places.join(" and ")
+    );
+    Ok(())
+}
+
+/// Lets a start take these channels over, if the folder is an export. A crash costs at most another rehearsal.
+pub(in crate::channels::registrar) fn note_passed<'a>(
+    data_dir: &Path,
+    channels: impl Iterator<Item = &'a ChannelId>,
+) -> anyhow::Result<()> {
+    if !is_export(data_dir) {
+        return Ok(());
+    }
+    let (file, names) = (passed_file(data_dir), channels.map(ChannelId::as_str).collect::<Vec<_>>());
+    let written = fs::create_dir_all(data_dir.join(REHEARSAL)).and_then(|()| fs::write(&file, names.join("\n")));
+    written.with_context(|| format!("cannot write {}", file.display()))
+}
+
+/// The verdict of a rehearsal holds until the next one begins, or a takeover does.
+pub(in crate::channels::registrar) fn forget_passed(data_dir: &Path) -> anyhow::Result<()> {
+    let file = passed_file(data_dir);
+    if is_export(data_dir) && presence::exists(&file)? {
+        fs::remove_file(&file).with_context(|| format!("cannot delete {}", file.display()))?;
+    }
+    Ok(())
+}
+
+fn passed_file(data_dir: &Path) -> PathBuf {
+    data_dir.join(REHEARSAL).join("passed")
+}
+
 /// Has an export begun in this folder?
 pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
     presence::exists(&dir.join(MADE_BY_EXPORT)).unwrap_or(false)
 }
 
 /// Is it an export that no node of this service has used? One that has lost only `joined` must get the remedy for that.
-pub(in crate::channels::registrar) fn is_untaken_export(dir: &Path) -> bool {
+fn is_untaken_export(dir: &Path) -> bool {
     is_export(dir) && ![JOINED, "groups", "ledger"].iter().any(|name| is_filled(&dir.join(name)))
 }
 
@@ -56,7 +132,7 @@ pub(in crate::channels::registrar) fn exists(data_dir: &Path) -> anyhow::Result<
 
 /// The folders of all exports, the oldest first.
 pub(in crate::channels::registrar) fn targets(data_dir: &Path) -> anyhow::Result<Vec<String>> {
-    Ok(read(data_dir)?.split('\n').filter(|line| !line.is_empty()).map(str::to_owned).collect())
+    Ok(read(&data_dir.join(EXPORTED))?.split('\n').filter(|line| !line.is_empty()).map(str::to_owned).collect())
 }
 
 /// How the mark names this folder. Refuses one that could not be found again by its line.
@@ -68,7 +144,8 @@ pub(in crate::channels::registrar) fn line_for(to: &Path) -> anyhow::Result<Stri
 
 /// Adds what [`line_for`] gave. It appends, so that a crash costs no earlier line. The caller syncs the data folder.
 pub(in crate::channels::registrar) fn add(data_dir: &Path, line: &str) -> anyhow::Result<()> {
-    let (mark, earlier) = (data_dir.join(EXPORTED), read(data_dir)?);
+    let mark = data_dir.join(EXPORTED);
+    let earlier = read(&mark)?;
     let append = || {
         let mut file = File::options().create(true).append(true).open(&mark)?;
         if earlier.split('\n').all(|known| known != line) {
@@ -81,12 +158,11 @@ pub(in crate::channels::registrar) fn add(data_dir: &Path, line: &str) -> anyhow
     append().with_context(|| format!("cannot write {}", mark.display()))
 }
 
-fn read(data_dir: &Path) -> anyhow::Result<String> {
-    if !exists(data_dir)? {
+fn read(mark: &Path) -> anyhow::Result<String> {
+    if !presence::exists(mark)? {
         return Ok(String::new());
     }
-    let mark = data_dir.join(EXPORTED);
-    fs::read_to_string(&mark).with_context(|| format!("cannot read {}", mark.display()))
+    fs::read_to_string(mark).with_context(|| format!("cannot read {}", mark.display()))
 }
 
 const EXPORTED: &str = "exported";

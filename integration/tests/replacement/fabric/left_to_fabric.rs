@@ -1,0 +1,145 @@
+//! What a start and the commands do with a data folder on which Fabric's orderer has gone on, without its programs.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use super::migration::{as_if_fabric_had_run, does_not_start, exported_after, says};
+use super::takeover::prepare;
+use crate::orderers::{CHANNEL, Orderers};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_on_which_fabric_has_run_is_taken_over_only_after_a_rehearsal() {
+    let mut orderers = prepare(|_, length| length).await;
+    let data = orderers.data(1);
+    as_if_returned(&data);
+    is_refused(&mut orderers).await;
+    orderers.command(1, &["rehearse"]).unwrap();
+    orderers.start_again(1).await;
+    // The manual allows that after the takeover.
+    orderers.kill(1);
+    for name in ["index", "rehearsal"] {
+        fs::remove_dir_all(data.join(name)).unwrap();
+    }
+    orderers.start_again(1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_with_lines_to_do_lets_no_node_start_on_an_export() {
+    let (mut orderers, _) = returned().await;
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), "it needs a new group");
+    is_refused(&mut orderers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_the_last_rehearsal_counts_and_only_for_its_channels_and_one_takeover() {
+    let mut orderers = prepare(|_, length| length).await;
+    let data = orderers.data(1);
+    as_if_returned(&data);
+    orderers.command(1, &["rehearse"]).unwrap();
+    let other = add_other_chain(&data);
+    is_refused(&mut orderers).await;
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), "other: TO DO");
+    fs::remove_dir_all(other).unwrap();
+    is_refused(&mut orderers).await;
+
+    orderers.command(1, &["rehearse"]).unwrap();
+    orderers.start_again(1).await;
+    orderers.kill(1);
+    let aside = data.join("rolled-back-1");
+    fs::create_dir(&aside).unwrap();
+    for name in ["joined", "groups", "ledger", "wal"].into_iter().filter(|name| data.join(name).exists()) {
+        fs::rename(data.join(name), aside.join(name)).unwrap();
+    }
+    is_refused(&mut orderers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_does_not_pass_over_the_chains_of_an_export_on_which_fabric_has_run() {
+    let (mut orderers, to) = returned().await;
+    let (folder, genesis, old) = (orderers.file("recovery"), genesis_file(&orderers), orderers.data(1).join("ledger"));
+    let gather = ["recover", "gather", "--folder", &folder, "--join", &genesis, "--ledgers", old.to_str().unwrap()];
+    says(&orderers.command(1, &gather).unwrap_err(), REFUSAL);
+    assert!(!to.join("joined").exists());
+    is_refused(&mut orderers).await;
+
+    fs::rename(to.join("chains").join(CHANNEL), orderers.file("kept")).unwrap();
+    orderers.command(1, &gather).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_leaves_no_chain_to_a_takeover_that_nobody_has_asked_for() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    orderers.kill(4);
+    let (data, genesis, export) = (orderers.data(4), genesis_file(&orderers), orderers.file("export"));
+    orderers.command(4, &["export", "--to", &export, "--abandon-waiting"]).unwrap();
+    orderers.wipe(4);
+    let other = add_other_chain(&data);
+    fs::rename(Path::new(&export).join("chains").join(CHANNEL), data.join("chains").join(CHANNEL)).unwrap();
+    let restore = |more: &[&str]| orderers.command(4, &[&["restore", "--join", &genesis], more].concat());
+    says(&restore(&["--leave-out", "other"]).unwrap_err(), "the node would take channel other over");
+    as_if_returned(&data);
+    says(&restore(&[]).unwrap_err(), REFUSAL);
+    assert!(!data.join("joined").exists());
+
+    // The chain of a channel that the others order may stay, and needs no rehearsal.
+    fs::remove_dir_all(other).unwrap();
+    restore(&[]).unwrap();
+    orderers.start_again(4).await;
+    orderers.wait_until_ready(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_command_works_on_a_ledger_that_fabric_has_left_behind_since_the_takeover() {
+    let mut orderers = prepare(|_, length| length).await;
+    orderers.start_again(1).await;
+    orderers.kill(1);
+    let (to, folder) = (orderers.file("export"), orderers.file("recovery"));
+    let commands: [&[&str]; 3] =
+        [&["export", "--to", &to, "--abandon-waiting"], &["recover", "gather", "--folder", &folder], &["restore"]];
+    // As if the chain had ended there, and the operators had started Fabric's orderer again.
+    for mark in ["open 0", "asking 0"] {
+        fs::write(orderers.data(1).join(format!("joined/{CHANNEL}.taken-over")), mark).unwrap();
+        for command in commands {
+            says(&orderers.command(1, command).unwrap_err(), "Fabric's orderer has gone on after block 0");
+        }
+    }
+}
+
+/// An only consenter whose settings name its export, and that folder.
+async fn returned() -> (Orderers, PathBuf) {
+    let (mut orderers, to) = exported_after(1).await;
+    orderers.set(1..=1, "ORDERER_FILELEDGER_LOCATION", &to);
+    orderers.set(1..=1, "ORDERER_CONSENSUS_WALDIR", &format!("{to}/wal"));
+    as_if_fabric_had_run(Path::new(&to));
+    (orderers, to.into())
+}
+
+fn as_if_returned(location: &Path) {
+    fs::write(location.join("made-by-export"), "").unwrap();
+    as_if_fabric_had_run(location);
+}
+
+/// It cannot be taken over.
+fn add_other_chain(location: &Path) -> PathBuf {
+    let chain = location.join("chains/other");
+    fs::create_dir_all(&chain).unwrap();
+    fs::write(chain.join("blockfile_000000"), [3, 0, 0, 9]).unwrap();
+    chain
+}
+
+fn genesis_file(orderers: &Orderers) -> String {
+    let file = orderers.file("first.block");
+    fs::write(&file, &orderers.genesis).unwrap();
+    file
+}
+
+/// The log of node 1 holds its earlier refusals too.
+async fn is_refused(orderers: &mut Orderers) {
+    let before = orderers.said(1).len();
+    does_not_start(orderers, 1, REFUSAL).await;
+    says(&orderers.said(1)[before..], REFUSAL);
+}
+
+const REFUSAL: &str = "Fabric's orderer has run on the export";
