@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use channel_life::notes::Notes;
+use channel_life::notes::{Mark, Notes};
 use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 use futures::future::join_all;
@@ -27,6 +27,7 @@ use replica_host::tls::identity::TlsIdentity;
 
 use super::JOINED;
 use super::join_block::{JoinBlock, OurKeys};
+use super::migration::stock::{self, Found};
 use super::sources::Puller;
 use super::store::{JoinStore, StoredJoins};
 use crate::config::{CertificateFiles, Resolved};
@@ -110,7 +111,8 @@ pub(super) fn is_left_to_start(configured: &JoinBlock, notes: &Notes) -> bool {
     !notes.may_join_unasked(configured.config.channel_id(), configured.number, true)
 }
 
-/// The node cannot start for as long as the store lives. A command calls [`lock_if_used`] first.
+/// The node cannot start for as long as the store lives. A command calls [`lock_if_used`] first, and
+/// [`export_mark::check_first_use`] if that gives nothing.
 pub(super) fn lock(data_dir: &Path) -> anyhow::Result<(JoinStore, StoredJoins)> {
     JoinStore::open(&data_dir.join(JOINED)).map_err(|error| {
         let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
@@ -130,7 +132,22 @@ pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore,
 
 /// For the export, which may be repeated.
 pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
-    JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()
+    let locked = JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()?;
+    if let Some((store, _)) = &locked {
+        check_not_overtaken(data_dir, store)?;
+    }
+    Ok(locked)
+}
+
+/// Commands read only our ledgers, which lack what Fabric's orderer has added since a takeover. Unlike a start, they do
+/// not copy that while the channel has not opened either.
+fn check_not_overtaken(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
+    for (id, found) in stock::channels(data_dir)? {
+        if let (Some(Mark::Asking(last) | Mark::Open(last)), Found::Chain(dir)) = (store.marked(&id)?, &found) {
+            stock::check_ends_with(dir, last).with_context(|| format!("channel {id}"))?;
+        }
+    }
+    Ok(())
 }
 
 /// Prints a line for the operator. A closed output stops no step.
