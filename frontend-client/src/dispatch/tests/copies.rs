@@ -207,3 +207,68 @@ fn the_state_is_asked_once_for_each_envelope_that_waits_and_again_after_a_transf
     group.dispatchers[2].on_restored(|_, _| true, &mut left);
     assert_eq!(left.acknowledged.iter().map(|copy| copy.number).collect::<Vec<_>>(), [53, 51, 52, 54]);
 }
+
+/// Member 2, whose node learns of the others' requests only from their decisions.
+struct Behind {
+    dispatcher: Dispatcher<Copy>,
+    now: Instant,
+    left: Left,
+}
+
+const PROBE: Digest = Digest([8; 32]);
+const FOREIGN: Digest = Digest([9; 32]);
+
+impl Behind {
+    /// A gateway has sent envelope 51 so often, which has become the probe. 100 more wait, and are not overdue.
+    fn with_probe(tries: usize) -> Self {
+        let mut group = with_gateway(10);
+        let mut it = Self { dispatcher: group.dispatchers.remove(2), now: group.now, left: Left::default() };
+        it.send(std::iter::repeat_n(51, tries));
+        it.now += 1000 * MS;
+        assert_eq!((it.dispatcher.on_wake(it.now, &mut it.left), it.submitted()), (1, tries));
+        it.dispatcher.on_request((PROBE, &tiny(51).channel, Amount::one(1)), &[], it.now, &mut it.left);
+        it.send(100..200);
+        assert_eq!(it.submitted(), 0);
+        it
+    }
+
+    fn send(&mut self, numbers: impl Iterator<Item = u64>) {
+        for number in numbers {
+            self.dispatcher.on_client(tiny(number), (digest(number), Source(2)), self.now, &mut self.left);
+        }
+    }
+
+    /// The state after the decision has envelope 51, and is asked first as in a node.
+    fn execute(&mut self, requests: &[Digest], numbers: impl IntoIterator<Item = u64>) {
+        let ordered: Vec<_> = numbers.into_iter().map(digest).collect();
+        self.dispatcher.look_up(|_, it| *it == digest(51) || ordered.contains(it), &mut self.left);
+        self.dispatcher.on_decision((requests.iter().copied(), &ordered), None, self.now, &mut self.left);
+    }
+
+    /// How many were submitted since the last call.
+    fn submitted(&mut self) -> usize {
+        std::mem::take(&mut self.left.submitted).len()
+    }
+}
+
+#[test]
+fn a_probe_that_overtakes_the_leader_has_its_client_served_at_once_until_requests_show_copies_again() {
+    // A client's own repetition is no sign of the leader.
+    for tries in [1, 2] {
+        let mut member = Behind::with_probe(tries);
+        member.execute(&[PROBE], std::iter::repeat_n(51, tries));
+        member.send(200..300);
+        assert_eq!((member.dispatcher.on_wake(member.now, &mut member.left), member.submitted()), (0, 200));
+
+        // Decisions do not tell whose request held an envelope.
+        member.now += 1000 * MS;
+        member.execute(&[FOREIGN], 100..300);
+        member.send(300..500);
+        assert_eq!(member.submitted(), 200);
+
+        let digests: Vec<_> = (300..500).map(digest).collect();
+        let request = (FOREIGN, &tiny(0).channel, Amount { envelopes: 200, bytes: 200 });
+        member.dispatcher.on_request(request, &digests, member.now, &mut member.left);
+        assert!(member.dispatcher.sources.sends_to_all(Source(2)));
+    }
+}
