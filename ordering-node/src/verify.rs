@@ -24,6 +24,7 @@ use replica_host::journal::JournalOptions;
 use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
 
+use crate::channels::registrar::recovery::torn_tail::TornTail;
 use crate::channels::registrar::store::{JoinStore, NOTES};
 use crate::channels::registrar::stored_settings;
 use crate::error_text::describe;
@@ -92,10 +93,10 @@ pub fn run(
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
         if ChannelId::new(&name).is_ok() && presence::is_dir(&dir).unwrap_or(true) {
-            let outcome = open_ledger(&dir).and_then(|(opened, torn_bytes)| {
+            let outcome = open_ledger(&dir).and_then(|(opened, torn)| {
                 chains.extend(chain_of(&opened, &groups));
                 heights.insert(name.clone(), opened.height());
-                let intact = ledger(&opened, torn_bytes)?;
+                let intact = ledger(&opened, torn)?;
                 check_join_block_is_in(&opened, &joined.join(format!("{name}.block"))).map(|()| intact)
             });
             tell(&format_args!("ledger of channel {name}"), outcome);
@@ -145,14 +146,9 @@ fn lacks_notes(in_joined: &[(String, PathBuf)], chains: &[Chain]) -> bool {
     names().all(|name| name != NOTES) && !names().filter_map(|name| name.strip_suffix(".block")).all(has_several)
 }
 
-/// Also how many bytes a start would cut off its end.
-fn open_ledger(dir: &Path) -> anyhow::Result<(Ledger, u64)> {
-    let disk = open(dir)?;
-    let last = disk.list()?.into_iter().filter(|name| name.ends_with(".seg")).max();
-    let len = || last.as_ref().and_then(|name| disk.open(name).and_then(|file| file.len()).ok()).unwrap_or(0);
-    let before = len();
-    let ledger = Ledger::open_thoroughly(Arc::clone(&disk), dir)?;
-    Ok((ledger, before.saturating_sub(len())))
+/// Also what a start would cut off its end.
+fn open_ledger(dir: &Path) -> anyhow::Result<(Ledger, Option<TornTail>)> {
+    TornTail::measure(&open(dir)?, |disk| Ledger::open_thoroughly(disk, dir))
 }
 
 fn chain_of(ledger: &Ledger, groups: &Path) -> Option<Chain> {
@@ -173,7 +169,7 @@ fn shortfalls(newest: &Found, id: GroupId, chains: &[Chain]) -> Vec<String> {
     chains.filter_map(shortfall).collect()
 }
 
-fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
+fn ledger(ledger: &Ledger, torn: Option<TornTail>) -> anyhow::Result<String> {
     let has_set_aside = ledger.survey_set_aside()?;
     let report = ledger.damage_report();
     let mut findings = Vec::from_iter(report.damage);
@@ -183,10 +179,7 @@ fn ledger(ledger: &Ledger, torn_bytes: u64) -> anyhow::Result<String> {
     }
     ensure!(findings.is_empty(), "{}", findings.join("; "));
     let remark = if has_set_aside { "; its damaged-* files hold no other block, and can be deleted" } else { "" };
-    let torn = match torn_bytes {
-        0 => String::new(),
-        _ => format!("; its last {torn_bytes} bytes are no block, as after a crash or in a copy that was cut short"),
-    };
+    let torn = torn.map_or_else(String::new, |torn| format!("; {torn}"));
     Ok(format!("intact, height {}, first block {}{torn}{remark}", ledger.height(), ledger.first()))
 }
 

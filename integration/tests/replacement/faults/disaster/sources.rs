@@ -195,6 +195,61 @@ async fn an_archive_file_may_be_damaged_in_any_part_if_another_source_has_the_bl
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn an_archive_whose_last_file_has_another_header_is_refused_with_the_file_and_the_remedy() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 4);
+    let sources = format!("{join} {} {}", archive_source(&orderers, &chain[..4]), archive_source(&orderers, &chain));
+    let file = format!("{}/{CHANNEL}/3.block", orderers.file("below-4"));
+    let mut unlinked = chain[3].clone();
+    unlinked.header.as_mut().unwrap().previous_hash = vec![0; 32].into();
+    for (block, why) in [
+        (&unlinked, "the previous hash is not the hash of the previous header"),
+        (&chain[2], "block number 2 where 3 is expected"),
+    ] {
+        fs::write(&file, block.encode_to_vec()).unwrap();
+        let words = format!("{file} does not fit this chain (block 3: {why}): move that file out of the archive");
+        recovery.is_refused(&orderers, ("gather", 1, &sources), &words);
+    }
+    fs::remove_file(&file).unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &sources);
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_block_that_an_archive_cannot_give_is_named_once_before_the_gap_is_skipped() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (chain, join) = (chain_up_to(&orderers, 6), joining(orderers.file("genesis.block")));
+    let sources = format!("{join} {} {}", pruned_source(&orderers, &chain, 5), archive_source(&orderers, &chain[..5]));
+    let dir = format!("{}/{CHANNEL}", orderers.file("below-5"));
+    let is_named = |id: u16, words: &str| {
+        let said = Recovery::new(&orderers, &format!("recovery-{id}")).take(&orderers, "gather", id, &sources);
+        let (before, _) = said.split_once("now begins at block 5").expect(&said);
+        assert_eq!(before.matches(&format!("{dir} {words}")).count(), 1, "{said}");
+    };
+    fs::write(format!("{dir}/2.block"), b"").unwrap();
+    is_named(1, "has a damaged block 2");
+    fs::remove_file(format!("{dir}/2.block")).unwrap();
+    is_named(2, "lacks block 2");
+    // No block is read from it now.
+    fs::remove_file(format!("{dir}/1.block")).unwrap();
+    is_named(3, "lacks block 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_archive_file_is_named_once_even_if_a_later_source_gives_the_block() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let chain = chain_up_to(&orderers, 4);
+    let sources = format!("{join} {} {}", archive_source(&orderers, &chain), archive_source(&orderers, &chain[..3]));
+    let dir = format!("{}/{CHANNEL}", orderers.file("below-5"));
+    fs::write(format!("{dir}/2.block"), b"").unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &sources);
+    assert!(said.contains("the certified chain ends with block 4"), "{said}");
+    assert_eq!(said.matches(&format!("{dir} has a damaged block 2")).count(), 1, "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_newest_block_does_not_hide_that_a_source_has_another_chain() {
     let orderers = Orderers::prepare_cutting(5, false).await;
     let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
@@ -232,6 +287,31 @@ async fn the_torn_tail_of_a_source_is_no_damage() {
     let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {torn}"));
     assert!(said.contains("the certified chain ends with block 4"), "{said}");
     assert!(!said.contains("is damaged at its end"), "{said}");
+    assert!(said.contains(&format!("{torn}/{CHANNEL}: its last 200 bytes are no block")), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_ledger_that_was_cut_short_is_named_and_a_whole_one_is_not() {
+    let orderers = Orderers::prepare_cutting(5, false).await;
+    let (recovery, join) = (Recovery::new(&orderers, "recovery"), joining(orderers.file("genesis.block")));
+    let ([cut, synced, closed], chain) =
+        (["cut", "synced", "closed"].map(|it| orderers.file(it)), chain_up_to(&orderers, 4));
+    drop(write_ledger(&cut, &chain, Ledger::sync));
+    let segment = format!("{cut}/{CHANNEL}/blocks-000000.seg");
+    let (bytes, entry) = (fs::read(&segment).unwrap(), &chain[3].entries()[0]);
+    let at = bytes.windows(entry.len()).position(|window| window == &entry[..]).unwrap();
+    fs::write(&segment, &bytes[..at]).unwrap();
+    // Its name sorts behind that of the last segment.
+    fs::write(format!("{cut}/{CHANNEL}/{SET_ASIDE}"), &bytes[..at]).unwrap();
+    let said = recovery.take(&orderers, "gather", 1, &format!("{join} --ledgers {cut}"));
+    assert!(said.contains("the certified chain ends with block 2"), "{said}");
+    assert!(said.contains("in a copy that was cut short"), "{said}");
+
+    drop(write_ledger(&synced, &chain, Ledger::sync));
+    drop(write_ledger(&closed, &chain, Ledger::close_segment));
+    let whole = format!("--ledgers {synced} --ledgers {closed} {}", pruned_source(&orderers, &chain, 3));
+    let said = recovery.take(&orderers, "gather", 1, &whole);
+    assert!(!said.contains("bytes are no block"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -355,6 +435,7 @@ async fn a_ledger_skips_no_gap_while_it_has_a_block_that_no_named_source_has() {
     for other in [String::new(), archive_source(&orderers, &chain[..3]), archive] {
         recovery.is_refused(&orderers, ("gather", 1, &format!("{pruned} {other}")), "it lacks block 4");
     }
+    recovery.is_refused(&orderers, ("gather", 1, &pruned), "move the shorter ledger away, and keep it");
     let ledger = Ledger::open(&orderers.data(1).join("ledger").join(CHANNEL)).unwrap();
     assert_eq!((ledger.first(), ledger.certified_height()), (0, 4));
 }

@@ -1,8 +1,9 @@
 //! One channel of a stopped node: its ledger, and its part of the operators' folder.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use block_store::consenter_history::{config_of, consenter_spans, last_config, span_of};
@@ -27,6 +28,7 @@ pub(super) struct Chain {
     pub(super) dir: PathBuf,
     pub(super) exchange: Exchange,
     settings: GroupSettings,
+    said_once: Mutex<BTreeSet<String>>,
 }
 
 impl Chain {
@@ -45,7 +47,8 @@ impl Chain {
                 ledger.mend(std::slice::from_ref(&join.encoded))?;
             }
         }
-        let chain = Self { join, ledger, dir, exchange, settings: node.config.group_settings.clone() };
+        let settings = node.config.group_settings.clone();
+        let chain = Self { join, ledger, dir, exchange, settings, said_once: Mutex::default() };
         if let Some(damage) = chain.ledger.damage_report().damage {
             chain.say(format!("this node's ledger is damaged: {damage}"));
         }
@@ -70,6 +73,13 @@ impl Chain {
 
     pub(super) fn say(&self, line: impl Display) {
         say(self.id(), line);
+    }
+
+    /// For a finding that recurs because a source is read again.
+    pub(super) fn say_once(&self, line: &str) {
+        if self.said_once.lock().unwrap_or_else(PoisonError::into_inner).insert(line.to_owned()) {
+            self.say(line);
+        }
     }
 
     pub(super) fn block(&self, number: u64) -> anyhow::Result<Block> {

@@ -43,7 +43,8 @@ pub(super) struct Fork {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "it lacks block {next}, which comes next here: name a source that has the blocks between, such as an archive with \
-     --blocks. Without one, move the shorter ledger away (docs/disaster-recovery.md#when-something-goes-wrong)"
+     --blocks. Without one, move the shorter ledger away, and keep it \
+     (docs/disaster-recovery.md#when-something-goes-wrong)"
 )]
 struct Gap {
     next: u64,
@@ -77,7 +78,11 @@ impl StoppedNode {
         let was_empty = is_empty(&chain.ledger);
         let mut ledgers = vec![("the folder".to_owned(), chain.exchange.ledger()?)];
         for dir in folders_of(chain, &self.request.ledgers) {
-            ledgers.push((dir.display().to_string(), open_named_ledger(&dir)?));
+            let (name, (ledger, torn)) = (dir.display().to_string(), open_named_ledger(&dir)?);
+            if let Some(torn) = torn {
+                chain.say(format!("{name}: {torn}. If it may have had later blocks, name a source that has them"));
+            }
+            ledgers.push((name, ledger));
         }
         let archives = folders_of(chain, &self.request.blocks);
         let mut behind_gaps = self.read_each(chain, readers_of(&ledgers, &archives)?).await?;
@@ -124,6 +129,10 @@ impl StoppedNode {
             for (name, mut origin) in origins {
                 match self.read(chain, &name, &mut origin, FastForward::Never).await {
                     Err(error) if error.is::<Gap>() || error.is::<Unreadable>() => {
+                        // A gap is no fault of the origin, and another one may yet fill it.
+                        if error.is::<Unreadable>() {
+                            warn_of_lack(chain, &name, &error);
+                        }
                         behind_gaps.push(((name, origin), error));
                     }
                     read => read?,
@@ -139,6 +148,10 @@ impl StoppedNode {
     /// Begins the ledger at the pruned origin with the longest history, as often as a gap remains before one.
     async fn skip_gaps<'a>(&self, chain: &Chain, mut waiting: Vec<Waiting<'a>>) -> anyhow::Result<Vec<Waiting<'a>>> {
         while let Some(lowest) = lowest_pruned(&waiting) {
+            // Once the ledger is past their gaps, they pass for whole.
+            for ((name, _), error) in &waiting {
+                warn_of_lack(chain, name, error);
+            }
             let ((name, mut origin), _) = waiting.remove(lowest);
             let height = chain.ledger.certified_height();
             match self.read(chain, &name, &mut origin, FastForward::Always).await {
@@ -267,7 +280,7 @@ impl StoppedNode {
         let Some(newest) = origin.newest().await? else { return Ok(0) };
         if newest < ledger.certified_height() {
             if let Some((number, block)) = origin.last_readable(newest).await? {
-                compare(chain, ledger, &block, number)?;
+                compare(chain, ledger, origin, &block, number)?;
             }
             return Ok(newest + 1);
         }
@@ -314,7 +327,7 @@ impl StoppedNode {
         ensure!(!has_no_history, "only the genesis block can vouch for it: {}", how_to_give_genesis(chain));
         let start = kept_below(chain, origin, first).await?;
         // The blocks that the ledger gives up may be of another chain.
-        check_continues(chain, to, &start)?;
+        check_continues(chain, to, origin, &start)?;
         to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?;
         if is_own {
             chain.say(format!(
@@ -388,7 +401,7 @@ async fn kept_below(chain: &Chain, origin: &mut BlockReader<'_>, first: u64) -> 
 
 /// A pruned origin keeps every config block, so the ledger's newest one must be among its blocks. That block cannot take
 /// the place of the join block in [`kept_below`], because no hash links it to the kept blocks before it.
-fn check_continues(chain: &Chain, ledger: &Ledger, start: &Start) -> anyhow::Result<()> {
+fn check_continues(chain: &Chain, ledger: &Ledger, origin: &BlockReader<'_>, start: &Start) -> anyhow::Result<()> {
     let height = ledger.certified_height();
     if height <= 1 {
         return Ok(());
@@ -398,7 +411,7 @@ fn check_continues(chain: &Chain, ledger: &Ledger, start: &Start) -> anyhow::Res
         let block = Block::decode(encoded.clone())?;
         let number = block.header.as_ref().map_or(0, |header| header.number);
         if (1..height).contains(&number) {
-            compare(chain, ledger, &block, number)?;
+            compare(chain, ledger, origin, &block, number)?;
         }
         kept.insert(number);
     }
@@ -484,6 +497,18 @@ async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
     found
 }
 
+/// Names the block that an origin has failed to give, unless the origin is only pruned.
+fn warn_of_lack(chain: &Chain, name: &str, error: &anyhow::Error) {
+    let lack = match (error.downcast_ref::<Unreadable>(), error.downcast_ref::<Gap>()) {
+        (Some(Unreadable::Damaged(number)), _) => format!("has a damaged block {number}"),
+        (Some(Unreadable::Absent(number)), _) | (_, Some(Gap { next: number, first: None })) => {
+            format!("lacks block {number}")
+        }
+        _ => return,
+    };
+    chain.say_once(&format!("WARNING: {name} {lack}"));
+}
+
 /// It is no refusal, because those blocks may be of a chain that an earlier recovery has left.
 fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
     let next = source.height();
@@ -559,13 +584,19 @@ fn how_to_give_genesis(chain: &Chain) -> String {
 }
 
 /// An origin that has nothing new may still have another chain.
-fn compare(chain: &Chain, ledger: &Ledger, theirs: &Block, number: u64) -> anyhow::Result<()> {
+fn compare(
+    chain: &Chain,
+    ledger: &Ledger,
+    origin: &BlockReader<'_>,
+    theirs: &Block,
+    number: u64,
+) -> anyhow::Result<()> {
     let Some(ours) = ledger.read_if_intact(number)?.filter(|ours| Some(&ours.header) != theirs.header.as_ref()) else {
         return Ok(());
     };
     let before = VerifiedChain::below(ledger, number)?;
     check_link(&before, theirs)?;
-    let theirs = before.verify(chain.id(), theirs).map_err(|why| anyhow::anyhow!("block {number}: {why}"))?;
+    let theirs = before.verify(chain.id(), theirs).map_err(|why| origin.mismatch(number, &why))?;
     // Anybody can make a genesis block.
     ensure!(number > 0, "it has another genesis block");
     bail!(Fork { number, ours: ours.header.hash().to_vec(), theirs: theirs.hash().to_vec() })

@@ -17,6 +17,7 @@ mod origins;
 mod peer_heights;
 mod proposing;
 mod running;
+pub(crate) mod torn_tail;
 mod turns;
 
 use std::collections::BTreeSet;

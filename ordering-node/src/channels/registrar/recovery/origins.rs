@@ -12,10 +12,11 @@ use bytes::Bytes;
 use fabric_proto::block::Slot;
 use fabric_proto::common::{Block, Status};
 use prost::Message as _;
-use replica_host::disk::{OverlayDisk, presence};
+use replica_host::disk::{Disk, OverlayDisk, presence};
 use tokio::time::timeout;
 
 use super::exchange::{check_plain, read_file};
+use super::torn_tail::TornTail;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::client::{Content, DeliverClient, Position, Seek};
@@ -122,8 +123,21 @@ impl BlockReader<'_> {
 
     /// The error for a block that fails verification. A file has no checksum, so only that shows some of its damage.
     pub(super) fn rejection(&self, number: u64, why: &str) -> anyhow::Error {
-        let error = anyhow::anyhow!("block {number}: {why}");
+        let error = anyhow::Error::msg(with_number(number, why));
         if matches!(self, Self::Files(_)) { error.context(Unreadable::Damaged(number)) } else { error }
+    }
+
+    /// The same for a block whose header differs from ours. It is not [`Unreadable`], or misnamed files and the archive of
+    /// another chain would pass.
+    pub(super) fn mismatch(&self, number: u64, why: &str) -> anyhow::Error {
+        let why = with_number(number, why);
+        let file = if let Self::Files(files) = self { files.get(&number) } else { None };
+        let Some(file) = file else { return anyhow::Error::msg(why) };
+        anyhow::anyhow!(
+            "{} does not fit this chain ({why}): move that file out of the archive, or leave the archive out if it is \
+             another chain's (docs/disaster-recovery.md#when-something-goes-wrong)",
+            file.display()
+        )
     }
 
     /// The last block up to `newest` that is not [`Unreadable`], with its number.
@@ -136,6 +150,12 @@ impl BlockReader<'_> {
         }
         Ok(None)
     }
+}
+
+/// Most reasons name the block already.
+fn with_number(number: u64, why: &str) -> String {
+    let prefix = format!("block {number}: ");
+    format!("{prefix}{}", why.strip_prefix(prefix.as_str()).unwrap_or(why))
 }
 
 /// An empty file decodes too, and so does one whose entries have changed.
@@ -151,7 +171,7 @@ fn is_denied(error: &anyhow::Error) -> bool {
 }
 
 /// Opens a ledger that the operator has named. It may be the last copy, so repairs stay in memory.
-pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<Ledger> {
+pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<(Ledger, Option<TornTail>)> {
     check_plain(dir)?;
     // Any other folder would open as an empty ledger.
     let is_of_ledger = |name: &String| name == "pruned" || Path::new(name).extension().is_some_and(|it| it == "seg");
@@ -166,9 +186,10 @@ pub(super) fn open_named_ledger(dir: &Path) -> anyhow::Result<Ledger> {
         ErrorKind::ResourceBusy => LedgerError::InUse { dir: dir.to_owned() },
         _ => error.into(),
     })?;
-    let ledger = Ledger::open_mending_on(Arc::new(disk), dir, LedgerOptions::default())?;
+    let disk: Arc<dyn Disk> = Arc::new(disk);
+    let (ledger, torn) = TornTail::measure(&disk, |disk| Ledger::open_mending_on(disk, dir, LedgerOptions::default()))?;
     ledger.read_set_aside_in_place()?;
-    Ok(ledger)
+    Ok((ledger, torn))
 }
 
 /// The names in a source's folder. Refuses one with Fabric's block files, even beside an empty ledger that an earlier
@@ -233,7 +254,7 @@ mod tests {
         fs::write(&aside, &bytes).unwrap();
         fs::remove_file(&segment).unwrap();
 
-        let source = open_named_ledger(folder.path()).unwrap();
+        let (source, _) = open_named_ledger(folder.path()).unwrap();
         assert_eq!((source.height(), source.certified_height()), (41, 40));
         assert!((0..41).map(|number| encoded(&source, number)).eq(truth));
         // The folder has no segment, so these bytes are in memory.
