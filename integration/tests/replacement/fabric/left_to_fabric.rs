@@ -3,7 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use super::migration::{as_if_fabric_had_run, does_not_start, exported_after, says};
+use integration::folder;
+
+use super::migration::{as_if_fabric_had_run, blocks_in, does_not_start, exported_after, says, write_over};
 use super::takeover::prepare;
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -107,6 +109,56 @@ async fn no_command_works_on_a_ledger_that_fabric_has_left_behind_since_the_take
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_from_before_the_return_does_not_hide_the_blocks_of_an_export() {
+    let (mut orderers, to) = returned().await;
+    add_fabrics_block(&to.join("chains").join(CHANNEL));
+    for part in ["joined", "ledger"] {
+        folder::copy(&orderers.data(1).join(part), &to.join(part)).unwrap();
+    }
+    let (again, recovery) = (orderers.file("again"), orderers.file("recovery"));
+    let commands: [&[&str]; 2] =
+        [&["export", "--to", &again, "--abandon-waiting"], &["recover", "gather", "--folder", &recovery]];
+    // A channel that began with this service has no mark.
+    for mark in [None, Some("open 0"), Some("asking 0")] {
+        if let Some(mark) = mark {
+            fs::write(to.join(format!("joined/{CHANNEL}.taken-over")), mark).unwrap();
+        }
+        for command in commands {
+            says(&orderers.command(1, command).unwrap_err(), "a backup from before the return");
+        }
+        let before = orderers.said(1).len();
+        does_not_start(&mut orderers, 1, "a backup from before the return").await;
+        says(&orderers.said(1)[before..], "a backup from before the return");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    orderers.back_up(4).await;
+    orderers.kill(4);
+    let (data, backup, export) = (orderers.data(4), orderers.backup(4), orderers.file("export"));
+    orderers.command(4, &["export", "--to", &export, "--abandon-waiting"]).unwrap();
+    add_fabrics_block(&Path::new(&export).join("chains").join(CHANNEL));
+    // After the last mark, this service has ordered no block before the return.
+    for mark in [None, Some("open 0"), Some("open 1")] {
+        if let Some(mark) = mark {
+            fs::write(backup.join(format!("joined/{CHANNEL}.taken-over")), mark).unwrap();
+        }
+        orderers.wipe(4);
+        folder::copy(Path::new(&export), &data).unwrap();
+        as_if_returned(&data);
+        for _ in 0..2 {
+            orderers.command(4, &["restore", "--from", backup.to_str().unwrap()]).unwrap();
+        }
+    }
+    orderers.start_again(4).await;
+    orderers.wait_until_ready(4).await;
+}
+
 /// An only consenter whose settings name its export, and that folder.
 async fn returned() -> (Orderers, PathBuf) {
     let (mut orderers, to) = exported_after(1).await;
@@ -119,6 +171,18 @@ async fn returned() -> (Orderers, PathBuf) {
 fn as_if_returned(location: &Path) {
     fs::write(location.join("made-by-export"), "").unwrap();
     as_if_fabric_had_run(location);
+}
+
+/// Only its header is valid.
+fn add_fabrics_block(chain: &Path) {
+    let mut blocks = blocks_in(chain);
+    let mut next = blocks.last().unwrap().clone();
+    let header = next.header.as_mut().unwrap();
+    header.previous_hash = header.hash().to_vec().into();
+    header.number += 1;
+    next.metadata.as_mut().unwrap().metadata[0].clear();
+    blocks.push(next);
+    write_over(chain, &blocks);
 }
 
 /// It cannot be taken over.

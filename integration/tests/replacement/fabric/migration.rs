@@ -414,11 +414,11 @@ async fn a_repeated_export_keeps_the_certificates_of_another_node_unless_they_ar
     assert_eq!(blocks_in(&chain), theirs);
 }
 
-fn blocks_in(chain: &Path) -> Vec<Block> {
+pub fn blocks_in(chain: &Path) -> Vec<Block> {
     FabricBlocks::open(chain).map(Result::unwrap).collect()
 }
 
-fn write_over(chain: &Path, blocks: &[Block]) {
+pub fn write_over(chain: &Path, blocks: &[Block]) {
     let mut writer = FabricChainWriter::open(chain).unwrap();
     blocks.iter().for_each(|block| writer.append(block).unwrap());
     writer.finish().unwrap();

@@ -225,6 +225,16 @@ impl JoinStore {
         Ok(Some(Mark::parse(&String::from_utf8_lossy(&bytes))))
     }
 
+    /// The same of the store at `dir`, which may be in use.
+    pub(super) fn marked_in(dir: &Path, channel: &ChannelId) -> anyhow::Result<Option<Mark>> {
+        let file = dir.join(file_name(channel, State::Marked));
+        if !presence::exists(&file)? {
+            return Ok(None);
+        }
+        let bytes = std::fs::read(&file).with_context(|| format!("cannot read {}", file.display()))?;
+        Ok(Some(Mark::parse(&String::from_utf8_lossy(&bytes))))
+    }
+
     fn write(&self, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         self.disk.replace(name, NEW, bytes)

@@ -30,6 +30,7 @@ use super::life_lock::Work;
 use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
 use super::stopped::export_mark::{self, FirstUse};
+use super::stopped::overtaken;
 use super::store::StoredJoins;
 use super::{Inner, Registrar};
 use crate::channels::catch_up::TipAnswers;
@@ -53,14 +54,12 @@ impl Inner {
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
         let (began, mut failed) = (Instant::now(), Vec::new());
         export_mark::check_not_exported(&self.data_dir)?;
+        overtaken::check_for_start(&self.data_dir, &self.store)?;
         if let Err(error) = export_mark::forget_passed(&self.data_dir) {
             tracing::warn!(error = describe(&error), "after a rollback, this node would start without a new rehearsal");
         }
         for (id, found) in stock::channels(&self.data_dir)? {
             let (is_joined, mark) = (joins.joined.iter().any(|(joined, _)| *joined == id), self.store.marked(&id)?);
-            if let (Some(Mark::Open(last)), Found::Chain(dir)) = (mark, &found) {
-                stock::check_ends_with(dir, last).with_context(|| format!("channel {id}"))?;
-            }
             if !takeover::imports(mark, is_joined) || joins.removing.contains(&id) {
                 continue;
             }

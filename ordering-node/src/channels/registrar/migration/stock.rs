@@ -16,7 +16,7 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 use replica_host::disk::presence;
 
-use super::{Progress, is_ours, sync_dir};
+use super::{Progress, sync_dir};
 use crate::channels::registrar::join_block::{JoinBlock, check_type};
 use crate::error_text::describe;
 
@@ -120,8 +120,8 @@ pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
     ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
 }
 
-/// A group that has gone on after block `last` would order others in the place of later ones.
-pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
+/// Has the chain a block after `last`? A group that has gone on there would order another in its place.
+pub fn goes_on_after(dir: &Path, last: u64) -> anyhow::Result<bool> {
     let next = block_at(dir, last.saturating_add(1)).with_context(|| {
         format!(
             "cannot tell whether Fabric's orderer has gone on: let the node read {}. Only if that orderer has not run since \
@@ -129,14 +129,7 @@ pub fn check_ends_with(dir: &Path, last: u64) -> anyhow::Result<()> {
             dir.display()
         )
     })?;
-    ensure!(
-        next.is_none_or(|block| is_ours(&block)),
-        "Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the chain. If you have \
-         rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back and run `orderer rehearse` before this \
-         node starts again. If no peer has those blocks, move {} away and keep it",
-        dir.display()
-    );
-    Ok(())
+    Ok(next.is_some())
 }
 
 /// The chain ends before bytes that are no block.

@@ -30,6 +30,7 @@ use crate::channels::registrar::migration::stock;
 use crate::channels::registrar::move_detection::the_one;
 use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::export_mark::{FirstUse, check_first_use};
+use crate::channels::registrar::stopped::overtaken::spend_outdated_marks;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{
     LoadedKeys, check_not_running, is_busy, is_left_to_start, lock, lock_if_used, read_join_block, running, say,
@@ -180,8 +181,9 @@ impl RestoreArgs {
             !channels.is_empty(),
             "there is no channel to restore: name a backup with --from, or the newest config block of each channel with --join"
         );
+        let restored: Vec<_> = channels.keys().collect();
         if store.is_none() {
-            self.check_fabrics_chains(config, &channels.keys().collect::<Vec<_>>())?;
+            self.check_fabrics_chains(config, &restored)?;
         }
         let has_journals = !groups.is_empty();
         let checks = channels.iter().map(async |(id, channel)| {
@@ -194,6 +196,7 @@ impl RestoreArgs {
         DirDisk::open_shared(config.data_dir.join(JOINED)).context("the data folder")?;
         groups.set_aside()?;
         let store = store.map_or_else(|| lock(&config.data_dir).map(|(store, _)| store), Ok)?;
+        spend_outdated_marks(&config.data_dir, &store, self.from.as_deref(), &restored)?;
         backup.map_or(Ok(()), |backup| backup.copy_to(&config.data_dir, &store))?;
         joins.iter().try_for_each(|(id, block)| store.keep(id, block))?;
         tell(format!("{} is ready. The node fetches the rest from the others", config.data_dir.display()));

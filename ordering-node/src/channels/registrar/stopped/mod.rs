@@ -2,6 +2,7 @@
 
 pub(super) mod export_mark;
 pub(super) mod journals;
+pub(super) mod overtaken;
 pub(crate) mod owner;
 pub(super) mod peers;
 
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use channel_life::notes::{Mark, Notes};
+use channel_life::notes::Notes;
 use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 use futures::future::join_all;
@@ -27,7 +28,6 @@ use replica_host::tls::identity::TlsIdentity;
 
 use super::JOINED;
 use super::join_block::{JoinBlock, OurKeys};
-use super::migration::stock::{self, Found};
 use super::sources::Puller;
 use super::store::{JoinStore, StoredJoins};
 use crate::config::{CertificateFiles, Resolved};
@@ -134,20 +134,9 @@ pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore,
 pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
     let locked = JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()?;
     if let Some((store, _)) = &locked {
-        check_not_overtaken(data_dir, store)?;
+        overtaken::check_for_command(data_dir, store)?;
     }
     Ok(locked)
-}
-
-/// Commands read only our ledgers, which lack what Fabric's orderer has added since a takeover. Unlike a start, they do
-/// not copy that while the channel has not opened either.
-fn check_not_overtaken(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
-    for (id, found) in stock::channels(data_dir)? {
-        if let (Some(Mark::Asking(last) | Mark::Open(last)), Found::Chain(dir)) = (store.marked(&id)?, &found) {
-            stock::check_ends_with(dir, last).with_context(|| format!("channel {id}"))?;
-        }
-    }
-    Ok(())
 }
 
 /// Prints a line for the operator. A closed output stops no step.
