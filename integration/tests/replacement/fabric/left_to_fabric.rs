@@ -159,6 +159,14 @@ async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() 
     orderers.wait_until_ready(4).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_refusal_of_an_export_asks_who_has_ordered_last_before_it_names_fabrics_program() {
+    let (orderers, _) = returned().await;
+    let said = orderers.command(1, &["recover", "gather", "--folder", &orderers.file("recovery")]).unwrap_err();
+    let (condition, _) = said.split_once("Fabric's program").unwrap();
+    says(condition, "peer channel getinfo");
+}
+
 /// An only consenter whose settings name its export, and that folder.
 async fn returned() -> (Orderers, PathBuf) {
     let (mut orderers, to) = exported_after(1).await;

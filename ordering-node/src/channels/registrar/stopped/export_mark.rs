@@ -55,29 +55,28 @@ pub(in crate::channels::registrar) fn check_first_use(data_dir: &Path, first_use
         return Ok(());
     }
     let mut left = stock::channels(data_dir)?;
-    let remedy = match first_use {
+    let (if_ordered, hint) = match first_use {
         FirstUse::Start => {
             let passed = read(&passed_file(data_dir))?;
             left.retain(|id, _| passed.lines().all(|line| line != id.as_str()));
-            "Move a chain that cannot be mended out of the data folder, and keep it. If the other nodes have migrated again \
-             already, run `orderer restore` with --join instead"
+            (
+                "run `orderer restore` with --join",
+                ". Move a chain that cannot be mended out of the data folder, keep it, and rehearse again",
+            )
         }
         FirstUse::Restore(restored) => {
             left.retain(|id, _| !restored.contains(&id));
-            "If the other nodes have migrated again already, give the newest config block of each such channel with \
-             --join, or move what is named here out of the data folder and keep it"
+            ("give the newest config block of each with --join, or move them out of the data folder and keep them", "")
         }
-        FirstUse::Recovery => {
-            "Only if this service has ordered those channels since Fabric's orderers stopped, move what is named here out \
-             of the data folder, keep it, and repeat this command"
-        }
+        FirstUse::Recovery => ("move them out of the data folder, keep them, and repeat this command", ""),
     };
     let places: Vec<_> = left.values().map(|found| found.path().display().to_string()).collect();
     ensure!(
         places.is_empty(),
-        "Fabric's orderer has run on the export {}, and this program is not Fabric's: it could fork {}. Start Fabric's \
-         program `orderer`. To migrate again, repeat `orderer rehearse` until it has no line TO DO, and then start this \
-         node. {remedy} (docs/return-to-fabric.md#migrate-again)",
+        "Fabric's orderer has run on the export {}, and this program is not Fabric's: it could fork {}. Has this service \
+         ordered those channels since Fabric's orderers stopped? Compare with `peer channel getinfo`. If so, \
+         {if_ordered}. Only if not, start Fabric's program `orderer`, or migrate again: repeat `orderer rehearse` until \
+         it has no line TO DO, and then start this node{hint} (docs/return-to-fabric.md#migrate-again)",
         data_dir.display(),
         places.join(" and ")
     );
