@@ -167,6 +167,28 @@ async fn the_refusal_of_an_export_asks_who_has_ordered_last_before_it_names_fabr
     says(condition, "peer channel getinfo");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rehearsal_refuses_a_rollback_after_this_service_has_ordered() {
+    let (orderers, to) = returned().await;
+    let (chain, ledger) = (to.join("chains").join(CHANNEL), to.join("rolled-back-1/ledger"));
+    folder::copy(&orderers.data(1).join("ledger"), &ledger).unwrap();
+    let (rehearse, refusal) = (|| orderers.command(1, &["rehearse"]).unwrap_err(), "the rollback came too late");
+    assert!(!rehearse().contains(refusal));
+    write_over(&chain, &blocks_in(&chain)[..1]);
+    says(&rehearse(), refusal);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_export_remembers_the_groups_that_no_block_shows() {
+    let (mut orderers, to) = exported_after(0).await;
+    fs::create_dir_all(orderers.data(1).join("rolled-back-1/groups").join("a".repeat(64))).unwrap();
+    orderers.command(1, &["export", "--to", &to, "--abandon-waiting"]).unwrap();
+    orderers.set(1..=1, "ORDERER_FILELEDGER_LOCATION", &to);
+    as_if_fabric_had_run(Path::new(&to));
+    says(&orderers.command(1, &["rehearse"]).unwrap_err(), "it needs a new group");
+    says(&fs::read_to_string(Path::new(&to).join("former-groups")).unwrap(), &"a".repeat(64));
+}
+
 /// An only consenter whose settings name its export, and that folder.
 async fn returned() -> (Orderers, PathBuf) {
     let (mut orderers, to) = exported_after(1).await;

@@ -22,7 +22,7 @@ use prost::Message as _;
 use replica_host::disk::presence;
 
 use super::stock::block_at;
-use super::{Obstacles, Progress, bytes_in, check_space, is_ours, sync_dir};
+use super::{Obstacles, Progress, bytes_in, check_space, earlier, is_ours, sync_dir};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPORT, UNFINISHED};
@@ -219,6 +219,7 @@ fn open_target(to: &Path) -> anyhow::Result<()> {
 }
 
 fn hand_over(data_dir: &Path, to: &Path, line: &str) -> anyhow::Result<()> {
+    earlier::pass_groups_on(data_dir, to)?;
     export_mark::add(data_dir, line)?;
     // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
     for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {

@@ -1,5 +1,6 @@
 //! The commands for the way from Fabric's orderer and back (docs/migrate-from-fabric.md, docs/return-to-fabric.md).
 
+mod earlier;
 pub(crate) mod export;
 pub(crate) mod rehearsal;
 pub(super) mod stock;

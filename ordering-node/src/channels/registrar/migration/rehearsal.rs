@@ -19,10 +19,9 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::{FaultModel, GroupId};
-use replica_host::disk::presence;
 
 use super::stock::{self, Found, REHEARSAL};
-use super::{Obstacles, bytes_in, check_space, is_ours};
+use super::{Obstacles, bytes_in, check_space, earlier, is_ours};
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::fitness::TlsKeys;
 use crate::channels::registrar::opening::recent::Recent;
@@ -57,7 +56,7 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
         }
     }
     LoadedKeys::with(config, |loaded| {
-        let (used, obstacles, now) = (rolled_back(&config.data_dir)?, Obstacles::default(), SystemTime::now());
+        let (used, obstacles, now) = (earlier::groups(&config.data_dir)?, Obstacles::default(), SystemTime::now());
         let (mut rehearsal, mut read) = (Rehearsal { config, loaded, used, obstacles, now }, Vec::new());
         for (id, found) in &found {
             match rehearsal.read(id, found) {
@@ -74,20 +73,6 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
         rehearsal.obstacles.check()
     })?;
     export_mark::note_passed(&config.data_dir, found.keys())
-}
-
-/// The groups of earlier takeovers that were rolled back. No block shows that they have begun.
-fn rolled_back(data_dir: &Path) -> anyhow::Result<BTreeSet<GroupId>> {
-    let names = |dir: &Path| {
-        let listed = presence::names(dir).map_err(|error| error.source);
-        listed.with_context(|| format!("cannot read {}: let the node's user read it", dir.display()))
-    };
-    let mut groups = BTreeSet::new();
-    for folder in names(data_dir)?.iter().filter(|name| name.starts_with("rolled-back")) {
-        let ids = names(&data_dir.join(folder).join("groups"))?;
-        groups.extend(ids.iter().filter_map(|id| hex::decode(id).ok()?.try_into().ok().map(GroupId)));
-    }
-    Ok(groups)
 }
 
 struct Rehearsal<'a> {
@@ -113,6 +98,7 @@ impl Rehearsal<'_> {
                 return Ok((join.config, group));
             }
         };
+        earlier::check_rolled_back_in_time(&self.config.data_dir, id, dir)?;
         let mut spans = consenter_spans(&self.copy(id, dir)?)?;
         let ends = spans.iter().skip(1).map(|next| next.founded_at.number).chain([u64::MAX]);
         // A group has begun too if the channel has only moved there.
