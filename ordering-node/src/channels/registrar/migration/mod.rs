@@ -48,7 +48,7 @@ impl Progress {
 }
 
 /// Has this service made it, and not Fabric's orderers?
-fn is_ours(block: &Block) -> bool {
+pub(super) fn is_ours(block: &Block) -> bool {
     is_ordered_by_group(block) || is_by_recovery(block)
 }
 

@@ -120,16 +120,15 @@ pub fn is_copy_of(ledger: &Ledger, dir: &Path) -> bool {
     ledger.tip().is_none_or(|tip| hash_at(tip.number) == Some(tip.header_hash))
 }
 
-/// Has the chain a block after `last`? A group that has gone on there would order another in its place.
-pub fn goes_on_after(dir: &Path, last: u64) -> anyhow::Result<bool> {
-    let next = block_at(dir, last.saturating_add(1)).with_context(|| {
+/// A group that has gone on after block `last` would order another in the place of this one.
+pub fn block_after(dir: &Path, last: u64) -> anyhow::Result<Option<Block>> {
+    block_at(dir, last.saturating_add(1)).with_context(|| {
         format!(
             "cannot tell whether Fabric's orderer has gone on: let the node read {}. Only if that orderer has not run since \
              the takeover, you may move the folder away instead",
             dir.display()
         )
-    })?;
-    Ok(next.is_some())
+    })
 }
 
 /// The chain ends before bytes that are no block.

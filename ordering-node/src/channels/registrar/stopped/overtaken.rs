@@ -1,7 +1,7 @@
 //! Notices that Fabric's files have blocks which the node's `joined` knows nothing of.
 //!
-//! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. The later
-//! blocks may then be ours as well as Fabric's, so any of them counts.
+//! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. In an
+//! export Fabric's blocks may follow ours, so there any later block counts.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -14,6 +14,7 @@ use replica_host::disk::{OverlayDisk, presence};
 
 use super::export_mark::is_export;
 use crate::channels::registrar::JOINED;
+use crate::channels::registrar::migration::is_ours;
 use crate::channels::registrar::migration::stock::{self, Found};
 use crate::channels::registrar::store::JoinStore;
 
@@ -86,7 +87,8 @@ fn overtaken_after(data_dir: &Path, id: &ChannelId, dir: &Path, mark: Option<Mar
         }
         None | Some(Mark::Spent) => return Ok(None),
     };
-    Ok(stock::goes_on_after(dir, last).with_context(|| format!("channel {id}"))?.then_some(last))
+    let next = stock::block_after(dir, last).with_context(|| format!("channel {id}"))?;
+    Ok(next.is_some_and(|block| is_export(data_dir) || !is_ours(&block)).then_some(last))
 }
 
 /// Opens a ledger, if there is one, without changing its files.
