@@ -5,6 +5,7 @@
 
 use std::fmt::Display;
 use std::io::Write as _;
+use std::panic::{set_hook, take_hook};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
     let ended = Instant::now();
     // A start that was given up goes on until it next waits, and would take the loss of the runtime for a fault.
     runtime.block_on(async { drop(timeout(BLOCKING_WORK_MAX, STARTS.write()).await) });
+    hush_late_timers();
     runtime.shutdown_timeout(BLOCKING_WORK_MAX.saturating_sub(ended.elapsed()));
     if ended.elapsed() >= BLOCKING_WORK_MAX {
         let (seconds, disk) = (BLOCKING_WORK_MAX.as_secs(), disk_wait(BLOCKING_WORK_MAX));
@@ -36,6 +38,17 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
         );
     }
     outcome
+}
+
+/// A task that has given up its worker to wait for a disk or a lock can outlive the runtime's timers. Tokio panics when
+/// it next waits for one. That only ends the task, as the shutdown is meant to, so it must not be logged as a bug.
+fn hush_late_timers() {
+    let report = take_hook();
+    set_hook(Box::new(move |panic| {
+        if !panic.to_string().contains("A Tokio 1.x context was found, but it is being shutdown") {
+            report(panic);
+        }
+    }));
 }
 
 /// Runs a start, and logs its step for as long as it lasts too long. Dropping this gives the start up.
@@ -111,7 +124,40 @@ const COMMAND_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use std::cell::Cell;
+    use std::sync::atomic::{AtomicBool, Ordering};
+
+    use futures::FutureExt as _;
     use tracing::instrument::{Instrument, WithSubscriber};
+
+    use super::{Duration, RecvTimeoutError, aside, block_on, mpsc, set_hook, spawn, take_hook};
+
+    #[test]
+    fn a_task_that_waits_for_a_disk_while_the_program_ends_is_reported_as_no_panic() {
+        static IS_REPORTED: AtomicBool = AtomicBool::new(false);
+        // Other tests share the hook.
+        thread_local!(static IS_LATE: Cell<bool> = const { Cell::new(false) });
+        let report = take_hook();
+        set_hook(Box::new(move |panic| {
+            IS_REPORTED.fetch_or(IS_LATE.get(), Ordering::SeqCst);
+            report(panic);
+        }));
+        let ((began, has_begun), (alive, has_ended)) = (tokio::sync::oneshot::channel(), mpsc::channel::<()>());
+        let late = async move {
+            let _alive = alive;
+            IS_LATE.set(began.send(()).is_ok());
+            while tokio::time::sleep(Duration::from_secs(600)).now_or_never().is_none() {
+                std::thread::sleep(Duration::from_millis(1));
+            }
+        };
+        let ended = block_on(async {
+            drop(spawn(aside(late)));
+            Ok(has_begun.await?)
+        });
+        assert!(ended.is_ok());
+        assert_eq!(has_ended.recv_timeout(Duration::from_secs(60)), Err(RecvTimeoutError::Disconnected));
+        assert!(!IS_REPORTED.load(Ordering::SeqCst));
+    }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_start_logs_to_the_subscriber_and_in_the_span_of_its_caller() {
