@@ -38,9 +38,10 @@ fn check(data_dir: &Path, store: &JoinStore, counts: impl Fn(Option<Mark>) -> bo
         if is_export(data_dir) {
             bail!(
                 "channel {id}: Fabric's orderer has gone on after block {last}, or `joined` is a backup from before the \
-                 return, so this node would fork the chain. Only if this service has ordered the channel since Fabric's \
-                 orderers stopped, move {} away and keep it. Otherwise do step 2 of docs/migrate-from-fabric.md#roll-back, \
-                 and start Fabric's program or migrate again (docs/return-to-fabric.md#migrate-again)",
+                 return, so this node would fork the chain. If you have copied `joined` and `ledger` here, move them out \
+                 again. If not: only if this service has ordered the channel since Fabric's orderers stopped, move {} \
+                 away and keep it. Otherwise do step 2 of docs/migrate-from-fabric.md#roll-back, and start Fabric's \
+                 program or migrate again (docs/return-to-fabric.md#migrate-again)",
                 dir.display()
             );
         }
