@@ -134,6 +134,39 @@ async fn a_backup_from_before_the_return_does_not_hide_the_blocks_of_an_export()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_spent_mark_does_not_hide_the_blocks_of_an_export_from_a_recovery_or_an_export() {
+    let (orderers, to) = returned().await;
+    add_fabrics_block(&to.join("chains").join(CHANNEL));
+    for part in ["joined", "ledger"] {
+        folder::copy(&orderers.data(1).join(part), &to.join(part)).unwrap();
+    }
+    fs::write(to.join(format!("joined/{CHANNEL}.taken-over")), "removed").unwrap();
+    let (again, recovery, genesis) = (orderers.file("again"), orderers.file("recovery"), genesis_file(&orderers));
+    let (gather, refusal) = (["recover", "gather", "--folder", &recovery, "--join", &genesis], "ledger lacks");
+    says(&orderers.command(1, &["export", "--to", &again, "--abandon-waiting"]).unwrap_err(), refusal);
+    says(&orderers.command(1, &gather).unwrap_err(), refusal);
+
+    // Nor does a backup that lacks the channel.
+    let join_block = to.join(format!("joined/{CHANNEL}.block"));
+    fs::remove_file(&join_block).unwrap();
+    says(&orderers.command(1, &gather).unwrap_err(), refusal);
+    assert!(!join_block.exists());
+
+    fs::rename(to.join("chains").join(CHANNEL), orderers.file("kept")).unwrap();
+    orderers.command(1, &gather).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copied_ledger_does_not_make_an_export_look_used() {
+    let (mut orderers, to) = returned().await;
+    add_fabrics_block(&to.join("chains").join(CHANNEL));
+    folder::copy(&orderers.data(1).join("ledger"), &to.join("ledger")).unwrap();
+    let (recovery, genesis) = (orderers.file("recovery"), genesis_file(&orderers));
+    says(&orderers.command(1, &["recover", "gather", "--folder", &recovery, "--join", &genesis]).unwrap_err(), REFUSAL);
+    is_refused(&mut orderers).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

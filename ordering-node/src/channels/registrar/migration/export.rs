@@ -27,6 +27,7 @@ use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
 use crate::channels::registrar::stopped::export_mark::{self, INDEX, MADE_BY_EXPORT, UNFINISHED};
 use crate::channels::registrar::stopped::journals::Journals;
+use crate::channels::registrar::stopped::overtaken::check_ledgers;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
 use crate::config::orderer_yaml::fabrics_logs;
@@ -69,6 +70,7 @@ pub fn export(node: &NodeBuilder, arguments: &ExportArgs) -> anyhow::Result<()> 
     let has_none = || format!("{} holds no channel: run this with the settings of the node", data_dir.display());
     let (store, joins) =
         lock_even_if_exported(data_dir)?.filter(|(_, it)| !it.joined.is_empty()).with_context(has_none)?;
+    check_ledgers(data_dir, |id| joins.joined.iter().any(|(joined, _)| joined == id))?;
     let reads_journals = !arguments.ahead && !arguments.abandon_waiting;
     if reads_journals {
         folders::check_for_command(data_dir, config.journal_dir.as_deref())?;

@@ -42,6 +42,7 @@ use super::sources::Puller;
 use super::stopped::export_mark::{FirstUse, check_first_use};
 pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
+use super::stopped::overtaken::check_ledgers;
 pub(crate) use super::stopped::owner::AsOwner;
 use super::stopped::peers::PeerArgs;
 use super::stopped::{LoadedKeys, is_left_to_start, lock, lock_if_used, read_join_block, say};
@@ -136,6 +137,8 @@ impl StoppedNode {
         check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
         let locked = lock_if_used(&config.data_dir)?;
         check_first_use(&config.data_dir, FirstUse::Recovery)?;
+        // Not only the channels that are joined: a recovery may join others.
+        check_ledgers(&config.data_dir, |id| request.channel.is_empty() || request.channel.contains(id))?;
         folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
         let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;
         if let Some(channel) = joins.removing.first() {

@@ -115,8 +115,9 @@ pub(in crate::channels::registrar) fn is_export(dir: &Path) -> bool {
 }
 
 /// Is it an export that no node of this service has used? One that has lost only `joined` must get the remedy for that.
+/// A `ledger` alone shows no use: it may be copied from a backup.
 fn is_untaken_export(dir: &Path) -> bool {
-    is_export(dir) && ![JOINED, "groups", "ledger"].iter().any(|name| is_filled(&dir.join(name)))
+    is_export(dir) && ![JOINED, "groups"].iter().any(|name| is_filled(&dir.join(name)))
 }
 
 /// An empty volume shows no use. A folder that cannot be read may be another user's.

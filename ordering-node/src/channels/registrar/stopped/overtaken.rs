@@ -1,4 +1,4 @@
-//! Notices that Fabric's files have blocks which the node's `joined` knows nothing of.
+//! Notices that Fabric's files have blocks which the node's `joined`, or its ledger, knows nothing of.
 //!
 //! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. In an
 //! export Fabric's blocks may follow ours, so there any later block counts.
@@ -6,10 +6,12 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
+use block_store::fabric_ledger::{FabricChainWriter, chains};
 use block_store::ledger::{Ledger, LedgerOptions};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
+use fabric_proto::common::BlockHeader;
 use replica_host::disk::{OverlayDisk, presence};
 
 use super::export_mark::is_export;
@@ -55,6 +57,45 @@ fn check(data_dir: &Path, store: &JoinStore, counts: impl Fn(Option<Mark>) -> bo
     Ok(())
 }
 
+/// For a command that lets a chain go on where our ledger ends, with no quorum to correct it. It goes by no mark, because
+/// one from a backup says nothing of this export.
+pub(in crate::channels::registrar) fn check_ledgers(
+    data_dir: &Path,
+    is_wanted: impl Fn(&ChannelId) -> bool,
+) -> anyhow::Result<()> {
+    if !is_export(data_dir) {
+        return Ok(());
+    }
+    for (id, dir) in chains(data_dir)?.into_iter().filter(|(id, _)| is_wanted(id)) {
+        let way_out = format!(
+            "only if this service has ordered the channel since Fabric's orderers stopped, or it was removed for good, move \
+             {} away and keep it (docs/return-to-fabric.md#migrate-again)",
+            dir.display()
+        );
+        let unknown =
+            || format!("channel {id}: cannot compare the ledger with Fabric's chain. Correct that, or, {way_out}");
+        let newest = FabricChainWriter::newest_in(&dir).with_context(unknown)?;
+        let Some(newest) = newest.and_then(|block| block.header) else { continue };
+        let ledger = read_ledger(&data_dir.join("ledger").join(id.as_str())).with_context(unknown)?;
+        ensure!(
+            ledger.is_some_and(|ledger| has_reached(&ledger, &newest)),
+            "channel {id}: Fabric's orderer has gone on to a block {} that this node's ledger lacks, so this command could \
+             fork the chain. If you have copied a backup from before the return here, move `joined` and `ledger` out \
+             again. If not: {way_out}",
+            newest.number
+        );
+    }
+    Ok(())
+}
+
+/// The hash of a block covers all before it. One that is pruned or damaged here cannot be compared.
+fn has_reached(ledger: &Ledger, header: &BlockHeader) -> bool {
+    match ledger.read(header.number) {
+        Ok(Some(stored)) => stored.header == *header,
+        Ok(None) | Err(_) => header.number < ledger.height(),
+    }
+}
+
 /// For channels that are restored beside a quorum of this service, which has Fabric's blocks. Call it before the backup is
 /// copied, so that an outdated mark never lies in the data folder.
 pub(in crate::channels::registrar) fn spend_outdated_marks(
@@ -98,4 +139,55 @@ pub(in crate::channels::registrar) fn read_ledger(dir: &Path) -> anyhow::Result<
         return Ok(None);
     }
     Ok(Some(Ledger::open_mending_on(Arc::new(OverlayDisk::open(dir)?), dir, LedgerOptions::default())?))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::common::Block;
+    use prost::Message as _;
+
+    use super::*;
+    use crate::channels::catch_up::tests::world::{World, entry};
+    use crate::channels::registrar::stopped::export_mark::MADE_BY_EXPORT;
+
+    #[test]
+    fn a_ledger_in_an_export_must_have_reached_the_newest_block_of_fabric() {
+        let world = World::new();
+        let fabrics = world.ledger();
+        world.grow(&fabrics, 3, 3);
+        let encoded = |number| fabrics.read(number).unwrap().unwrap().encoded();
+        let passes = |fill: &dyn Fn(&Ledger)| {
+            let folder = tempfile::tempdir().unwrap();
+            let export = folder.path();
+            let mut chain = FabricChainWriter::open(&export.join("chains/ch1")).unwrap();
+            for number in 0..3 {
+                chain.append(&Block::decode(encoded(number)).unwrap()).unwrap();
+            }
+            chain.finish().unwrap();
+            check_ledgers(export, |_| true).expect("it is no export");
+            std::fs::write(export.join(MADE_BY_EXPORT), "").unwrap();
+            check_ledgers(export, |_| true).expect_err("there is no ledger");
+            check_ledgers(export, |_| false).expect("the command leaves the channel alone");
+
+            let ledger = Ledger::open(&export.join("ledger/ch1")).unwrap();
+            ledger.append(0, encoded(0)).unwrap();
+            fill(&ledger);
+            ledger.sync().unwrap();
+            drop(ledger);
+            check_ledgers(export, |_| true).is_ok()
+        };
+        for (height, is_enough) in [(2, false), (3, true), (4, true)] {
+            assert_eq!(passes(&|ledger| world.grow(ledger, height, height)), is_enough, "at height {height}");
+        }
+        assert!(passes(&|ledger| {
+            world.grow(ledger, 5, 5);
+            ledger.prune(4, b"{}").unwrap();
+        }));
+        // The export has abandoned a block without a certificate, and Fabric's orderers have made another.
+        assert!(!passes(&|ledger| {
+            world.grow(ledger, 2, 2);
+            world.append(ledger, 0, vec![entry(2, 1)]);
+        }));
+    }
 }
