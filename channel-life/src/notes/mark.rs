@@ -9,7 +9,7 @@ pub enum Mark {
     Asking(u64),
     /// The group has gone on; up to this block others had ordered it.
     Open(u64),
-    /// The channel was removed since then, or restored beside a longer chain. Its old files are not looked at again.
+    /// The channel was removed since then, or restored or joined beside a longer chain. Its old files are not looked at again.
     Spent,
 }
 

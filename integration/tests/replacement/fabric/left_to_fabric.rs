@@ -7,6 +7,7 @@ use integration::folder;
 
 use super::migration::{as_if_fabric_had_run, blocks_in, does_not_start, exported_after, says, write_over};
 use super::takeover::prepare;
+use crate::admin::join;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,6 +191,36 @@ async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() 
     }
     orderers.start_again(4).await;
     orderers.wait_until_ready(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_that_is_joined_after_a_failed_takeover_of_an_export_stops_no_restart() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.check_chain(&orderers.order(1, 1).await).await;
+    let newest_config = orderers.change(4, &["batch-size", "--max-messages", "3"]).await;
+    orderers.kill(4);
+    let (data, export) = (orderers.data(4), orderers.file("export"));
+    orderers.command(4, &["export", "--to", &export, "--abandon-waiting"]).unwrap();
+    orderers.wipe(4);
+    folder::copy(Path::new(&export), &data).unwrap();
+    as_if_returned(&data);
+    fs::create_dir(data.join("rehearsal")).unwrap();
+    fs::write(data.join("rehearsal/passed"), CHANNEL).unwrap();
+    // No other node has this block, so the ledger stays shorter than the chain however fast it catches up.
+    let chain = data.join("chains").join(CHANNEL);
+    add_fabrics_block(&chain);
+    let mut blocks = blocks_in(&chain);
+    blocks[1].data.as_mut().unwrap().data[0] = "damaged".into();
+    write_over(&chain, &blocks);
+
+    orderers.start_again(4).await;
+    says(&orderers.said(4), "cannot be taken over");
+    assert_ne!(join(orderers.admin(4), &orderers.genesis).await.status, 201);
+    assert!(!data.join(format!("joined/{CHANNEL}.taken-over")).exists(), "a restart must try the takeover again");
+    assert_eq!(join(orderers.admin(4), &newest_config).await.status, 201);
+    orderers.kill(4);
+    orderers.start_again(4).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -32,6 +32,7 @@ use self::survey::Material;
 use super::hosting::Joining;
 use super::join_block::JoinBlock;
 use super::life_lock::{Held, Work};
+use super::stopped::overtaken::spend_mark_of_joined;
 use super::{Entry, Inner};
 use crate::channels::participation::ConsensusRelation;
 use crate::error_text;
@@ -87,7 +88,12 @@ impl<'a> Performer<'a> {
         let channel = block.config.channel_id().clone();
         let had_ledger = presence::may_exist(&self.inner.ledger_dir(&channel));
         self.joining = Some(block);
-        self.answer(Input::Join { channel, had_ledger }).await
+        let inner = self.inner;
+        self.answer(Input::Join { channel: channel.clone(), had_ledger }).await?;
+        if let Err(error) = aside(async { spend_mark_of_joined(&inner.data_dir, &inner.store, &channel) }).await {
+            tracing::warn!(%channel, error = error_text::describe(&error), "until the channel has caught up, this node may refuse a restart");
+        }
+        Ok(())
     }
 
     pub(super) async fn answer(mut self, input: Input) -> Result<(), Refusal> {

@@ -118,6 +118,19 @@ pub(in crate::channels::registrar) fn spend_outdated_marks(
     Ok(())
 }
 
+/// For a channel that was joined instead of taken over. Without a mark, a start on an export would take it for one from an
+/// old backup. Call it once the join has succeeded: after a refused one, the next start must try the takeover again.
+pub(in crate::channels::registrar) fn spend_mark_of_joined(
+    data_dir: &Path,
+    store: &JoinStore,
+    id: &ChannelId,
+) -> anyhow::Result<()> {
+    if is_export(data_dir) && store.marked(id)?.is_none() && stock::channels(data_dir)?.contains_key(id) {
+        store.mark(id, Mark::Spent)?;
+    }
+    Ok(())
+}
+
 /// The last block that a joined channel with this mark accounts for, if the chain in `dir` goes on after it.
 fn overtaken_after(data_dir: &Path, id: &ChannelId, dir: &Path, mark: Option<Mark>) -> anyhow::Result<Option<u64>> {
     let last = match mark {
