@@ -110,18 +110,27 @@ bytes32! {
     FrontendId
 }
 
-/// Who answers for the clients that submit through it: a member, or an organisation. Unlike the name of a client, it cannot be
-/// had for nothing. It means something only within one node.
+/// Who answers for the clients that submit through it: a member, an organisation or a key. Unlike the name of a client, it
+/// cannot be had for nothing. It means something only within one node.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Sponsor([u8; 15]);
+pub struct Sponsor {
+    name: [u8; 15],
+    pub(crate) is_key: bool,
+}
 
 impl Sponsor {
     /// The sponsor that the host knows by these parts.
     pub fn named<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Self {
         let hash =
             parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part))).finalize();
-        Self(std::array::from_fn(|at| hash[at]))
+        Self { name: std::array::from_fn(|at| hash[at]), is_key: false }
+    }
+
+    /// A key that many correct clients may share. It bounds only their bytes, and each keeps its turn in a batch.
+    #[must_use]
+    pub fn of_key(key: [u8; 32]) -> Self {
+        Self { is_key: true, ..Self::named([key]) }
     }
 }
 

@@ -98,8 +98,8 @@ struct Queue {
     bytes: usize,
     /// In a member's lane, how many requests wait under each name.
     names: BTreeMap<Client, usize>,
-    /// In a client's lane, all who have submitted to it. One that replays another's requests thus cannot take turns
-    /// away.
+    /// In a client's lane, all who have submitted to it, except keys. One that replays another's requests thus cannot
+    /// take turns away.
     sponsors: BTreeSet<Sponsor>,
     /// The count of changes when it was opened, or a request last left it.
     served: u64,
@@ -191,7 +191,8 @@ impl Pending {
             }
             self.note_promise(digest, sponsor);
         }
-        self.lanes.entry(own_lane).and_modify(|queue| queue.sponsors.extend(sponsor));
+        // With only a few turns, the many callers of a correct key would starve, and no leader would answer for that.
+        self.lanes.entry(own_lane).and_modify(|queue| queue.sponsors.extend(sponsor.filter(|it| !it.is_key)));
         true
     }
 

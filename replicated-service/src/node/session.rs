@@ -12,6 +12,7 @@ use std::task::Poll;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use bytes::Bytes;
+use mod_smart::id::Sponsor;
 use mod_smart::{Event, Request, Sealed};
 use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
 use replica_host::net::listener::{Accepted, Socket};
@@ -230,7 +231,7 @@ impl Session<'_> {
         let (request, verified) =
             if is_small { check()? } else { permit.run(check).await.context("its check failed")?? };
         self.verified = verified;
-        drop(inbox.send(Event::Request(request)).await);
+        drop(inbox.send(Event::Request(request.sponsored_by(Sponsor::of_key(self.peer.client.0)))).await);
         Ok(())
     }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use mod_smart::id::Sponsor;
 use mod_smart::{Decision, Event, InstanceId, Manifest, Request, Sealed, Time};
 use replica_host::checkpoint::CheckpointStore;
 use service_protocol::command::validate;
@@ -209,7 +210,7 @@ impl World {
                     return;
                 };
                 if self.expect(validate(request.value(), &hosted.membership, &Keys, &mut None)).is_some() {
-                    self.receive(run, Event::Request(request));
+                    self.receive(run, Event::Request(request.sponsored_by(Sponsor::of_key(peer.client.0))));
                 }
             }
             ToMember::Query { membership, id, operation } => {

@@ -4,6 +4,7 @@ mod beginnings;
 mod dripping_helper;
 mod floods;
 mod idle_leader;
+mod keys;
 mod regencies;
 
 use std::time::Duration;
