@@ -191,8 +191,14 @@ impl Engine {
             Ok(script) if !script.is_kept => {
                 self.books.register.checks += 1;
                 if let Some(snapshot) = self.transactions.snapshot(open.snapshot).map(str::to_owned) {
-                    let (run, verdict) = self.judge(open, Some(&snapshot), &script).await?;
-                    self.ordered = run.roll_back().await;
+                    let verdict = match self.judge(open, Some(&snapshot), &script).await {
+                        Ok((run, verdict)) => {
+                            self.ordered = run.roll_back().await;
+                            verdict
+                        }
+                        // The replica's own queries in the run meet the timeout or the full table of locks too.
+                        Err(trouble) => former::unchecked(&trouble),
+                    };
                     self.transactions.master.remember(self.books.register.checks, verdict);
                 }
                 Outcome { check: self.books.register.checks, ..Outcome::of(Verdict::Checked) }

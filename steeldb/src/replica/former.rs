@@ -62,7 +62,9 @@ impl<'a> Script<'a> {
             }
         };
         precedence.enforce(run.connection.process, Rank::Ordered, run.replay(&steps, on_piece)).await?;
-        errors.iter().try_for_each(check_health)?;
+        if let Err(trouble) = errors.iter().try_for_each(check_health) {
+            return if self.is_kept { Err(trouble) } else { Ok(unchecked(&trouble)) };
+        }
         let is_stable = !errors.iter().any(Report::sees_later_commits) && self.steps.iter().all(|(_, it)| it.is_stable);
         Ok(match transcript.digest() == self.claimed {
             _ if errors.iter().any(Report::is_conflict) => Verdict::Conflict,
@@ -85,6 +87,13 @@ pub fn step(written: &messages::Step, statement: &Statement, dialect: Dialect) -
 /// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.
 pub fn check_health(error: &Report) -> Result<()> {
     if error.is_own_trouble() { Err(error.clone().into()) } else { Ok(()) }
+}
+
+/// The verdict on a script that keeps nothing and has met trouble. It is no part of the ordered result, so it may differ
+/// from the others'.
+pub fn unchecked(trouble: &anyhow::Error) -> Verdict {
+    tracing::warn!("cannot check the answers to a proxy of release 23865a62: {trouble:#}");
+    Verdict::Conflict
 }
 
 /// Gathers the pieces of an answer.

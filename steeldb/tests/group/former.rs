@@ -101,6 +101,32 @@ pub fn an_error_that_a_statement_asks_for_stops_no_replica(group: &Group) {
     psql.ok("DROP FUNCTION fail");
 }
 
+pub fn a_transaction_that_keeps_nothing_stops_no_replica(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE FUNCTION plug() RETURNS void LANGUAGE plpgsql AS $f$ BEGIN LOAD '$libdir/plugins/none'; END $f$");
+    let timeout = "SELECT set_config('statement_timeout', '100', true)";
+    let endless = "SELECT count(*) FROM generate_series(1, 100000) a, generate_series(1, 100000) b";
+    tokio::runtime::Runtime::new().unwrap().block_on(async {
+        let client = group.connect_directly().await;
+        let order =
+            async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
+        for (statements, commit) in [
+            ([timeout, endless], true),
+            (["SELECT 1", "SELECT plug()"], true),
+            (["DELETE FROM notes WHERE k < 0", "SELECT plug()"], false),
+        ] {
+            let transaction = order(Action::Begin(())).await.transaction;
+            let script = statements.into_iter().map(Step::run).collect();
+            let outcome = order(Action::Finish(Finish { transaction, script, digest: Bytes::new(), commit })).await;
+            assert_eq!(outcome.verdict(), Verdict::Checked, "{statements:?}");
+            let question = Question { check: outcome.check, ..Question::default() }.encode_to_vec();
+            let verdict = Outcome::decode(client.ask(2, question).await.unwrap()).unwrap().verdict();
+            assert_eq!(verdict, Verdict::Conflict, "{statements:?}");
+        }
+    });
+    psql.ok("DROP FUNCTION plug");
+}
+
 /// Results are in checkpoints, so a replica whose result differs would stop.
 pub fn the_verdict_on_a_query_stays_out_of_the_ordered_result(group: &Group) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {

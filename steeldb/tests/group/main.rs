@@ -38,6 +38,7 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     former::a_faulty_client_gets_one_verdict_from_all(&group);
     former::the_verdict_on_a_query_stays_out_of_the_ordered_result(&group);
     former::an_error_that_a_statement_asks_for_stops_no_replica(&group);
+    former::a_transaction_that_keeps_nothing_stops_no_replica(&group);
     group.await_equal_tables();
     assert_eq!(group.master_changes(), 0);
 
