@@ -21,7 +21,7 @@ pub(super) fn check_routes(current: &ChannelConfig, next: &ChannelConfig) -> Res
     if let Some(why) = misspelled(next).next().filter(|_| loses_last(|it| it.can_dial)) {
         return Err(Refusal::Stops(format!("{CUT_OFF}: {why}")));
     }
-    newly_misplaced(&before, &after).filter(|_| loses_last(|it| it.consenter.is_some())).map_or(Ok(()), |why| {
+    misplaced_since(Some(&before), &after).filter(|_| loses_last(|it| it.consenter.is_some())).map_or(Ok(()), |why| {
         Err(Refusal::Stops(format!("peers would trust the endpoint of no consenter after it: {why}")))
     })
 }
@@ -85,20 +85,25 @@ pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> 
     ))
 }
 
-/// Warns of an update after which peers depend on addresses that nobody has tried, or refuse a further one.
-pub(super) fn changed_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Vec<String> {
+/// Warns of an update after which peers depend on addresses that nobody has tried.
+pub(super) fn replaced_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
     let (before, after) = (Routes::of(current), Routes::of(next));
     let is_all_new = !before.all.is_empty() && !after.all.keys().any(|address| before.all.contains_key(address));
-    let replaced = is_all_new.then(|| {
+    is_all_new.then(|| {
         "none of the present endpoints stays: unless an orderer answers at a new one, peers get no further block, not \
          even the correction. Add the new ones first, and try them with `orderer check`"
             .to_owned()
-    });
-    replaced.into_iter().chain(newly_misplaced(&before, &after)).collect()
+    })
 }
 
-fn newly_misplaced(before: &Routes<'_>, after: &Routes<'_>) -> Option<String> {
-    let new: Vec<_> = after.all.keys().filter(|it| after.is_misplaced(it) && !before.is_misplaced(it)).collect();
+/// Warns of the endpoints that are listed under the wrong organisation. Their nodes notice nothing.
+pub(super) fn misplaced(config: &ChannelConfig) -> Option<String> {
+    misplaced_since(None, &Routes::of(config))
+}
+
+fn misplaced_since(before: Option<&Routes<'_>>, after: &Routes<'_>) -> Option<String> {
+    let is_new = |address: &str| before.is_none_or(|it| !it.is_misplaced(address));
+    let new: Vec<_> = after.all.keys().filter(|it| after.is_misplaced(it) && is_new(it)).collect();
     let named: Vec<_> = new.iter().take(NAMED_MAX).map(|address| format!("{address:.255}")).collect();
     let named = named.join(", ");
     let which = match new.len() {

@@ -8,13 +8,14 @@ use prost::Message as _;
 
 use super::certifying::describe;
 use super::changing::{READERS, WRITERS, is_open_to};
-use super::peers::{has_port, misspelled};
+use super::peers::{has_port, misplaced, misspelled};
 
 /// The first of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {
     let closed = |name| closed_to_applications(config, name);
-    let found = [shared_address(config), portless(config), closed(READERS), closed(WRITERS), dangling_acl(config)];
-    found.into_iter().flatten().chain(misspelled(config)).collect()
+    let readers = closed(READERS).or_else(|| closed_to_peers(config));
+    let found = [shared_address(config), portless(config), readers, closed(WRITERS), dangling_acl(config)];
+    found.into_iter().flatten().chain(misspelled(config)).chain(misplaced(config)).collect()
 }
 
 fn shared_address(config: &ChannelConfig) -> Option<String> {
@@ -60,5 +61,16 @@ fn closed_to_applications(config: &ChannelConfig, name: &str) -> Option<String> 
             "nobody of an application organisation can satisfy {path}, {}: check the MSP IDs in their policies {name}",
             describe(policy)
         )
+    })
+}
+
+/// A single organisation may have only clients.
+fn closed_to_peers(config: &ChannelConfig) -> Option<String> {
+    let organizations = &config.bundle().application()?.organizations;
+    let policy = config.bundle().policies().policy("/Channel/Readers")?;
+    (!organizations.is_empty() && !organizations.values().any(|msp_id| policy.has_use_for_peers_of(msp_id))).then(|| {
+        "no peer of an application organisation satisfies /Channel/Readers, so none gets blocks: add the role peer to \
+         their policies Readers"
+            .to_owned()
     })
 }

@@ -82,7 +82,8 @@ fn groups_above(key: &str) -> impl Iterator<Item = String> {
     path.rmatch_indices('/').map(|(at, _)| format!("group {}", &path[..at]))
 }
 
-/// What is new after an update.
+/// What is new after an update. A state that does harm whatever has led to it belongs in [`of_config`], which nodes keep
+/// showing. Here is only what may be meant, or shows only beside the former configuration.
 pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     let before = of_config(now);
     let mut warnings = of_config(then);
@@ -97,7 +98,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     warnings.extend(needed_leavers(now, then));
     warnings.extend(stale_policy(now, then));
     warnings.extend(peers::stale_endpoints(now.config, then.config));
-    warnings.extend(peers::changed_endpoints(now.config, then.config));
+    warnings.extend(peers::replaced_endpoints(now.config, then.config));
     warnings.extend(peers::lost_readers(now.config, then.config));
     warnings.extend(peers::renamed_unit(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);

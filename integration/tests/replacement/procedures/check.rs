@@ -1,6 +1,9 @@
 //! `orderer check`.
 
+use std::time::Duration;
+
 use integration::client::answer;
+use integration::material::{self, Cutting};
 
 use super::{Running, wait_for_warning};
 use crate::admin::{delete, join};
@@ -53,6 +56,24 @@ async fn settings_that_may_shut_out_peers_are_named_and_fail_nothing() {
     for words in ["showed no TLS client certificate", "raise General.MaxRecvMsgSize", "NOT SHOWN: that peers have"] {
         assert!(printed.contains(words), "{printed}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_batch_timeout_is_announced_and_fails_the_check() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    // Every block is full, so nothing waits here.
+    let (port, timeout) = (orderers.port_of(1), Duration::from_secs(1200));
+    let cutting = Cutting { message_count_max: 1, timeout, ..Cutting::default() };
+    let mut profile = material::profile_with(orderers.keys.path(), CHANNEL, port, &cutting, &[1]).unwrap();
+    let options = &mut profile.options;
+    (options.request_batch_max_interval, options.request_forward_timeout) = (timeout, timeout);
+    (options.request_complain_timeout, options.request_auto_remove_timeout) = (timeout, timeout);
+    orderers.genesis = material::genesis_block(&profile).unwrap();
+    orderers.start_and_join(&[1]).await;
+    orderers.wait_until_ready(1).await;
+    let check = Running::start(&orderers, CHECK, 1, "");
+    check.says("the check waits up to 20m30s").await;
+    check.fails(&mut orderers, "FAILED: a block that is not full is cut only after 20m0s").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,7 +4,7 @@ use std::fs;
 
 use bytes::Bytes;
 use fabric_channel::authoring::edit::{
-    ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, replace_consenter,
+    ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, replace_consenter, set_endpoints,
 };
 use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_proto::common::{Block, Status};
@@ -53,6 +53,21 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
     let list = model.authorities[0].revoke(model.nodes[2..4].iter().map(|node| &node.signs_as.pem));
     let why = refusal(&orderers, &model, |tree| publish(tree, list)).await;
     assert!(why.contains("consenter 3 at") && why.contains("revoked"), "{why}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_only_endpoint_of_a_channel_may_stop_only_if_that_may_pause() {
+    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    let mut model = Model::of(&orderers.keys, &orderers.genesis);
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    orderers.order(1, 1).await;
+    let is_ok = r#""status":"OK""#;
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", is_ok).await, 200);
+    let ours = [orderers.address(1)];
+    put_in_force(&orderers, &mut model, |tree| set_endpoints(tree, FIRST[1], &ours).unwrap()).await;
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop", "the only endpoint").await, 503);
+    assert_eq!(orderers.wait_for_page(1, "/ok-to-stop?may-pause", is_ok).await, 200);
+    assert_eq!(orderers.wait_for_page(2, "/ok-to-stop", is_ok).await, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -3,9 +3,9 @@
 use bytes::Bytes;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
-use fabric_channel::ChannelConfig;
-use fabric_channel::authoring::edit::{set_acl, set_endpoints};
+use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints};
 use fabric_channel::config_tree::{ConfigTree, Group, Value};
+use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::FabricCryptoConfig;
 use fabric_proto::msp::msp_role::MspRoleType::{Client, Member, Peer};
@@ -124,6 +124,20 @@ fn an_endpoint_counts_only_under_an_organisation_that_has_its_tls_authority() {
 }
 
 #[test]
+fn endpoints_under_the_wrong_organisation_are_warned_of_for_as_long_as_they_stay() {
+    let mut model = Model::new(Kind::Bft);
+    let addresses: Vec<String> = model.config.consenters().iter().map(Consenter::address).collect();
+    let misplaced = with_second(&model, &addresses[3..], &addresses[..3]);
+    let words = format!("peers refuse each of the endpoints {},", addresses[..3].join(", "));
+    for said in [verdict(&model, &misplaced).unwrap(), warnings(&misplaced)] {
+        assert_eq!(said.matches(&words).count(), 1, "{said}");
+    }
+    assert_eq!(warnings(&with_second(&model, &addresses, &["balancer:7050".to_owned()])), "");
+    model.config = misplaced;
+    assert_eq!(verdict(&model, &model.config), Ok(String::new()));
+}
+
+#[test]
 fn a_tls_authority_that_peers_cannot_load_is_refused_unless_another_organisation_serves_them() {
     let mut model = Model::new(Kind::Bft);
     let root = String::from_utf8(model.authorities[1].pem.to_vec()).unwrap();
@@ -177,6 +191,36 @@ fn readers_that_lose_the_peers_of_an_organisation_get_a_warning() {
 }
 
 #[test]
+fn readers_that_admit_no_peer_at_all_are_warned_of_for_as_long_as_they_stay() {
+    let model = Model::new(Kind::Bft);
+    let organizations = &model.config.bundle().application().unwrap().organizations;
+    for (role, warns) in [(Peer, false), (Member, false), (Client, true)] {
+        let said = warnings(&model.edited(|tree| {
+            for (name, msp_id) in organizations {
+                let policy = out_of(1, &[(msp_id.as_str(), role)]);
+                set_policy(group(tree, &["Application", name.as_str()]), "Readers", policy);
+            }
+        }));
+        assert_eq!(said.contains("no peer of an application organisation"), warns, "{said}");
+    }
+}
+
+#[test]
+fn a_batch_timeout_that_clients_do_not_wait_for_is_warned_of() {
+    // On type BFT the shorter RequestBatchMaxInterval counts.
+    for (kind, timeout, warns) in
+        [(Kind::Raft, "29s", false), (Kind::Raft, "30s", true), (Kind::Raft, "20m", true), (Kind::Bft, "20m", false)]
+    {
+        let model = Model::new(kind);
+        let edit = BatchEdit { timeout: Some(timeout.to_owned()), ..BatchEdit::default() };
+        let next = model.edited(|tree| edit.apply(tree).unwrap());
+        for said in [verdict(&model, &next).unwrap(), warnings(&next)] {
+            assert_eq!(said.contains("clients give up"), warns, "{kind:?}, {timeout}: {said}");
+        }
+    }
+}
+
+#[test]
 fn an_acl_that_names_no_policy_gets_a_warning() {
     let model = Model::new(Kind::Bft);
     let with = |policy: &str| model.edited(|tree| set_acl(tree, "peer/Propose", policy).unwrap());
@@ -213,6 +257,17 @@ fn an_update_that_asks_another_unit_of_the_peers_gets_a_warning() {
     assert!(said.contains("the OU \"peers\" and not \"peer\""), "{said}");
     model.config = renamed;
     assert_eq!(verdict(&model, &model.config), Ok(String::new()), "it may be meant");
+}
+
+/// Adds an orderer organisation that lacks the consenters' TLS authority, and sets the endpoints of both.
+fn with_second(model: &Model, of_first: &[String], of_second: &[String]) -> ChannelConfig {
+    model.edited(|tree| {
+        let root = &model.authorities[3].pem;
+        add_organization(tree, SECOND, root);
+        edit_msp(group(tree, &["Orderer", SECOND]), |msp| msp.tls_root_certs = vec![root.clone()]);
+        set_endpoints(tree, FIRST[1], of_first).unwrap();
+        set_endpoints(tree, SECOND, of_second).unwrap();
+    })
 }
 
 fn set_capability(group: &mut Group, name: &str) {
