@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fabric_channel::{ChannelConfig, ConfigError, ConsensusType};
+use fabric_channel::{ChannelConfig, ConfigError};
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::metadata::block_metadata;
@@ -185,9 +185,5 @@ pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
 /// either as the longest wait, so the shorter one applies there (`fabric-channel/CONTRACT.md#block-cutting`).
 #[must_use]
 pub fn cut_timeout(config: &ChannelConfig) -> Duration {
-    let timeout = config.batch_timeout();
-    match config.consensus() {
-        ConsensusType::Bft { options } => timeout.min(options.request_batch_max_interval),
-        ConsensusType::EtcdRaft { .. } => timeout,
-    }
+    config.cut_timeout()
 }

@@ -1,9 +1,10 @@
 //! What does not stop a channel, but leaves it less margin. None of it is refused: a stolen key must stay revocable.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use fabric_channel::update::ElementKey;
-use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, name_consenters};
+use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, go_duration, name_consenters};
 
 use super::certifying::has_other_client_key;
 use super::changing::{self, READERS, Scope, WRITERS};
@@ -99,6 +100,7 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
     warnings.extend(stale_policy(now, then));
     warnings.extend(peers::stale_endpoints(now.config, then.config));
     warnings.extend(peers::replaced_endpoints(now.config, then.config));
+    warnings.extend(late_blocks(now.config, then.config));
     warnings.extend(peers::lost_readers(now.config, then.config));
     warnings.extend(peers::renamed_unit(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
@@ -168,9 +170,9 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
     let locked_out = changing::locked_out(roll.config).collect();
     let others = [releases::flaw(roll.config), maintenance(roll.config), huge_blocks(roll.config)]
-        .into_iter()
-        .flatten()
-        .collect();
+            .into_iter()
+            .flatten()
+            .collect();
     [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
 }
 
@@ -182,6 +184,20 @@ fn huge_blocks(config: &ChannelConfig) -> Option<String> {
             .to_owned()
     })
 }
+
+fn late_blocks(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
+    (next.cut_timeout() >= CLIENTS_WAIT && next.cut_timeout() > current.cut_timeout()).then(|| {
+        format!(
+            "a block that is not full is cut only after {}, and clients give up before, the `peer` command after {} s: \
+             lower BatchTimeout (`channel update batch-size --timeout`)",
+            go_duration::format(next.cut_timeout()),
+            CLIENTS_WAIT.as_secs()
+        )
+    })
+}
+
+/// The default of `--waitForEventTimeout` in `peer chaincode invoke` and `peer lifecycle chaincode`.
+const CLIENTS_WAIT: Duration = Duration::from_secs(30);
 
 fn maintenance(config: &ChannelConfig) -> Option<String> {
     let remedy = match config.awaits_bft_capability() {

@@ -302,6 +302,17 @@ impl ChannelConfig {
         self.orderer.batch_timeout
     }
 
+    /// The timeout by which blocks are cut (fabric-channel/CONTRACT.md#block-cutting).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cut_timeout(&self) -> Duration {
+        let timeout = self.batch_timeout();
+        match self.consensus() {
+            ConsensusType::Bft { options } => timeout.min(options.request_batch_max_interval),
+            ConsensusType::EtcdRaft { .. } => timeout,
+        }
+    }
+
     /// The consensus type with its options.
     #[must_use]
     pub fn consensus(&self) -> &ConsensusType {

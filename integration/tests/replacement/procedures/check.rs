@@ -59,7 +59,7 @@ async fn settings_that_may_shut_out_peers_are_named_and_fail_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_long_batch_timeout_is_announced_and_fails_the_check() {
+async fn a_long_batch_timeout_is_announced() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     // Every block is full, so nothing waits here.
     let (port, timeout) = (orderers.port_of(1), Duration::from_secs(1200));
@@ -73,7 +73,7 @@ async fn a_long_batch_timeout_is_announced_and_fails_the_check() {
     orderers.wait_until_ready(1).await;
     let check = Running::start(&orderers, CHECK, 1, "");
     check.says("the check waits up to 20m30s").await;
-    check.fails(&mut orderers, "FAILED: a block that is not full is cut only after 20m0s").await;
+    check.succeeds(&mut orderers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 use blockcutter::config_block::cut_timeout;
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, ChannelConfig};
+use fabric_channel::{BlockVerifier, ChannelConfig, go_duration};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockHeader, Status};
 use futures::future::join_all;
@@ -212,7 +212,12 @@ impl Probe<'_> {
 
     /// Returns how many sources have failed.
     async fn receive(&self, sources: &[Source]) -> usize {
-        let limit = self.limit + cut_timeout(self.config);
+        let cut = cut_timeout(self.config);
+        let limit = self.limit + cut;
+        if cut > SILENCE_MAX {
+            let [cut, limit] = [cut, limit].map(go_duration::format);
+            say(self.config.channel_id(), format!("its batch timeout is {cut}, so the check waits up to {limit}"));
+        }
         let read = async |source: &Source| {
             let mut is_behind = false;
             let reading = async {
@@ -230,7 +235,7 @@ impl Probe<'_> {
             };
             let last = timeout(limit, reading).await;
             let why = if is_behind {
-                "it is behind, has not joined the channel, or has another chain,"
+                "it is behind, has not joined the channel, only follows it, or has another chain,"
             } else {
                 "not all envelopes were in a block"
             };
@@ -275,5 +280,8 @@ impl Probe<'_> {
 
 const WITHOUT_TLS: &str =
     "was reached only without TLS, which peers with TLS never try: if they use it, set General.TLS.Enabled there";
+
+/// A longer wait for a block would look like a hang.
+const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 const RETRY_AFTER: Duration = Duration::from_millis(500);
