@@ -118,6 +118,14 @@ fn misplaced_since(before: Option<&Routes<'_>>, after: &Routes<'_>) -> Option<St
     ))
 }
 
+/// Whether peers can dial this consenter's address and no other. Any address that is no consenter's counts as another.
+#[doc(hidden)]
+#[must_use]
+pub fn is_sole_endpoint(config: &ChannelConfig, consenter: &Consenter) -> bool {
+    let usable = Routes::of(config).all.into_iter().filter(|(_, route)| route.can_dial);
+    usable.map(|(address, _)| address).eq([consenter.address().to_ascii_lowercase()])
+}
+
 /// The most endpoints that one message names.
 const NAMED_MAX: usize = 8;
 

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::Snapshot;
 use super::health::short;
 use super::status::{
-    GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING, ServiceReport,
+    GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING,
+    SOLE_ENDPOINTS, ServiceReport,
 };
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
@@ -139,9 +140,11 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let omissions = by_channel(snapshot, OMISSIONS);
     let mut needs: BTreeMap<_, _> = omissions.into_iter().map(|(id, why)| (id, Some(why))).collect();
     let may_pause = is_set(query, "may-pause");
+    let mut sole_endpoints = by_channel(snapshot, SOLE_ENDPOINTS);
     for ServiceReport { channel, need, is_always_needed, .. } in services {
         let rejoining = needs.remove(&channel).flatten().filter(|omission| omission.starts_with(REJOINING));
-        needs.insert(channel, need.filter(|_| !(may_pause && is_always_needed)).or(rejoining));
+        let of_peers = sole_endpoints.remove(&channel).filter(|_| !may_pause);
+        needs.insert(channel, need.filter(|_| !(may_pause && is_always_needed)).or(rejoining).or(of_peers));
     }
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }

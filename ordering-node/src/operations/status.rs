@@ -129,13 +129,12 @@ impl NodeStatus {
                 service.peers_behind.iter().map(|it| Warning { subject: subject.clone(), text: it.to_string() }),
             );
         }
-        let omissions: BTreeMap<_, _> = omissions.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
-        if !omissions.is_empty() {
-            section(&mut client_side.sections, OMISSIONS, &omissions);
-        }
-        let refusals: BTreeMap<_, _> = refusals.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
-        if !refusals.is_empty() {
-            section(&mut client_side.sections, REFUSED_BY_PEERS, &refusals);
+        let sole_endpoints = self.registrar.sole_endpoints();
+        for (name, texts) in [(OMISSIONS, omissions), (REFUSED_BY_PEERS, refusals), (SOLE_ENDPOINTS, sole_endpoints)] {
+            let texts: BTreeMap<_, _> = texts.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
+            if !texts.is_empty() {
+                section(&mut client_side.sections, name, &texts);
+            }
         }
         let refused_connections = self.counters.refused_connections();
         if !refused_connections.is_empty() {
@@ -250,6 +249,9 @@ pub(super) const OMISSIONS: &str = "omissions";
 
 /// The section that says, by channel, why its peers refuse the node's TLS certificate.
 pub(super) const REFUSED_BY_PEERS: &str = "refused_by_peers";
+
+/// The section that says, by channel, that its peers can use no other endpoint than this node.
+pub(super) const SOLE_ENDPOINTS: &str = "sole_endpoints";
 
 /// The complaint of a standalone frontend that would refuse every client.
 pub(super) const NO_CHANNEL: &str =

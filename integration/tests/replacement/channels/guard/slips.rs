@@ -138,6 +138,21 @@ fn endpoints_under_the_wrong_organisation_are_warned_of_for_as_long_as_they_stay
 }
 
 #[test]
+fn a_consenter_is_the_only_endpoint_unless_peers_can_use_another_address() {
+    let model = Model::new(Kind::Bft);
+    let addresses: Vec<String> = model.config.consenters().iter().map(Consenter::address).collect();
+    let sole = |of_first: &[String], of_second: &[String]| {
+        let config = with_second(&model, of_first, of_second);
+        [0, 3].map(|at| guard::is_sole_endpoint(&config, &config.consenters()[at]))
+    };
+    let balancer = ["balancer:7050".to_owned()];
+    assert_eq!(sole(&addresses[3..], &addresses[..3]), [false, true]);
+    assert_eq!(sole(&addresses[2..], &addresses[..2]), [false; 2]);
+    assert_eq!(sole(&addresses[3..], &balancer), [false; 2]);
+    assert_eq!(sole(&balancer, &balancer), [false; 2]);
+}
+
+#[test]
 fn a_tls_authority_that_peers_cannot_load_is_refused_unless_another_organisation_serves_them() {
     let mut model = Model::new(Kind::Bft);
     let root = String::from_utf8(model.authorities[1].pem.to_vec()).unwrap();

@@ -61,6 +61,22 @@ impl Registrar {
         }
         refusals
     }
+
+    /// The channels whose peers get blocks only here, with the remedy. That may be meant, so it is no omission.
+    pub(crate) fn sole_endpoints(&self) -> BTreeMap<ChannelId, String> {
+        let (inner, mut channels) = (&self.0, BTreeMap::new());
+        for hosted in inner.hosting.list().into_iter().filter(|_| inner.hosting.collects()) {
+            let host = &hosted.group.sessions;
+            for (id, channel) in host.channels.list().iter() {
+                let config = channel.served.config();
+                let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
+                if us.is_some_and(|us| guard::is_sole_endpoint(&config, us)) {
+                    channels.insert(id.clone(), SOLE_ENDPOINT.to_owned());
+                }
+            }
+        }
+        channels
+    }
 }
 
 impl Inner {
@@ -174,6 +190,9 @@ fn unsent_block(bytes: u64) -> String {
 
 const OUTGROWN: &str = "the state of its group is too large for a checkpoint, so the journal grows: lower the batch sizes \
                         or timeouts of the group's channels, or move some to another group (docs/reference/limits.md)";
+
+const SOLE_ENDPOINT: &str = "its peers get no blocks while this node is away, since it is the only endpoint that they can \
+                             use: plan for that pause, or add or correct other endpoints (`channel update endpoints`)";
 
 const NOT_JOINED: &str = "this node is one of its consenters, but has not joined it: join it with the newest config block \
                           (docs/channels.md#osnadmin)";
