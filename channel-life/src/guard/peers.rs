@@ -118,12 +118,12 @@ fn misplaced_since(before: Option<&Routes<'_>>, after: &Routes<'_>) -> Option<St
     ))
 }
 
-/// Whether peers can dial this consenter's address and no other. Any address that is no consenter's counts as another.
+/// The address, in lower case, if peers can dial and trust only one. Any that is no consenter's counts as trusted.
 #[doc(hidden)]
 #[must_use]
-pub fn is_sole_endpoint(config: &ChannelConfig, consenter: &Consenter) -> bool {
-    let usable = Routes::of(config).all.into_iter().filter(|(_, route)| route.can_dial);
-    usable.map(|(address, _)| address).eq([consenter.address().to_ascii_lowercase()])
+pub fn sole_endpoint(config: &ChannelConfig) -> Option<String> {
+    let mut usable = Routes::of(config).all.into_iter().filter(|(_, route)| route.can_dial);
+    usable.next().filter(|_| usable.next().is_none()).map(|(address, _)| address)
 }
 
 /// The most endpoints that one message names.

@@ -170,9 +170,9 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
     let locked_out = changing::locked_out(roll.config).collect();
     let others = [releases::flaw(roll.config), maintenance(roll.config), huge_blocks(roll.config)]
-            .into_iter()
-            .flatten()
-            .collect();
+        .into_iter()
+        .flatten()
+        .collect();
     [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
 }
 

@@ -136,6 +136,7 @@ enum Entry {
         awaits_takeover: bool,
         /// Has a search for a move found that the other members have another chain, and does that still stand?
         is_contradicted: Arc<AtomicBool>,
+        guarded: Arc<guarding::Guarded>,
         /// Wait for the channel to move, and for the group to go on with one that was taken over.
         _tasks: Vec<AbortOnDropHandle<()>>,
     },
@@ -259,7 +260,7 @@ impl Registrar {
         let mut warnings: Vec<_> = self.0.held_back().into_iter().map(Warning::of_node).collect();
         for id in self.list() {
             warnings.extend(self.0.warnings(&id).into_iter().map(|text| Warning::of_channel(&id, text)));
-            warnings.extend(self.0.guard_warnings(&id));
+            warnings.extend(self.0.findings(&id).iter().flat_map(|found| found.warnings.iter().cloned()));
         }
         warnings.extend(self.0.idle_consenters());
         warnings.extend(self.0.ledgers_aside());

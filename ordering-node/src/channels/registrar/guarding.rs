@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use arc_swap::ArcSwapOption;
 use block_store::group::OrderingGroup;
 use channel_life::Signers;
 use channel_life::guard::{self, Known};
@@ -47,21 +48,56 @@ impl Inner {
     }
 
     /// What the guard finds in a channel that this node orders.
-    pub(super) fn guard_warnings(&self, id: &ChannelId) -> Vec<Warning> {
-        let served = match self.entries().get(id) {
-            Some(Entry::Consenter { channel, .. }) => Arc::clone(&channel.served),
-            _ => return Vec::new(),
+    pub(super) fn findings(&self, id: &ChannelId) -> Option<Arc<Findings>> {
+        let guarded = match self.entries().get(id)? {
+            Entry::Consenter { guarded, .. } => Arc::clone(guarded),
+            _ => return None,
         };
-        findings(&served.config(), Known { signers: &served.signers(), settings: self.hosting.settings() })
+        Some(guarded.findings())
+    }
+}
+
+/// Keeps the findings about one channel, because every probe asks for them, and the guard verifies certificates.
+#[derive(Debug)]
+pub(super) struct Guarded {
+    channel: Arc<Channel>,
+    settings: GroupSettings,
+    last: ArcSwapOption<Findings>,
+}
+
+#[derive(Debug)]
+pub(super) struct Findings {
+    /// The config sequence and the signers that they are about.
+    judged: (u64, Arc<Signers>),
+    pub(super) warnings: Vec<Warning>,
+    /// See [`guard::sole_endpoint`].
+    pub(super) sole_endpoint: Option<String>,
+}
+
+impl Guarded {
+    pub(super) fn new(channel: Arc<Channel>, settings: GroupSettings) -> Self {
+        Self { channel, settings, last: ArcSwapOption::empty() }
+    }
+
+    fn findings(&self) -> Arc<Findings> {
+        let (config, signers) = (self.channel.config(), self.channel.signers());
+        let judged = (config.sequence(), Arc::clone(&signers));
+        if let Some(last) = self.last.load_full().filter(|last| last.judged == judged) {
+            return last;
+        }
+        let warnings = warnings(&config, Known { signers: &signers, settings: &self.settings });
+        let found = Arc::new(Findings { judged, warnings, sole_endpoint: guard::sole_endpoint(&config) });
+        self.last.store(Some(Arc::clone(&found)));
+        found
     }
 }
 
 /// Logs what the guard finds now. The future logs what is new under later configurations and signers.
-pub(super) fn log_findings(channel: Arc<Channel>, settings: GroupSettings) -> impl Future<Output = ()> {
-    let mut log = Log { channel, settings, judged: None, said: Vec::new() };
+pub(super) fn log_findings(guarded: Arc<Guarded>) -> impl Future<Output = ()> {
+    let mut log = Log { guarded, said: Vec::new() };
     log.look();
     async move {
-        let (mut sequences, mut pause) = (log.channel.watch_sequence(), PAUSE_MIN);
+        let (mut sequences, mut pause) = (log.guarded.channel.watch_sequence(), PAUSE_MIN);
         loop {
             if let Ok(Err(_)) = tokio::time::timeout(pause, sequences.changed()).await {
                 return;
@@ -94,30 +130,22 @@ pub(super) async fn remark_on_policy(group: OrderingGroup, channel: Arc<Channel>
 }
 
 struct Log {
-    channel: Arc<Channel>,
-    settings: GroupSettings,
-    /// The config sequence and the signers that `said` is about.
-    judged: Option<(u64, Arc<Signers>)>,
+    guarded: Arc<Guarded>,
     said: Vec<Warning>,
 }
 
 impl Log {
     /// Returns whether there was anything new to say.
     fn look(&mut self) -> bool {
-        let (config, signers) = (self.channel.config(), self.channel.signers());
-        let judged = Some((config.sequence(), Arc::clone(&signers)));
-        if judged == self.judged {
-            return false;
-        }
-        let found = findings(&config, Known { signers: &signers, settings: &self.settings });
-        let new = found.iter().filter(|finding| !self.said.contains(finding));
-        let count = new.inspect(|finding| tracing::warn!(channel = %self.channel.id(), "{}", finding.text)).count();
-        (self.judged, self.said) = (judged, found);
+        let (channel, found) = (self.guarded.channel.id(), self.guarded.findings());
+        let new = found.warnings.iter().filter(|warning| !self.said.contains(warning));
+        let count = new.inspect(|warning| tracing::warn!(%channel, "{}", warning.text)).count();
+        self.said.clone_from(&found.warnings);
         count > 0
     }
 }
 
-fn findings(config: &ChannelConfig, known: Known<'_>) -> Vec<Warning> {
+fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<Warning> {
     let id = config.channel_id();
     let of_policy = |text| Warning { subject: Subject::WeakPolicy(id.to_string()), text };
     let others = guard::flaws(config, known).into_iter().chain(guard::warnings(config, known));

@@ -143,7 +143,7 @@ fn a_consenter_is_the_only_endpoint_unless_peers_can_use_another_address() {
     let addresses: Vec<String> = model.config.consenters().iter().map(Consenter::address).collect();
     let sole = |of_first: &[String], of_second: &[String]| {
         let config = with_second(&model, of_first, of_second);
-        [0, 3].map(|at| guard::is_sole_endpoint(&config, &config.consenters()[at]))
+        [0, 3].map(|at| guard::sole_endpoint(&config).as_ref() == Some(&addresses[at]))
     };
     let balancer = ["balancer:7050".to_owned()];
     assert_eq!(sole(&addresses[3..], &addresses[..3]), [false, true]);

@@ -56,9 +56,17 @@ impl Performer<'_> {
         channel.on_config(span.config.clone());
         let awaits_takeover = opening == Opening::Takeover;
         let is_contradicted = Arc::new(AtomicBool::new(false));
-        let tasks = inner.watch_consenter(&reporter, &joining.group, &channel, awaits_takeover, &is_contradicted);
-        let entry =
-            Entry::Consenter { group, channel: Arc::clone(&channel), awaits_takeover, is_contradicted, _tasks: tasks };
+        let mut tasks = inner.watch_consenter(&reporter, &joining.group, &channel, awaits_takeover, &is_contradicted);
+        let guarded = Arc::new(guarding::Guarded::new(Arc::clone(&channel.served), inner.hosting.settings().clone()));
+        tasks.push(AbortOnDropHandle::new(spawn(guarding::log_findings(Arc::clone(&guarded)))));
+        let entry = Entry::Consenter {
+            group,
+            channel: Arc::clone(&channel),
+            awaits_takeover,
+            is_contradicted,
+            guarded,
+            _tasks: tasks,
+        };
         inner.entries().insert(id.clone(), entry);
         self.attach(Joining { channels: vec![(id, channel)], arrival, ..joining }).await
     }
@@ -172,18 +180,17 @@ impl Inner {
         awaits_takeover: bool,
         is_contradicted: &Arc<AtomicBool>,
     ) -> Vec<AbortOnDropHandle<()>> {
-        let (served, joined) = (|| Arc::clone(&channel.served), || Arc::clone(channel));
+        let joined = || Arc::clone(channel);
         let mut tasks = vec![
             spawn(wait_for_end(reporter.clone(), self.hosting.collects(), joined())),
             spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined(), Arc::clone(is_contradicted))),
             spawn(fitness::watch_consenter(self.keys.clone(), joined())),
-            spawn(guarding::log_findings(served(), self.hosting.settings().clone())),
         ];
         if awaits_takeover {
             tasks.push(spawn(ask_to_go_on(reporter.inner.clone(), reporter.id.clone(), group.id(), joined())));
         }
         if group.settings().concern_policies() {
-            tasks.push(spawn(guarding::remark_on_policy(group.clone(), served())));
+            tasks.push(spawn(guarding::remark_on_policy(group.clone(), Arc::clone(&channel.served))));
         }
         tasks.into_iter().map(AbortOnDropHandle::new).collect()
     }

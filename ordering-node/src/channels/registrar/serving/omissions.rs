@@ -70,7 +70,8 @@ impl Registrar {
             for (id, channel) in host.channels.list().iter() {
                 let config = channel.served.config();
                 let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
-                if us.is_some_and(|us| guard::is_sole_endpoint(&config, us)) {
+                let sole = inner.findings(id).and_then(|found| found.sole_endpoint.clone());
+                if us.zip(sole).is_some_and(|(us, sole)| us.address().eq_ignore_ascii_case(&sole)) {
                     channels.insert(id.clone(), SOLE_ENDPOINT.to_owned());
                 }
             }
