@@ -77,7 +77,7 @@ const SETUP: [&str; 6] = [
 
 /// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
 const FORMAT_FILE: &str = "data/steeldb-format";
-const FORMAT: &str = "10\n";
+const FORMAT: &str = "11\n";
 
 /// The file with the version at which the tables were found to have commits that the group lacks. It is in the cluster,
 /// so that new tables have none.

@@ -100,11 +100,16 @@ impl Report {
         // A read-only disk passes for a missing privilege, and a quota for an internal error. Only their source tells.
         let is_of_storage = text(b'F').is_some_and(|file| STORAGE_SOURCES.contains(&&*file));
         let is_disguised = is_of_storage && ["42501", "54000", "XX000"].contains(&&*code);
-        Self {
-            code: if is_disguised { "58030".to_owned() } else { code },
-            message: text(b'M').unwrap_or_default(),
-            fields,
-        }
+        // `steeldb.refuse` raises the code that passes a client's handlers.
+        let is_refusal = code == "P0004" && text(b's').is_some_and(|schema| schema == "steeldb");
+        let code = if is_disguised {
+            "58030".to_owned()
+        } else if is_refusal {
+            "0A000".to_owned()
+        } else {
+            code
+        };
+        Self { code, message: text(b'M').unwrap_or_default(), fields }
     }
 
     fn field(&self, letter: u8) -> Option<&str> {

@@ -15,12 +15,15 @@ pub struct Tolerant {
     pub tolerated: Vec<&'static str>,
 }
 
-const CONDITIONS: [(&str, &str); 9] = [
+/// The errors of a change that was made before. OTHERS stands only for these, since any other may be steeldb's own.
+const CONDITIONS: [(&str, &str); 10] = [
     ("duplicate_column", "42701"),
     ("duplicate_function", "42723"),
     ("duplicate_object", "42710"),
     ("duplicate_schema", "42P06"),
     ("duplicate_table", "42P07"),
+    // A second primary key.
+    ("invalid_table_definition", "42P16"),
     ("undefined_column", "42703"),
     ("undefined_function", "42883"),
     ("undefined_object", "42704"),
@@ -43,7 +46,11 @@ pub fn parse(sql: &str) -> Option<Tolerant> {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let start = if at == 0 { &["exception", "when"][..] } else { &["when"] };
         for name in words.strip_prefix(start)?.strip_suffix(&["then", "null"])?.split(|word| *word == "or") {
-            tolerated.push(CONDITIONS.iter().find(|(known, _)| name == [*known])?.1);
+            if name == ["others"] {
+                tolerated.extend(CONDITIONS.map(|(_, code)| code));
+            } else {
+                tolerated.push(CONDITIONS.iter().find(|(known, _)| name == [*known])?.1);
+            }
         }
     }
     let statements: Vec<String> = statements.iter().map(|it| (*it).to_owned()).collect();
@@ -67,7 +74,8 @@ mod tests {
         for body in [
             "BEGIN END",
             "BEGIN DROP TABLE t; DELETE FROM u; END",
-            "BEGIN DROP TABLE t; EXCEPTION WHEN OTHERS THEN NULL; END",
+            "BEGIN DROP TABLE t; EXCEPTION WHEN feature_not_supported THEN NULL; END",
+            "BEGIN DROP TABLE t; EXCEPTION WHEN OTHERS THEN RAISE NOTICE 'kept'; END",
             "BEGIN DROP TABLE t; EXCEPTION WHEN undefined_table THEN NULL; DELETE FROM u; END",
             "BEGIN DROP TABLE t; END; DROP TABLE u; END",
             "DECLARE a int; BEGIN DROP TABLE t; END",

@@ -10,6 +10,8 @@ pub fn migrations_commit_what_postgres_would(group: &Group) {
     a_deferred_key_may_be_broken_across_a_change_of_the_schema(group);
     an_index_may_be_asked_for_concurrently(group);
     the_statements_of_generated_migrations_run(group);
+    no_handler_swallows_a_refusal(group);
+    a_change_whose_handler_takes_all_errors_is_made_once(group);
     what_a_copy_would_not_repeat_is_refused(group);
     a_constraint_that_a_deferred_trigger_defers_still_holds(group);
 }
@@ -47,6 +49,40 @@ fn what_a_copy_would_not_repeat_is_refused(group: &Group) {
     .map(|statement| psql.code(statement));
     assert_eq!(codes, ["0A000"; 10]);
     psql.ok("RESET ALL; DROP TABLE c, own, ev; DROP TYPE shade");
+}
+
+fn no_handler_swallows_a_refusal(group: &Group) {
+    let mut psql = group.connect();
+    let handled = |sql: &str, condition: &str| format!("$$ BEGIN {sql}; EXCEPTION WHEN {condition} THEN NULL; END $$");
+    let body = handled("EXECUTE 'CREATE TABLE part PARTITION OF whole DEFAULT'", "OTHERS");
+    psql.ok("CREATE TABLE whole (v int) PARTITION BY LIST (v); CREATE TABLE filled AS SELECT 1 v");
+    psql.ok(&format!("CREATE FUNCTION add_part() RETURNS void LANGUAGE plpgsql AS {body}"));
+    assert_eq!(psql.code("SELECT add_part()"), "0A000");
+    for (sql, condition, code) in [
+        ("EXECUTE 'ALTER TABLE filled ADD w int'", "OTHERS", "0A000"),
+        ("TRUNCATE filled", "OTHERS", "0A000"),
+        ("ALTER TABLE filled ADD w int", "feature_not_supported", "0A000"),
+        ("ALTER TABLE filled ADD w xml", "OTHERS", "0A000"),
+        ("PERFORM set_config('default_transaction_isolation', 'serializable', false)", "OTHERS", "0A000"),
+        // These are the application's own.
+        ("RAISE feature_not_supported", "OTHERS", "00000"),
+        ("ASSERT false", "OTHERS", "P0004"),
+    ] {
+        assert_eq!(psql.code(&format!("DO {}", handled(sql, condition))), code, "{sql}");
+    }
+    psql.ok("DROP TABLE whole, filled; DROP FUNCTION add_part");
+}
+
+fn a_change_whose_handler_takes_all_errors_is_made_once(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("CREATE TABLE once (k int, v int)");
+    for change in ["ADD CONSTRAINT once_v UNIQUE (v)", "ADD PRIMARY KEY (k)"] {
+        let block = format!("DO $$ BEGIN ALTER TABLE once {change}; EXCEPTION WHEN OTHERS THEN NULL; END $$");
+        assert_eq!([psql.code(&block), psql.code(&block)], ["00000"; 2], "{change}");
+    }
+    let codes = ["(1, 1), (2, 1)", "(1, 1), (1, 2)"].map(|rows| psql.code(&format!("INSERT INTO once VALUES {rows}")));
+    assert_eq!(codes, ["23505"; 2]);
+    psql.ok("DROP TABLE once");
 }
 
 fn the_statements_of_generated_migrations_run(group: &Group) {

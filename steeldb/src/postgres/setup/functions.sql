@@ -68,9 +68,11 @@ CREATE FUNCTION steeldb.localtime(digits int = 6) RETURNS time STABLE
 
 -- Random numbers.
 
+-- A client's handler must not take this for an error of PostgreSQL's, and go on without the work. WHEN OTHERS does not
+-- catch this code. The replica knows it by the schema, and reports it as feature_not_supported.
 CREATE FUNCTION steeldb.refuse(message text, hint text) RETURNS void LANGUAGE plpgsql AS $$
 BEGIN
-    RAISE feature_not_supported USING MESSAGE = message, HINT = hint;
+    RAISE assert_failure USING MESSAGE = message, HINT = hint, SCHEMA = 'steeldb';
 END $$;
 
 -- For what only the replica itself may call. It has the role of clients, so rights cannot tell them apart.
