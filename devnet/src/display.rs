@@ -2,6 +2,8 @@
 
 use std::io::{IsTerminal as _, Write as _};
 
+use replica_host::log::output;
+
 /// Standard output.
 pub(super) struct Display {
     is_terminal: bool,
@@ -36,17 +38,16 @@ impl Display {
         }
     }
 
-    /// Ignores errors: a closed pipe is no reason to stop the network.
+    /// Ignores errors: a pipe that is closed or not read is no reason to stop the network.
     fn write(&mut self, text: &str) {
-        let mut out = std::io::stdout().lock();
-        let _ = out.write_all(text.as_bytes());
-        let _ = out.flush();
+        let _ = output::stdout().write_all(text.as_bytes());
     }
 }
 
 impl Drop for Display {
     fn drop(&mut self) {
         self.end_line();
+        let _ = output::stdout().flush();
     }
 }
 

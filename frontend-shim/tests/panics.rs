@@ -1,8 +1,6 @@
 //! Panics that are counted: a process of its own, for the hook is that of the whole process.
 #![allow(clippy::unwrap_used)]
 
-use std::sync::atomic::{AtomicU64, Ordering};
-
 use frontend_shim::process::standalone::StandaloneBuilder;
 use frontend_shim::process::status;
 use replica_host::log::panics;
@@ -13,13 +11,7 @@ const CONFIG: &str = "data_dir = 'data'\nstatus_socket = 'status.sock'\n\
                       [admin]\nlisten_address = '127.0.0.1:0'\n[[listen]]\nunix = 'clients.sock'\n";
 
 #[tokio::test]
-async fn a_panic_of_any_task_is_printed_and_counted_and_the_status_names_its_place_but_not_its_message() {
-    static PRINTED: AtomicU64 = AtomicU64::new(0);
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        PRINTED.fetch_add(1, Ordering::SeqCst);
-        print(info);
-    }));
+async fn a_panic_of_any_task_is_counted_and_the_status_names_its_place_but_not_its_message() {
     let (dir, made) =
         (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
     let (file, socket) = (dir.path().join("frontend.toml"), dir.path().join("status.sock"));
@@ -38,7 +30,6 @@ async fn a_panic_of_any_task_is_printed_and_counted_and_the_status_names_its_pla
     tokio::spawn(async move { bug("words of a client") }).await.unwrap_err();
     let after = status::fetch(&socket).await.unwrap();
     let place = format!("{}:{line}", file!());
-    assert_eq!(PRINTED.load(Ordering::SeqCst), 1);
     assert_eq!(after.sections["panics"], json!({ "count": 1, "first_place": place }));
     let warnings = after.sections["warnings"].to_string();
     assert!(warnings.contains(&place) && warnings.contains("report it"), "{warnings}");

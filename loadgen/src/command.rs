@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use input_files::console::{print, progress};
+use input_files::console::print;
+use replica_host::log::output;
 
 use super::args::{Cli, Command, CommandLine, LoadgenArgs};
 use super::limits::COOL_DOWN_MAX;
@@ -63,7 +64,7 @@ pub async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
     check_paths(&[&args.json])?;
     let mut reports = Vec::new();
     for &rate in &args.rates {
-        progress(format!("loadgen: {rate} envelopes/s"));
+        output::say(&format!("loadgen: {rate} envelopes/s\n"));
         let step = LoadgenArgs { rate: Some(rate), rates: Vec::new(), ..args.clone() };
         reports.push(Load::prepare(&step).await?.run(COOL_DOWN_MAX).await?);
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
-use input_files::console::progress;
+use replica_host::log::output;
 
 /// One bar at a time.
 pub(crate) struct Progress {
@@ -35,7 +35,7 @@ impl Progress {
     pub(crate) fn line(&self, elapsed: Duration, text: &str) {
         let seconds = elapsed.as_secs();
         if !self.is_shown && self.line_s.swap(seconds, Relaxed) != seconds {
-            progress(format!("loadgen: {seconds} s, {text}"));
+            output::say(&format!("loadgen: {seconds} s, {text}\n"));
         }
     }
 

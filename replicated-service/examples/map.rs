@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
+use std::io::Write as _;
 
 use replicated_service::{At, BadState, Bytes, Client, LocalGroup, Node, Service, State};
 use serde::{Deserialize, Serialize};
@@ -81,7 +82,8 @@ pub(crate) async fn run(arguments: &[&str]) -> Result<String, Box<dyn Error>> {
                 while !node.status().is_voting {
                     tokio::time::sleep(std::time::Duration::from_millis(50)).await;
                 }
-                println!("member {id} votes");
+                // `println!` would end the member if the reader has gone.
+                _ = writeln!(std::io::stdout(), "member {id} votes");
                 std::future::pending().await
             };
             return Err(tokio::select! { error = node.failed() => error, never = announce => never }.into());

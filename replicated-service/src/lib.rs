@@ -13,10 +13,12 @@ mod node;
 
 pub use bytes::Bytes;
 pub use futures::future::BoxFuture;
+#[doc(hidden)]
+pub use input_files::console;
 pub use mod_smart::settings::{FaultModel, GroupSettings, WrittenSettings};
 pub use mod_smart::{ReplicaId, View, Voters};
 #[doc(hidden)]
-pub use replica_host::log::{pace::LogPace, panics, printable::bounded};
+pub use replica_host::log::{output, pace::LogPace, panics, printable::bounded};
 pub use service_protocol::identity::{BadKey, Caller, PublicKey};
 pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};

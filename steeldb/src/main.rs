@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey, panics};
+use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey, console, output, panics};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -123,7 +123,9 @@ async fn main() -> ExitCode {
     let filter = wanted.and_then(|it| EnvFilter::try_new(format!("warn,{it}")).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new("warn,steeldb=info"));
     let is_terminal = std::io::stderr().is_terminal();
-    tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr).with_ansi(is_terminal).init();
+    // It would report a write that fails with `eprintln!`, which panics for the same cause.
+    let log = tracing_subscriber::fmt().log_internal_errors(false);
+    log.with_env_filter(filter).with_writer(output::stderr).with_ansi(is_terminal).init();
     let result = match Command::parse() {
         Command::Init { folder, replicas, checkpoint_interval } => init(&folder, replicas, checkpoint_interval),
         Command::Replica { folder, member, listen, metrics } => replica(&folder, member, listen, metrics).await,
@@ -137,7 +139,7 @@ async fn main() -> ExitCode {
     };
     result.map_or_else(
         |error| {
-            eprintln!("steeldb: {error:#}");
+            output::finish(&format!("steeldb: {error:#}\n"));
             ExitCode::FAILURE
         },
         |()| ExitCode::SUCCESS,
@@ -146,7 +148,10 @@ async fn main() -> ExitCode {
 
 fn init(folder: &Path, replicas: u32, checkpoint_interval: u64) -> Result<()> {
     LocalGroup::create_with(folder, replicas, |membership| membership.checkpoint_interval(checkpoint_interval))?;
-    println!("Start each member from 1 to {replicas} with: steeldb replica {} MEMBER", folder.display());
+    console::print(format!(
+        "Start each member from 1 to {replicas} with: steeldb replica {} MEMBER\n",
+        folder.display()
+    ))?;
     Ok(())
 }
 

@@ -6,7 +6,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use replicated_service::{Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
+use replicated_service::{
+    Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, console, write_membership,
+};
 
 /// New replicas fetch the state and build their databases meanwhile.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(3600);
@@ -39,7 +41,7 @@ pub fn key(folder: &Path, member: u32) -> Result<()> {
         fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         SecretKey::generate()?.save(&path)?;
     }
-    println!("{}", SecretKey::load(&path)?.public());
+    console::print(format!("{}\n", SecretKey::load(&path)?.public()))?;
     Ok(())
 }
 
@@ -60,7 +62,7 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
         }
     }
     for member in membership.members() {
-        println!("{},{},{}", member.id, member.address, member.key);
+        console::print(format!("{},{},{}\n", member.id, member.address, member.key))?;
     }
     if membership != *group.membership() {
         // A replica or proxy that starts meanwhile must not read half a file.

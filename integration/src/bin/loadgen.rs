@@ -4,9 +4,9 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use input_files::console::progress;
 use integration::loadgen::CommandLine;
 use mimalloc::MiMalloc;
+use replica_host::log::output;
 
 /// The load generator shares processors with what it measures, so it should take little.
 #[global_allocator]
@@ -17,8 +17,9 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 #[tokio::main]
 async fn main() -> ExitCode {
     let failures = CommandLine::parse().run().await.unwrap_or_else(|error| vec![format!("{error:#}")]);
-    for failure in &failures {
-        progress(format!("loadgen: {failure}"));
+    if failures.is_empty() {
+        return ExitCode::SUCCESS;
     }
-    if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    output::finish(&format!("loadgen: {}\n", failures.join("\nloadgen: ")));
+    ExitCode::FAILURE
 }

@@ -160,6 +160,17 @@ fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
 }
 
 #[test]
+fn a_node_whose_log_has_lost_its_reader_stops_in_order() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut node = start(dir.path());
+    let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
+    assert!(lines.any(|line| line.contains("Beginning to serve requests")));
+    drop(lines);
+    tell(&node, Signal::SIGTERM);
+    assert!(node.wait().unwrap().success());
+}
+
+#[test]
 fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_work() {
     let dir = tempfile::tempdir().unwrap();
     let fifo = dir.path().join("data/release.toml");

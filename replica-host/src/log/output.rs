@@ -17,6 +17,21 @@ pub fn stderr() -> Box<dyn Write> {
     }
 }
 
+/// Standard output, for a program that shows its progress there. It must be flushed before the process ends.
+#[must_use]
+pub fn stdout() -> Box<dyn Write> {
+    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), PATIENCE).ok());
+    match OUTPUT.as_deref() {
+        Some(output) => Box::new(output),
+        None => Box::new(io::stdout()),
+    }
+}
+
+/// Writes to the standard error outside the log.
+pub fn say(text: &str) {
+    drop(stderr().write_all(text.as_bytes()));
+}
+
 /// Writes the last words of a process, which must be able to end although nobody reads them.
 pub fn finish(text: &str) {
     let mut output = stderr();
@@ -60,7 +75,7 @@ impl Output {
                 tracing::warn!(lost, "lines of the log were dropped, because standard error was not read");
             }
             // A reader that has gone is no reason to stop either.
-            drop(sink.write_all(&bytes));
+            drop(sink.write_all(&bytes).and_then(|()| sink.flush()));
             let mut queue = self.queue();
             queue.written = queued;
             queue.is_stalled &= queue.written < queue.queued;

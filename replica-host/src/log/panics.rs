@@ -3,12 +3,15 @@
 //! They are caught in many places, and the runtime swallows those of detached tasks, so only a hook sees them all. The
 //! hook belongs to the whole process: a program calls [`count`], and a library never does.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
-use std::panic::{set_hook, take_hook};
+use std::panic::{PanicHookInfo, set_hook};
 use std::sync::{Mutex, MutexGuard, Once, PoisonError};
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
+
+use super::output;
 
 /// The panics so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,20 +22,27 @@ pub struct Panics {
     pub first_place: Option<String>,
 }
 
-/// Counts every panic from now on. The hook that was set before still prints them, but each place only once in ten
-/// seconds: whoever has found an input that panics could otherwise flood the log.
+/// Counts every panic from now on, and prints each place only once in ten seconds: whoever has found an input that
+/// panics could otherwise flood the log.
 pub fn count() {
     HOOKED.call_once(|| {
-        let print = take_hook();
-        set_hook(Box::new(move |info| {
+        set_hook(Box::new(|info| {
             let place = info.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
-            // The lock is free again before the printing, which waits if nobody reads the standard error.
+            // The lock is free again before the printing, which may wait a moment.
             let is_due = tally().note(place, Instant::now());
             if is_due {
                 print(info);
             }
         }));
     });
+}
+
+/// In the form of the standard hook, which would wait for as long as nobody reads the standard error.
+fn print(info: &PanicHookInfo<'_>) {
+    let (thread, trace) = (std::thread::current(), Backtrace::capture());
+    let trace =
+        if trace.status() == BacktraceStatus::Captured { format!("stack backtrace:\n{trace}") } else { String::new() };
+    output::say(&format!("\nthread '{}' {info}\n{trace}", thread.name().unwrap_or("<unnamed>")));
 }
 
 /// `None` if the program does not [`count`] them.
@@ -74,8 +84,38 @@ static HOOKED: Once = Once::new();
 const PRINT_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
+    use std::io::{BufRead as _, BufReader};
+    use std::process::{Command, Stdio};
+
     use super::*;
+
+    /// This test program runs again, because the hook is that of the whole process.
+    #[test]
+    fn a_panic_holds_up_no_thread_while_the_standard_error_is_not_read_and_is_printed_later() {
+        const IS_CHILD: &str = "PANICS_IN_THIS_PROCESS";
+        if std::env::var_os(IS_CHILD).is_some() {
+            count();
+            std::panic::catch_unwind(|| panic!("{}", "more than a pipe holds ".repeat(100_000))).unwrap_err();
+            println!("the thread goes on");
+            std::io::stdin().read_line(&mut String::new()).unwrap();
+            return;
+        }
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        command.args(["a_panic_holds_up_no_thread", "--nocapture"]).env(IS_CHILD, "1");
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        let (said, log) = (BufReader::new(child.stdout.take().unwrap()), BufReader::new(child.stderr.take().unwrap()));
+        let (sender, outcome) = std::sync::mpsc::channel();
+        std::thread::spawn(move || {
+            let goes_on = said.lines().any(|line| line.unwrap().contains("the thread goes on"));
+            sender.send(goes_on && log.lines().any(|line| line.unwrap().contains(concat!(" panicked at ", file!()))))
+        });
+        let outcome = outcome.recv_timeout(Duration::from_secs(120));
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(outcome, Ok(true));
+    }
 
     #[test]
     fn a_flood_at_one_place_is_counted_whole_printed_once_per_interval_and_hides_no_other() {

@@ -13,6 +13,7 @@ mod growth;
 mod history;
 mod machines;
 mod migrations;
+mod output;
 mod released;
 mod snapshots;
 mod support;

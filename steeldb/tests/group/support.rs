@@ -53,14 +53,7 @@ impl Group {
     }
 
     fn start_after(fill: impl FnOnce(&Self)) -> Option<Self> {
-        let programs =
-            steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
-        let version = Command::new(programs.join("postgres")).arg("--version").output().ok()?.stdout;
-        let version = String::from_utf8_lossy(&version);
-        version
-            .split(|it: char| !it.is_ascii_digit())
-            .find_map(|it| it.parse::<u32>().ok())
-            .filter(|major| *major >= 15)?;
+        let programs = programs()?;
         // One case fills a proxy with connections, for which the usual 1,024 files are too few.
         let (files, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         setrlimit(Resource::RLIMIT_NOFILE, files.max(4096).min(files_max), files_max).unwrap();
@@ -312,6 +305,19 @@ impl Group {
     pub fn await_that(&self, what: &str, holds: impl FnMut() -> bool) {
         await_that(what, holds);
     }
+}
+
+/// The folder of PostgreSQL's programs, if they are of version 15 or later.
+pub fn programs() -> Option<PathBuf> {
+    let programs =
+        steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
+    let version = Command::new(programs.join("postgres")).arg("--version").output().ok()?.stdout;
+    let version = String::from_utf8_lossy(&version);
+    version
+        .split(|it: char| !it.is_ascii_digit())
+        .find_map(|it| it.parse::<u32>().ok())
+        .filter(|major| *major >= 15)?;
+    Some(programs)
 }
 
 /// The claims of `init` end with it, and an archive has none. So another test may have one of the ports until it ends.

@@ -29,6 +29,14 @@ impl Log {
         Self { file, _logging: tracing::subscriber::set_default(subscriber), _second: second }
     }
 
+    /// As that of `tracing_subscriber::fmt()` does once the standard error is closed.
+    fn that_panics_at_warnings() -> (DefaultGuard, Dispatch) {
+        let (writer, second) =
+            (|| -> std::io::Sink { panic!("the log is closed") }, Dispatch::new(tracing_subscriber::registry()));
+        let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_writer(writer).finish();
+        (tracing::subscriber::set_default(subscriber), second)
+    }
+
     fn written(&self) -> String {
         std::fs::read_to_string(self.file.path()).unwrap()
     }
@@ -82,4 +90,25 @@ async fn gossip_that_is_not_believed_does_not_hide_why_a_link_is_closed() {
     node.mesh.reject(ReplicaId(1), "malformed: truncated");
     let written = log.written();
     assert!(written.contains("closed a link that carried garbage"), "{written}");
+}
+
+#[tokio::test]
+async fn a_dialer_that_has_panicked_dials_again() {
+    let _log = Log::that_panics_at_warnings();
+    let world = World::new(2);
+    let mut node = world.start(0).await;
+    until(|| node.mesh.counters()[0].dials_failed > 0).await;
+    let _late = world.start(1).await;
+    node.connected([1]).await;
+}
+
+#[tokio::test]
+async fn an_acceptor_that_has_panicked_takes_links_again() {
+    let _log = Log::that_panics_at_warnings();
+    let world = World::new(2);
+    let node = world.start(0).await;
+    let _refused = world.dial_as(&certificate("stranger"), 0).await;
+    until(|| node.mesh_acceptor.counters().strangers == 1).await;
+    let _member = world.start(1).await;
+    until(|| node.mesh.hears_all()).await;
 }

@@ -1,0 +1,72 @@
+//! Programs whose output has lost its reader, or has one that does not read.
+
+use std::fs::{self, Permissions};
+use std::io::{self, PipeWriter};
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Child, Command};
+
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use replicated_service::LocalGroup;
+
+use crate::driver::Driver;
+use crate::support::{STEELDB, await_that, programs};
+
+#[test]
+fn a_closed_output_changes_no_exit_code() {
+    let (work, (_, closed)) = (tempfile::tempdir().unwrap(), io::pipe().unwrap());
+    assert_eq!(Process::start(work.path(), "key", &["1"], &closed).code(), Some(0));
+    assert_eq!(Process::start(work.path(), "replica", &["1"], &closed).code(), Some(1), "there is no group");
+}
+
+#[test]
+fn a_replica_and_a_proxy_serve_and_stop_with_an_output_that_is_closed_or_full() {
+    if programs().is_none() {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    }
+    // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
+    let work = tempfile::tempdir_in("/tmp").unwrap();
+    fs::set_permissions(&work, Permissions::from_mode(0o755)).unwrap();
+    let (folder, socket) = (work.path().join("group"), work.path().join(".s.PGSQL.5432"));
+    let _ports = LocalGroup::create(&folder, 1).unwrap();
+    let ((_, closed), (_unread, full)) = (io::pipe().unwrap(), io::pipe().unwrap());
+    let mut filling = full.try_clone().unwrap();
+    std::thread::spawn(move || io::copy(&mut io::repeat(b'\n'), &mut filling));
+    for output in [closed, full] {
+        let replica = Process::start(&folder, "replica", &["1"], &output);
+        let options = ["--socket", work.path().to_str().unwrap(), "--patience=60"];
+        let proxy = Process::start(&folder, "proxy", &options, &output);
+        await_that("the proxy listens", || UnixStream::connect(&socket).is_ok());
+        await_that("the proxy has started", || Driver::connect(&socket, "").greeting != "57P03");
+        assert_eq!(Driver::connect(&socket, "").query("SELECT 1"), "T D C");
+        for process in [proxy, replica] {
+            kill(Pid::from_raw(process.0.id() as i32), Signal::SIGTERM).unwrap();
+            assert_eq!(process.code(), Some(0));
+        }
+        await_that("PostgreSQL stops", || !folder.join("postgres-1/data/postmaster.pid").exists());
+    }
+}
+
+/// It is killed when this is dropped.
+struct Process(Child);
+
+impl Process {
+    fn start(folder: &Path, command: &str, arguments: &[&str], output: &PipeWriter) -> Self {
+        let mut steeldb = Command::new(STEELDB);
+        steeldb.arg(command).arg(folder).args(arguments).env("RUST_LOG", "info");
+        Self(steeldb.stdout(output.try_clone().unwrap()).stderr(output.try_clone().unwrap()).spawn().unwrap())
+    }
+
+    fn code(mut self) -> Option<i32> {
+        await_that("it ends", || self.0.try_wait().unwrap().is_some());
+        self.0.wait().unwrap().code()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
