@@ -7,6 +7,8 @@ pub mod listener;
 pub mod outbox;
 pub(crate) mod resolver;
 #[doc(hidden)]
+pub mod restart;
+#[doc(hidden)]
 pub mod tcp;
 #[cfg(test)]
 pub(crate) mod test_clock;

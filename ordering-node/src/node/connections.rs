@@ -11,6 +11,7 @@ use ordering_frontend::api::service::Service;
 use ordering_frontend::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
+use replica_host::net::restart::needs_restart;
 use replica_host::stages::Stage;
 use replica_host::tls::TrustedClients;
 use rustls_pki_types::CertificateDer;
@@ -32,11 +33,20 @@ pub(super) async fn serve_clients(
     trusted: Option<Arc<TrustedClients>>,
     shutdown: CancellationToken,
 ) {
+    while needs_restart(accept_clients(&mut accepted, &service, trusted.as_ref(), &shutdown)).await {}
+}
+
+async fn accept_clients(
+    accepted: &mut mpsc::Receiver<Accepted>,
+    service: &Service,
+    trusted: Option<&Arc<TrustedClients>>,
+    shutdown: &CancellationToken,
+) {
     let binding = if trusted.is_some() { CertificateBinding::Required } else { CertificateBinding::NotRequired };
     while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
         let client = client_showing(peer.to_string(), &certificates, binding);
         let service = service.clone().called_by(|| caller_showing(&client.address, &certificates, binding));
-        let (shutdown, trusted) = (shutdown.clone(), trusted.clone());
+        let (shutdown, trusted) = (shutdown.clone(), trusted.cloned());
         spawn(async move {
             // A removed consenter passes the handshake for the sake of its former group.
             if trusted.is_none_or(|trusted| trusted.is_client(&certificates)) {

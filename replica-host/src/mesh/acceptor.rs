@@ -23,6 +23,7 @@ use crate::log::pace::LogPace;
 use crate::log::printable::truncated;
 use crate::net::framing::{FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, REASON_BYTES_MAX};
 use crate::net::listener::{Accepted, Socket};
+use crate::net::restart::needs_restart;
 use crate::stages::Stage;
 use crate::tls::Spki;
 use crate::tls::trusted_clients::MemberKeys;
@@ -97,6 +98,11 @@ impl MeshAcceptor {
     /// Accepts connections until the queue is closed. Dropping the future closes all inbound links.
     pub async fn run(self, mut accepted: mpsc::Receiver<Accepted>) {
         let mut links = JoinSet::new();
+        while needs_restart(self.accept_all(&mut accepted, &mut links)).await {}
+        while links.join_next().await.is_some() {}
+    }
+
+    async fn accept_all(&self, accepted: &mut mpsc::Receiver<Accepted>, links: &mut JoinSet<()>) {
         while let Some(connection) = accepted.recv().await {
             while links.try_join_next().is_some() {}
             let Some(key) = self.inner.known_key(&connection) else { continue };
@@ -114,7 +120,6 @@ impl MeshAcceptor {
                 }
             });
         }
-        while links.join_next().await.is_some() {}
     }
 
     /// The outcomes so far.

@@ -17,6 +17,7 @@ use super::{MeshEvent, MeshLimits, PeerState, Shared};
 use crate::keys::BindError;
 use crate::net::directory::DialError;
 use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
+use crate::net::restart::needs_restart;
 use crate::tls::ALPN_MESH_2;
 
 /// After a link that did not last, even a peer that shows up waits for `redial_min`, up to this long. Otherwise it
@@ -27,32 +28,8 @@ const REST_MAX: Duration = Duration::from_millis(50);
 pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
     let stop = shared.stop.clone();
     let dialling = async {
-        let mut wait = shared.limits.redial_min;
-        let mut down_since = Instant::now();
-        let mut up = peer.up.subscribe();
-        loop {
-            let (end, stood_for) = run_once(&shared, &peer, down_since, &mut up).await;
-            if matches!(end, LinkEnd::Unheard) {
-                return;
-            }
-            if stood_for.is_none() {
-                log_failure(&shared, &peer, &end);
-            }
-            let mut rest = Duration::ZERO;
-            if let Some(time) = stood_for {
-                on_cut(&shared, &peer);
-                down_since = Instant::now();
-                if time >= shared.limits.steady_after {
-                    wait = shared.limits.redial_min;
-                } else {
-                    rest = shared.limits.redial_min.min(REST_MAX);
-                }
-            }
-            let rested = Instant::now() + rest;
-            wait = pause(&shared.limits, &peer, wait, &mut up).await;
-            if Instant::now() < rested {
-                sleep_until(rested).await;
-            }
+        while needs_restart(redial(&shared, &peer)).await {
+            peer.meter.on_disconnected();
         }
     };
     tokio::select! {
@@ -61,6 +38,36 @@ pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
     }
     peer.meter.on_disconnected();
     forget_outdated(&peer);
+}
+
+async fn redial(shared: &Shared, peer: &PeerState) {
+    let mut wait = shared.limits.redial_min;
+    let mut down_since = Instant::now();
+    let mut up = peer.up.subscribe();
+    loop {
+        let (end, stood_for) = run_once(shared, peer, down_since, &mut up).await;
+        if matches!(end, LinkEnd::Unheard) {
+            return;
+        }
+        if stood_for.is_none() {
+            log_failure(shared, peer, &end);
+        }
+        let mut rest = Duration::ZERO;
+        if let Some(time) = stood_for {
+            on_cut(shared, peer);
+            down_since = Instant::now();
+            if time >= shared.limits.steady_after {
+                wait = shared.limits.redial_min;
+            } else {
+                rest = shared.limits.redial_min.min(REST_MAX);
+            }
+        }
+        let rested = Instant::now() + rest;
+        wait = pause(&shared.limits, peer, wait, &mut up).await;
+        if Instant::now() < rested {
+            sleep_until(rested).await;
+        }
+    }
 }
 
 /// A link that stood is down.

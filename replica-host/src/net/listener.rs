@@ -39,6 +39,7 @@ pub use self::socket::Socket;
 #[allow(deprecated)]
 pub use crate::deprecated::Judge;
 use crate::log::pace::LogPace;
+use crate::net::restart::needs_restart;
 use crate::net::tcp;
 use crate::tls;
 
@@ -142,7 +143,8 @@ impl Listener {
             Security::Tls(config) => Some(config),
         };
         let shared = Arc::new(Shared { tls: ArcSwapOption::new(tls), acceptors, limits, tally: Tally::default() });
-        let accepting = tokio::spawn(accept_all(self.tcp, Arc::clone(&shared)));
+        let (tcp, serving) = (self.tcp, Arc::clone(&shared));
+        let accepting = tokio::spawn(async move { while needs_restart(accept_all(&tcp, &serving)).await {} });
         ListenerHandle { address: self.address, shared, accepting: AbortOnDropHandle::new(accepting) }
     }
 }
@@ -220,12 +222,12 @@ impl Tally {
     }
 }
 
-async fn accept_all(tcp: TcpListener, shared: Arc<Shared>) {
-    let mut handshakes = Handshakes::new(Arc::clone(&shared));
+async fn accept_all(tcp: &TcpListener, shared: &Arc<Shared>) {
+    let mut handshakes = Handshakes::new(Arc::clone(shared));
     let pace = LogPace::default();
     loop {
         handshakes.wait_for_capacity().await;
-        match tcp::accept(&tcp).await {
+        match tcp::accept(tcp).await {
             Ok((stream, peer)) => handshakes.enter(stream, peer),
             Err(error) => on_accept_error(&error, &pace).await,
         }

@@ -115,7 +115,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     /// Tells the replica which chunks of a transferred state are here already.
     pub(crate) fn find_chunks(&self, instance: InstanceId, digests: BTreeSet<Digest>) {
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
-        tokio::spawn(async move {
+        self.faults.spawn_vital("state transfer", async move {
             let wanted = digests.len();
             if let Some(chunks) = blocking(move || Ok(store.find_chunks(&digests)), &faults).await {
                 let (chunks_here, chunks_to_fetch) = (chunks.len(), wanted - chunks.len());
@@ -142,7 +142,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         tracing::info!(%instance, bytes, "state transfer: the state has come in full");
         let checkpoint = SharedCheckpoint { instance, sessions, application: restore(application, pieces)? };
         let (store, own, faults) = (Arc::clone(&self.checkpoints), self.own.clone(), self.faults.clone());
-        tokio::spawn(async move {
+        self.faults.spawn_vital("state transfer", async move {
             if blocking(move || Ok(store.install_shared(&stable, &checkpoint)?), &faults).await.is_some() {
                 tracing::info!(%instance, "state transfer: done, this replica goes on from the state of the others");
                 drop(own.send(Event::StateInstalled(instance)).await);

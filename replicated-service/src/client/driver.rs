@@ -4,10 +4,12 @@
 //! and performs its outputs; what has gathered until that task runs goes into one call.
 
 use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use mod_smart::{ReplicaId, Time, Voters};
 use replica_host::net::outbox::{Outbox, drain};
 use service_protocol::client::{Client, Credentials, Output, Ticket};
@@ -214,7 +216,9 @@ impl Driver {
         let mut pause = REDIAL_MIN;
         loop {
             let began = Instant::now();
-            let Err(why) = self.run_link(membership, replica, &member).await;
+            // A panic must not cost the client this member for good.
+            let link = AssertUnwindSafe(Box::pin(self.run_link(membership, replica, &member))).catch_unwind();
+            let Err(why) = link.await.unwrap_or_else(|_| Err(anyhow::anyhow!("the link to it has panicked")));
             self.input(membership, |inner| {
                 inner.protocol.on_disconnected(replica);
                 inner.links.insert(replica, Err(format!("{why:#}")));

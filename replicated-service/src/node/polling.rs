@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use replica_host::net::restart::keep_running;
 use service_protocol::identity::{Caller, Peer};
 use service_protocol::membership::{Member, Membership};
 use service_protocol::message::{Status, ToClient, ToMember};
@@ -32,10 +33,15 @@ fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
     let me = shared.host.key.public();
     let Some(own) = membership.members().iter().find(|it| it.key == me) else { return JoinSet::new() };
     let others = membership.members().iter().filter(|it| it.key != me);
-    let mut tasks: JoinSet<()> = others.map(|it| follow(Arc::clone(shared), membership.number(), it.clone())).collect();
+    let (mut tasks, number) = (JoinSet::new(), membership.number());
+    for other in others {
+        let (shared, other) = (Arc::clone(shared), other.clone());
+        tasks.spawn(keep_running(move || follow(Arc::clone(&shared), number, other.clone())));
+    }
     // Only a change can move a member.
-    if membership.number() > 0 {
-        tasks.spawn(find_itself(Arc::clone(shared), membership.number(), own.clone()));
+    if number > 0 {
+        let (shared, own) = (Arc::clone(shared), own.clone());
+        tasks.spawn(keep_running(move || find_itself(Arc::clone(&shared), number, own.clone())));
     }
     tasks
 }

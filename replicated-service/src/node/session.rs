@@ -17,6 +17,7 @@ use mod_smart::{Event, Request, Sealed};
 use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_MAX};
 use replica_host::net::listener::{Accepted, Socket};
 use replica_host::net::outbox::write_frames;
+use replica_host::net::restart::keep_running;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 use service_protocol::command::validate;
 use service_protocol::identity::{Caller, Introduction, Peer};
@@ -40,7 +41,8 @@ use crate::link::SILENCE_MAX;
 /// Serves each connection in a task, which ends with this future.
 pub(super) async fn serve_all(shared: Arc<Shared>, mut accepted: mpsc::Receiver<Accepted>) {
     let (mut tasks, (reads, waiting)) = (JoinSet::new(), mpsc::unbounded_channel());
-    tasks.spawn(push_changes(Arc::clone(&shared)));
+    let pushing = Arc::clone(&shared);
+    tasks.spawn(keep_running(move || push_changes(Arc::clone(&pushing))));
     tasks.spawn(gather_reads(Arc::clone(&shared), waiting));
     while let Some(connection) = accepted.recv().await {
         while tasks.try_join_next().is_some() {}
