@@ -58,10 +58,5 @@ impl StopSignals {
 /// # Errors
 /// The system does not let this process listen.
 pub fn ignore_other_signals() -> anyhow::Result<()> {
-    use nix::sys::signal::Signal::{SIGALRM, SIGHUP, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
-    let hang_up = std::fs::File::open("/dev/tty").is_err().then_some(SIGHUP);
-    for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ].into_iter().chain(hang_up) {
-        drop(signal(SignalKind::from_raw(ignored as i32)).context("cannot listen for signals")?);
-    }
-    Ok(())
+    replica_host::log::stray_signals::ignore()
 }

@@ -8,3 +8,5 @@ pub mod pace;
 #[doc(hidden)]
 pub mod panics;
 pub mod printable;
+#[doc(hidden)]
+pub mod stray_signals;

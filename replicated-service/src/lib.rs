@@ -18,7 +18,7 @@ pub use input_files::console;
 pub use mod_smart::settings::{FaultModel, GroupSettings, WrittenSettings};
 pub use mod_smart::{ReplicaId, View, Voters};
 #[doc(hidden)]
-pub use replica_host::log::{output, pace::LogPace, panics, printable::bounded};
+pub use replica_host::log::{output, pace::LogPace, panics, printable::bounded, stray_signals};
 pub use service_protocol::identity::{BadKey, Caller, PublicKey};
 pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};

@@ -15,7 +15,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey, console, output, panics};
+use replicated_service::{
+    Client, ClientConfig, Error, LocalGroup, Node, SecretKey, console, output, panics, stray_signals,
+};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
@@ -264,6 +266,7 @@ async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client
 }
 
 fn stop_signal() -> Result<impl Future<Output = ()>> {
+    stray_signals::ignore()?;
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     Ok(async move {
         tokio::select! {

@@ -374,10 +374,11 @@ impl Server {
         Ok(server)
     }
 
-    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start.
+    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start. It outlives
+    /// the stray signals that a service manager sends to all processes of a replica.
     fn watch(&self) -> std::io::Result<Child> {
         let mut command = self.command(Path::new("/bin/sh"));
-        command.args(["-c", r#"read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
+        command.args(["-c", r#"trap '' HUP USR1 USR2; read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
         command.arg(self.programs.join("pg_ctl")).process_group(0);
         command.stdin(Stdio::piped()).stdout(self.lock.try_clone()?).stderr(Stdio::null()).spawn()
     }

@@ -1,0 +1,19 @@
+//! Keeps signals that do not mean "stop", such as those of a hook that rotates logs, from ending a server.
+
+use anyhow::Context as _;
+use nix::sys::signal::Signal::{SIGALRM, SIGHUP, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
+use tokio::signal::unix::{SignalKind, signal};
+
+/// Ignores them for good, and SIGHUP too if there is no terminal. Must be called inside a tokio runtime.
+///
+/// It sets handlers that do nothing, so a program that this one starts has the defaults again.
+///
+/// # Errors
+/// The system does not let this process listen.
+pub fn ignore() -> anyhow::Result<()> {
+    let hang_up = std::fs::File::open("/dev/tty").is_err().then_some(SIGHUP);
+    for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ].into_iter().chain(hang_up) {
+        drop(signal(SignalKind::from_raw(ignored as i32)).context("cannot listen for signals")?);
+    }
+    Ok(())
+}
