@@ -5,6 +5,7 @@ mod connection;
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
+use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt, chown};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt;
@@ -113,6 +114,8 @@ pub struct Server {
     user: Option<User>,
     /// Keeps a second replica from stopping the cluster of a running one.
     lock: File,
+    /// The folder of the running cluster. An operator may move it, so its path is not used to stop the server.
+    data: Option<File>,
     /// A shell that stops the server when its input ends, which it does with this process.
     watcher: Option<Child>,
     /// Where the history is noted outside the folder, and what precedes it there: the member's key, since the file can
@@ -273,7 +276,7 @@ impl Server {
     }
 
     pub(crate) fn socket(&self) -> PathBuf {
-        self.folder.join(".s.PGSQL.5432")
+        self.folder.join(SOCKET_FILE)
     }
 
     fn launch(folder: PathBuf, member: Option<&(PathBuf, PublicKey)>) -> Result<Self> {
@@ -306,6 +309,7 @@ impl Server {
             programs,
             user,
             lock,
+            data: None,
             watcher: None,
             note,
             is_dropped: Arc::default(),
@@ -314,7 +318,9 @@ impl Server {
         };
         let (folder, data) = (&server.folder, server.folder.join("data"));
         ensure!(server.socket().as_os_str().len() < 104, "{} is too long for a socket: move it", folder.display());
-        server.stop();
+        if let Ok(earlier) = File::open(&data) {
+            server.stop(earlier);
+        }
         fs::set_permissions(folder, fs::Permissions::from_mode(0o700))?;
         if let Some(user) = &server.user {
             chown(folder, Some(user.uid.as_raw()), Some(user.gid.as_raw()))?;
@@ -367,20 +373,22 @@ impl Server {
             format!("{SETTINGS}max_connections = {connections}\nunix_socket_directories = '\"{sockets}\"'\n");
         fs::write(data.join("postgresql.auto.conf"), settings)?;
         let log = folder.join("log").display().to_string();
-        server.watcher = Some(server.watch().context("cannot run /bin/sh")?);
+        let data = File::open(&data).with_context(|| format!("cannot read {}", data.display()))?;
+        server.watcher = Some(server.watch(&data).context("cannot run /bin/sh")?);
+        server.data = Some(data);
         server
             .call("pg_ctl", &["start", "--wait", "--timeout=3600", "--log", &log], Stdio::null())
             .with_context(|| format!("see {log}"))?;
         Ok(server)
     }
 
-    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start. It outlives
-    /// the stray signals that a service manager sends to all processes of a replica.
-    fn watch(&self) -> std::io::Result<Child> {
+    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start. It holds `data` as
+    /// its error output, and outlives the stray signals that a service manager sends to all processes of a replica.
+    fn watch(&self, data: &File) -> std::io::Result<Child> {
         let mut command = self.command(Path::new("/bin/sh"));
         command.args(["-c", r#"trap '' HUP USR1 USR2; read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
-        command.arg(self.programs.join("pg_ctl")).process_group(0);
-        command.stdin(Stdio::piped()).stdout(self.lock.try_clone()?).stderr(Stdio::null()).spawn()
+        command.arg(self.programs.join("pg_ctl")).env("PGDATA", "/proc/self/fd/2").process_group(0);
+        command.stdin(Stdio::piped()).stdout(self.lock.try_clone()?).stderr(data.try_clone()?).spawn()
     }
 
     fn command(&self, program: &Path) -> Command {
@@ -403,9 +411,11 @@ impl Server {
     }
 
     /// Only a server that is known to run is signalled: the process number in an old file may be another's by now.
-    fn stop(&self) {
-        if (UnixStream::connect(self.socket()).is_ok() || is_served(&self.folder.join("data")) == Some(true))
-            && let Err(error) = self.call("pg_ctl", &["stop", "--wait", "--mode=fast"], Stdio::null())
+    fn stop(&self, data: File) {
+        let path = |folder: &File| PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
+        let arguments = ["stop", "--wait", "--mode=fast", "--pgdata=/proc/self/fd/0"];
+        if (UnixStream::connect(path(&self.lock).join(SOCKET_FILE)).is_ok() || is_served(&path(&data)) == Some(true))
+            && let Err(error) = self.call("pg_ctl", &arguments, data.into())
         {
             tracing::warn!("PostgreSQL does not stop: {error:#}");
         }
@@ -439,7 +449,9 @@ fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
 impl Drop for Server {
     fn drop(&mut self) {
         self.is_dropped.store(true, Ordering::SeqCst);
-        self.stop();
+        if let Some(data) = self.data.take() {
+            self.stop(data);
+        }
         if let Some(mut watcher) = self.watcher.take() {
             let _ = watcher.kill().and_then(|()| watcher.wait());
         }
@@ -467,6 +479,7 @@ fn is_served(data: &Path) -> Option<bool> {
     )
 }
 
+const SOCKET_FILE: &str = ".s.PGSQL.5432";
 const LOCK_FILE: &str = "postmaster.pid";
 
 const LOOK_PAUSE: Duration = Duration::from_secs(1);
