@@ -16,9 +16,11 @@
 //! them.
 
 use std::fs::{self, File};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use replica_host::disk::DirDisk;
 use sha2::{Digest as _, Sha256};
 
 use super::crypto_folder;
@@ -29,7 +31,7 @@ use super::plan::ChannelOptions;
 /// The data folder, locked by this process.
 pub(super) struct DataFolder {
     root: PathBuf,
-    _lock: File,
+    _lock: DirDisk,
 }
 
 /// The paths of a network's genesis blocks and keys.
@@ -75,15 +77,12 @@ impl DataFolder {
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
         let root = path.canonicalize().with_context(|| format!("cannot read {}", path.display()))?;
-        let lock_file = root.join("lock");
-        let lock = File::options().create(true).append(true).open(&lock_file);
-        let lock = lock.with_context(|| format!("cannot write {}", lock_file.display()))?;
-        match lock.try_lock() {
-            Ok(()) => Ok(Self { root, _lock: lock }),
-            Err(fs::TryLockError::WouldBlock) => bail!("{}: another network is running on this folder", root.display()),
-            Err(fs::TryLockError::Error(error)) => {
-                Err(error).with_context(|| format!("cannot lock {}", lock_file.display()))
+        match DirDisk::open(&root) {
+            Ok(lock) => Ok(Self { root, _lock: lock }),
+            Err(error) if error.source.kind() == ErrorKind::ResourceBusy => {
+                bail!("{}: another network is running on this folder", root.display())
             }
+            Err(error) => Err(error.into()),
         }
     }
 

@@ -139,6 +139,7 @@ fn what_is_missing_is_not_made_anew_beside_ledgers() {
 fn one_network_at_a_time_runs_on_a_folder() {
     let dir = tempfile::tempdir().unwrap();
     let held = DataFolder::open(dir.path()).unwrap();
+    fs::remove_file(dir.path().join("lock")).unwrap();
     let error = reason(DataFolder::open(dir.path()));
     assert!(error.ends_with("another network is running on this folder"), "{error}");
     drop(held);

@@ -70,7 +70,8 @@ impl Stamp {
 
     fn write(&self) -> anyhow::Result<()> {
         let text = toml::to_string(&Written { release: VERSION.to_owned(), layout: LAYOUT })?;
-        Ok(DirDisk::open(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
+        // The audit log may be kept in this folder, and then holds its lock.
+        Ok(DirDisk::open_shared(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
     }
 
     fn later(&self) -> Option<&str> {

@@ -20,9 +20,10 @@ use crate::work_pool::ongoing::Ongoing;
 #[derive(Debug)]
 pub struct DirDisk {
     root: PathBuf,
-    /// Kept open, so that a sync cannot fail for lack of file descriptors.
-    folder: File,
-    /// Locked as long as this lives: two processes with one journal would vote twice.
+    /// Kept open, so that a sync cannot fail for lack of file descriptors. Locked as long as this lives: two processes
+    /// with one journal would vote twice. It is released first, so whoever gets the file's lock finds it free.
+    folder: Lock,
+    /// A file may be deleted, but only its lock is known to earlier releases, and to other machines on a file server.
     _lock: Option<Lock>,
 }
 
@@ -50,7 +51,7 @@ impl DirDisk {
             TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
         })?;
-        Ok(Self { root, folder, _lock: Some(Lock(lock)) })
+        Self { root, folder, _lock: Some(Lock(lock)) }.with_folder_locked(File::try_lock)
     }
 
     /// The same without the lock, for writers that never use each other's names.
@@ -68,7 +69,7 @@ impl DirDisk {
             sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
         }
         let folder = call("open", &watched, || File::open(&root))?;
-        Ok(Self { root, folder, _lock: None })
+        Ok(Self { root, folder: Lock(folder), _lock: None })
     }
 
     /// Opens a directory that exists, without writing to it. It keeps writers out, and only [`Self::read`] may be used.
@@ -81,7 +82,17 @@ impl DirDisk {
         {
             return Err(busy(&path));
         }
-        Ok(Self { root: root.to_owned(), folder, _lock: lock.map(Lock) })
+        Self { root: root.to_owned(), folder: Lock(folder), _lock: lock.map(Lock) }
+            .with_folder_locked(File::try_lock_shared)
+    }
+
+    fn with_folder_locked(self, try_lock: fn(&File) -> Result<(), TryLockError>) -> Result<Self, DiskError> {
+        let path: Arc<Path> = self.root.as_path().into();
+        match call("lock", &path, || Ok(try_lock(&self.folder.0)))? {
+            Err(TryLockError::WouldBlock) => Err(busy(&path)),
+            // Some network file systems cannot lock a directory.
+            Ok(()) | Err(TryLockError::Error(_)) => Ok(self),
+        }
     }
 
     /// Opens a file without the right to change it.
@@ -133,7 +144,7 @@ impl Disk for DirDisk {
     }
 
     fn sync_names(&self) -> Result<(), DiskError> {
-        call("sync", &self.root.as_path().into(), || self.folder.sync_all())
+        call("sync", &self.root.as_path().into(), || self.folder.0.sync_all())
     }
 }
 
@@ -249,9 +260,38 @@ mod tests {
     fn a_directory_is_free_once_it_is_closed_although_a_child_process_has_its_files() {
         let folder = tempfile::tempdir().unwrap();
         let disk = DirDisk::open(folder.path()).unwrap();
-        let _inherited = disk._lock.as_ref().unwrap().0.try_clone().unwrap();
+        let _inherited = [&disk.folder, disk._lock.as_ref().unwrap()].map(|lock| lock.0.try_clone().unwrap());
         drop(disk);
         DirDisk::open(folder.path()).unwrap();
+    }
+
+    #[test]
+    fn a_directory_stays_held_when_its_lock_file_is_deleted() {
+        let folder = tempfile::tempdir().unwrap();
+        let (root, lock) = (folder.path(), folder.path().join(LOCK_NAME));
+        let is_busy = |opened: Result<DirDisk, DiskError>| {
+            opened.is_err_and(|error| error.source.kind() == io::ErrorKind::ResourceBusy)
+        };
+        let writer = DirDisk::open(root).unwrap();
+        fs::remove_file(&lock).unwrap();
+        assert!(is_busy(DirDisk::open_to_read(root)));
+        drop(DirDisk::open_shared(root).unwrap());
+        assert!(is_busy(DirDisk::open(root)));
+        drop(writer);
+
+        fs::remove_file(&lock).unwrap();
+        let readers = [DirDisk::open_to_read(root).unwrap(), DirDisk::open_to_read(root).unwrap()];
+        assert!(is_busy(DirDisk::open(root)));
+        drop(readers);
+        DirDisk::open(root).unwrap();
+    }
+
+    #[test]
+    fn the_lock_file_keeps_earlier_releases_out() {
+        let folder = tempfile::tempdir().unwrap();
+        let _disk = DirDisk::open(folder.path()).unwrap();
+        let lock = File::open(folder.path().join(LOCK_NAME)).unwrap();
+        assert!(matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)));
     }
 
     #[test]

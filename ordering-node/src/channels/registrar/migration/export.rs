@@ -162,9 +162,9 @@ fn check_not_outdated(data_dir: &Path, ours: &[Chain<'_>]) -> anyhow::Result<()>
     Ok(())
 }
 
-/// Marks a new folder as an export before anything else is in it, so that an interrupted one is known. Returns the mark,
-/// locked against other exports.
-fn claim_target(to: &Path) -> anyhow::Result<File> {
+/// Marks a new folder as an export before anything else is in it, so that an interrupted one is known. Returns the mark
+/// and the folder, locked against other exports.
+fn claim_target(to: &Path) -> anyhow::Result<[File; 2]> {
     if let Some(existing) = to.ancestors().find(|it| presence::may_exist(it)) {
         ensure!(presence::is_dir(existing)?, "{} is no folder: name a new folder", existing.display());
     }
@@ -178,8 +178,14 @@ fn claim_target(to: &Path) -> anyhow::Result<File> {
     );
     let mark = fs::create_dir_all(to).and_then(|()| File::create(to.join(MADE_BY_EXPORT)));
     let mark = mark.with_context(|| format!("cannot write to {}", to.display()))?;
-    match mark.try_lock() {
-        Ok(()) => Ok(mark),
+    let folder = File::open(to).with_context(|| format!("cannot read {}", to.display()))?;
+    // The mark may be deleted, and some network file systems cannot lock a folder.
+    let locked = mark.try_lock().and_then(|()| match folder.try_lock() {
+        Err(TryLockError::Error(_)) => Ok(()),
+        locked => locked,
+    });
+    match locked {
+        Ok(()) => Ok([folder, mark]),
         Err(TryLockError::WouldBlock) => {
             anyhow::bail!("another export writes to {}: give each node a folder of its own", to.display())
         }
