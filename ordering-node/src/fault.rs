@@ -82,9 +82,13 @@ impl Fault {
     /// Was there no space to write? Then the files are in order, and the node goes on once it is started with space.
     #[must_use]
     pub fn is_lack_of_room(&self) -> bool {
+        self.has_cause(is_out_of_space)
+    }
+
+    fn has_cause(&self, is_it: fn(&io::Error) -> bool) -> bool {
         let mut cause: Option<&(dyn Error + 'static)> = Some(self);
         while let Some(found) = cause {
-            if found.downcast_ref::<io::Error>().is_some_and(is_out_of_space) {
+            if found.downcast_ref::<io::Error>().is_some_and(is_it) {
                 return true;
             }
             cause = found.source();
@@ -105,7 +109,9 @@ impl Fault {
 
     /// Logs why this node stops and what its operator can do.
     pub fn log(&self) {
-        if self.is_lack_of_room() {
+        if self.has_cause(|error| error.kind() == io::ErrorKind::FileTooLarge) {
+            tracing::error!(fault = %self, "this node stops: a file has reached the limit on its size: raise `ulimit -f` or `LimitFSIZE`; nothing is lost, and it goes on from here");
+        } else if self.is_lack_of_room() {
             tracing::error!(fault = %self, "this node stops: there is no space on its disk; nothing is lost, and it goes on from here");
         } else {
             tracing::error!(fault = %self, "this node stops");

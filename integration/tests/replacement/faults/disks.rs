@@ -37,7 +37,7 @@ async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it
     orderers.start_again(4).await;
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
-    nothing_was_lost(&orderers);
+    nothing_was_lost(&orderers, "a file has reached the limit on its size: raise `ulimit -f` or `LimitFSIZE`");
     for id in 1..=4 {
         let resident = orderers.process(id).resident_bytes().unwrap();
         assert!(resident < RESIDENT_BYTES_MAX, "orderer {id} holds {resident} bytes");
@@ -84,7 +84,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
     orderers.serves_again(4, || disk.free_space()).await;
     sent.extend(orderers.order(4, 20).await);
     orderers.check_chain(&sent).await;
-    nothing_was_lost(&orderers);
+    nothing_was_lost(&orderers, "there is no space on its disk");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -173,9 +173,9 @@ async fn must_have_ended(orderers: &mut Orderers, why: &str) {
 }
 
 /// Node 4 was stopped by the lack of space each time, and found everything as it had left it.
-fn nothing_was_lost(orderers: &Orderers) {
+fn nothing_was_lost(orderers: &Orderers, why: &str) {
     let log = orderers.said(4);
-    assert!(log.contains("this node stops: there is no space on its disk; nothing is lost"), "{log}");
+    assert!(log.contains(&format!("this node stops: {why}; nothing is lost")), "{log}");
     assert!(!log.contains("damaged"), "{log}");
 }
 
