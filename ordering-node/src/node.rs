@@ -185,8 +185,8 @@ impl Node {
         spawn(serve_frontends(accepted_frontends, registrar.clone()));
         spawn(serve_clients(accepted_grpc, service.clone(), trusted, shutdown.clone()));
         if let Some(path) = &config.sockets.broadcast {
-            let (socket, service, shutdown) = (bind_unix(path)?, service.clone(), shutdown.clone());
-            spawn(async move { service.serve_unix(socket, shutdown).await });
+            let (socket, service, shutdown) = (bind_unix(path, None)?, service.clone(), shutdown.clone());
+            spawn(async move { socket.serve(|listener| service.serve_unix(listener, shutdown.clone())).await });
         }
         let watched = self.watched_certificates(config)?;
         let status = NodeStatus {
@@ -197,14 +197,18 @@ impl Node {
             listeners,
         };
         let observer = services::Services::of(config).start((status, service), watched, log, &shutdown).await?;
-        if let Some(socket) = bind_status(config)? {
+        if let Some((socket, short_path)) = bind_status(config)? {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
             let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
             let others = others.merge(renew::routes(registrar.clone()));
             let others = audit::http::commands(others, self.audit.clone());
             let others = others.merge(crate::channels::registrar::recovery::routes(registrar.clone()));
-            spawn(shutdown.clone().run_until_cancelled_owned(Arc::clone(&observer).serve_status(socket, others)));
+            let observer = Arc::clone(&observer);
+            spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                socket.serve(move |listener| Arc::clone(&observer).serve_status(listener, others.clone())).await;
+                drop(short_path);
+            }));
         }
         spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());

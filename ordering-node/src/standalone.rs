@@ -239,7 +239,8 @@ impl Standalone {
         let status = NodeStatus { channels, counters, registrar, mesh_door, listeners: Vec::new() };
         let observer = services.start((status, service), certificates, log, &self.stop).await.map_err(other)?;
         if let Some(path) = settings.status_socket {
-            self.spawn(Arc::clone(&observer).serve_status(bind_unix(&path, None)?, commands));
+            let (socket, observer) = (bind_unix(&path, None)?, Arc::clone(&observer));
+            self.spawn(socket.serve(move |listener| Arc::clone(&observer).serve_status(listener, commands.clone())));
             self.sockets.push(path);
         }
         // A frontend whose handle is dropped goes on.

@@ -12,3 +12,5 @@ pub mod restart;
 pub mod tcp;
 #[cfg(test)]
 pub(crate) mod test_clock;
+#[doc(hidden)]
+pub mod unix;

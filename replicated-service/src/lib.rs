@@ -19,6 +19,8 @@ pub use mod_smart::settings::{FaultModel, GroupSettings, WrittenSettings};
 pub use mod_smart::{ReplicaId, View, Voters};
 #[doc(hidden)]
 pub use replica_host::log::{output, pace::LogPace, panics, printable::bounded, stray_signals};
+#[doc(hidden)]
+pub use replica_host::net::unix::NamedSocket;
 pub use service_protocol::identity::{BadKey, Caller, PublicKey};
 pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};

@@ -24,7 +24,7 @@ const STARTUP_BYTES_MAX: u32 = 10_000;
 /// Until the proxy has started, `delay` says what it waits for.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     (starting, delay): (impl Future<Output = Result<Proxy>>, impl Fn() -> String),
-    (place, accept): (impl Display, impl AsyncFn() -> io::Result<S>),
+    (place, mut accept): (impl Display, impl AsyncFnMut() -> io::Result<S>),
     stopped: impl Future<Output = ()>,
 ) -> Result<()> {
     let (mut connections, mut surplus, mut proxy) = (JoinSet::new(), JoinSet::new(), None::<Proxy>);

@@ -8,7 +8,7 @@ use std::cell::RefCell;
 use std::fs;
 use std::io::IsTerminal;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::{FileTypeExt, PermissionsExt};
+use std::os::unix::fs::FileTypeExt;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
@@ -16,10 +16,10 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
 use replicated_service::{
-    Client, ClientConfig, Error, LocalGroup, Node, SecretKey, console, output, panics, stray_signals,
+    Client, ClientConfig, Error, LocalGroup, NamedSocket, Node, SecretKey, console, output, panics, stray_signals,
 };
 use steeldb::{Masters, Proxy, Replica, Server};
-use tokio::net::{TcpListener, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
@@ -227,13 +227,10 @@ async fn proxy(
         ensure!(UnixStream::connect(&path).await.is_err(), "{} is in use; choose another --port", path.display());
         fs::remove_file(&path)?;
     }
-    let listener = UnixListener::bind(&path).with_context(|| format!("cannot listen on {}", path.display()))?;
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o660))?;
-    let accept = async || listener.accept().await.map(|(stream, _)| stream);
-    let (served, removed) =
-        (connections::serve(starting, (path.display(), accept), stopped).await, fs::remove_file(&path));
-    served?;
-    Ok(removed?)
+    let socket = NamedSocket::bind(&path, Some(0o660));
+    let mut socket = socket.with_context(|| format!("cannot listen on {}", path.display()))?.removed_at_end();
+    let accept = async || socket.accept().await;
+    connections::serve(starting, (path.display(), accept), stopped).await
 }
 
 /// Waits until the group has ordered something for this client, and keeps in `delay` what it waits for.

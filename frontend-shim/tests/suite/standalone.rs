@@ -306,6 +306,21 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
 }
 
 #[tokio::test]
+async fn sockets_that_are_deleted_come_back() {
+    let world = world("[[listen]]\nunix = \"clients.sock\"\n").await;
+    let running = world.start().await.unwrap();
+    let sockets = ["clients.sock", "status.sock"].map(|name| world.dir.path().join(name));
+    for socket in &sockets {
+        std::fs::remove_file(socket).unwrap();
+    }
+    let answers = |socket: &Path| std::os::unix::net::UnixStream::connect(socket).is_ok();
+    eventually("both are back", || answers(&sockets[0]) && answers(&sockets[1])).await;
+    assert_eq!(world.status().await.channels.len(), 1);
+    running.stop().await;
+    assert!(!sockets[0].exists() && !sockets[1].exists());
+}
+
+#[tokio::test]
 async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() {
     let mut world = world("[[listen]]\nunix = \"clients.sock\"\n").await;
     for block in world.network.chain(2, 10) {

@@ -1,7 +1,7 @@
 //! Serves the connections that the sockets of a node accept.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
+use std::fs;
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,10 +12,10 @@ use ordering_frontend::api::tls_clients::{CertificateBinding, caller_showing, cl
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::net::restart::needs_restart;
+use replica_host::net::unix::NamedSocket;
 use replica_host::stages::Stage;
 use replica_host::tls::TrustedClients;
 use rustls_pki_types::CertificateDer;
-use tokio::net::UnixListener;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
@@ -106,24 +106,24 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
 }
 
 /// The status socket. The default one is for the node's user alone, and the node goes on without it: not every file
-/// system has sockets.
-pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<UnixListener>> {
+/// system has sockets. The path must last as long as the socket, which may be bound again.
+pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<(NamedSocket, Option<ShortPath>)>> {
     let (path, note) = (default_socket(config), socket_note(config));
     drop(fs::remove_file(&note));
     if let Some(named) = &config.sockets.status {
-        let socket = bind_unix(named)?;
+        let socket = bind_unix(named, None)?;
         drop(std::path::absolute(named).and_then(|named| fs::write(note, named.as_os_str().as_encoded_bytes())));
-        return Ok(Some(socket));
+        return Ok(Some((socket, None)));
     }
-    let private = |socket| Ok(fs::set_permissions(&path, Permissions::from_mode(0o600)).map(|()| socket)?);
-    let bound = bind_unix(ShortPath::to(&path).path()).and_then(private);
+    let short = ShortPath::to(&path);
+    let bound = bind_unix(short.path(), Some(0o600)).map(|socket| (socket, Some(short)));
     Ok(bound
         .inspect_err(|error| tracing::warn!("there is no status socket; set BFT.Sockets.Status: {}", describe(error)))
         .ok())
 }
 
 /// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
-pub(super) fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
+pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> anyhow::Result<NamedSocket> {
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }
@@ -131,5 +131,5 @@ pub(super) fn bind_unix(path: &Path) -> anyhow::Result<UnixListener> {
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {
         fs::remove_file(path).with_context(|| format!("cannot replace the dead socket {}", path.display()))?;
     }
-    UnixListener::bind(path).with_context(|| format!("cannot listen on {}", path.display()))
+    NamedSocket::bind(path, mode).with_context(|| format!("cannot listen on {}", path.display()))
 }

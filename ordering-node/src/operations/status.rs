@@ -116,6 +116,8 @@ impl NodeStatus {
         let omissions = self.registrar.omissions(&self.counters);
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
         warnings.extend(groups.iter().flat_map(|group| warnings::of_backlogs(group)));
+        let lost_sockets = replica_host::net::unix::warnings();
+        warnings.extend(lost_sockets.into_iter().map(|text| Warning { subject: Subject::Node, text }));
         warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));
         warnings.extend(
             services

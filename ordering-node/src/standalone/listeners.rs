@@ -1,11 +1,7 @@
 //! The sockets on which a standalone frontend serves clients.
 
 use std::collections::BTreeMap;
-use std::fs::Permissions;
-use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::{FileTypeExt as _, PermissionsExt as _};
-use std::os::unix::net::UnixStream as BlockingUnixStream;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -14,8 +10,9 @@ use ordering_frontend::api::tls_clients::{CertificateBinding, serve_tls, serve_u
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::client_chains;
 use replica_host::net::tcp;
+use replica_host::net::unix::NamedSocket;
 use replica_host::tls::{ALPN_GRPC, ClientAuth, TlsError, TrustedClients, server_config};
-use tokio::net::{TcpListener, UnixListener, UnixSocket};
+use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::config::{ListenerSettings, ServerTls, SocketOptions};
@@ -28,7 +25,7 @@ pub(super) struct Listener {
 }
 
 pub(super) enum Socket {
-    Unix(PathBuf, UnixListener),
+    Unix(PathBuf, NamedSocket),
     Tcp(SocketAddr, TcpListener),
 }
 
@@ -53,13 +50,15 @@ impl Listener {
 
     pub(super) async fn serve(self, service: Service, stop: CancellationToken) {
         match (self.socket, self.tls) {
-            (Socket::Unix(path, listener), None) => {
+            (Socket::Unix(path, socket), None) => {
                 tracing::info!("clients are served on {}", path.display());
-                service.serve_unix(listener, stop).await;
+                socket.serve(|listener| service.serve_unix(listener, stop.clone())).await;
             }
-            (Socket::Unix(path, listener), Some((config, binding))) => {
+            (Socket::Unix(path, socket), Some((config, binding))) => {
                 tracing::info!("clients are served on {}, with TLS", path.display());
-                serve_unix_tls(&service, listener, config, binding, stop).await;
+                socket
+                    .serve(|listener| serve_unix_tls(&service, listener, Arc::clone(&config), binding, stop.clone()))
+                    .await;
             }
             (Socket::Tcp(address, listener), None) => {
                 tracing::info!("clients are served on {address}, without TLS");
@@ -90,21 +89,7 @@ async fn bind_tcp(address: SocketAddr) -> Result<Socket, StandaloneError> {
     bound.map_err(|source| StandaloneError::Listen { address: address.to_string(), source })
 }
 
-/// Binds a Unix socket. A stale socket that refuses connections is removed first; a live one, or any other file, is
-/// left alone.
-pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> Result<UnixListener, StandaloneError> {
-    let failed = |source| StandaloneError::Listen { address: path.display().to_string(), source };
-    let is_socket = std::fs::symlink_metadata(path).is_ok_and(|file| file.file_type().is_socket());
-    let is_dead = || BlockingUnixStream::connect(path).is_err_and(|e| e.kind() == io::ErrorKind::ConnectionRefused);
-    if is_socket && is_dead() {
-        std::fs::remove_file(path).map_err(failed)?;
-    }
-    let Some(mode) = mode else { return UnixListener::bind(path).map_err(failed) };
-    // Nobody can connect before it listens, so nobody gets in under the earlier mode.
-    let socket = UnixSocket::new_stream().map_err(failed)?;
-    socket.bind(path).and_then(|()| std::fs::set_permissions(path, Permissions::from_mode(mode))).map_err(failed)?;
-    socket.listen(BACKLOG).map_err(failed)
+pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> Result<NamedSocket, StandaloneError> {
+    NamedSocket::bind(path, mode)
+        .map_err(|source| StandaloneError::Listen { address: path.display().to_string(), source })
 }
-
-/// The most that Linux allows by default.
-const BACKLOG: u32 = 4096;

@@ -1,0 +1,218 @@
+//! Listens on a Unix socket, and binds it again when its name is deleted.
+//!
+//! The system does not tell a listener that a cleaner of temporary files has made it unreachable.
+
+use std::collections::BTreeMap;
+use std::fs::{self, Metadata, Permissions};
+use std::io;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use socket2::{Domain, SockAddr, Socket, Type};
+use tokio::net::{UnixListener, UnixSocket, UnixStream};
+use tokio::time::{Instant, sleep_until};
+
+/// A listener that keeps its name.
+#[derive(Debug)]
+pub struct NamedSocket {
+    name: Name,
+    listener: UnixListener,
+}
+
+impl NamedSocket {
+    /// A socket that refuses connections is replaced; a live one, or any other file, is left alone.
+    ///
+    /// # Errors
+    /// The path is taken, or cannot be made.
+    pub fn bind(path: &Path, mode: Option<u32>) -> io::Result<Self> {
+        let (listener, file) = listen(path, mode)?;
+        let look_due = Instant::now() + LOOK_INTERVAL;
+        Ok(Self { name: Name { path: path.to_owned(), mode, file, look_due, is_removed_at_end: false }, listener })
+    }
+
+    /// Its name is removed when it is dropped, unless that has become another's.
+    #[must_use]
+    pub fn removed_at_end(mut self) -> Self {
+        self.name.is_removed_at_end = true;
+        self
+    }
+
+    /// Runs `serve` until it ends. For each new listener it is dropped and begun again, so connections need tasks of
+    /// their own.
+    pub async fn serve<F: Future<Output = ()>>(self, mut serve: impl FnMut(UnixListener) -> F) {
+        let Self { mut name, mut listener } = self;
+        loop {
+            let serving = serve(listener);
+            listener = tokio::select! {
+                () = serving => return,
+                again = name.bound_again() => again,
+            };
+        }
+    }
+
+    /// The next connection. It may be cancelled.
+    ///
+    /// # Errors
+    /// That of the system.
+    pub async fn accept(&mut self) -> io::Result<UnixStream> {
+        loop {
+            let again = tokio::select! {
+                accepted = self.listener.accept() => return accepted.map(|(stream, _)| stream),
+                again = self.name.bound_again() => again,
+            };
+            self.listener = again;
+        }
+    }
+}
+
+/// A warning for each socket of this process that has lost its name and cannot get it back.
+#[must_use]
+pub fn warnings() -> Vec<String> {
+    lost().values().cloned().collect()
+}
+
+#[derive(Debug)]
+struct Name {
+    path: PathBuf,
+    mode: Option<u32>,
+    file: FileId,
+    look_due: Instant,
+    is_removed_at_end: bool,
+}
+
+impl Name {
+    async fn bound_again(&mut self) -> UnixListener {
+        loop {
+            sleep_until(self.look_due).await;
+            self.look_due = Instant::now() + LOOK_INTERVAL;
+            if let Some(listener) = self.look().await {
+                return listener;
+            }
+        }
+    }
+
+    async fn look(&mut self) -> Option<UnixListener> {
+        // On another thread, since the disk may hang.
+        if tokio::fs::symlink_metadata(&self.path).await.is_ok_and(|found| id_of(&found) == self.file) {
+            lost().remove(&self.path);
+            return None;
+        }
+        // A missing folder is not made: its permissions may be all that protects the socket.
+        let (bound, path) = (listen(&self.path, self.mode), self.path.display());
+        match bound {
+            Ok((listener, file)) => {
+                tracing::warn!("the socket {path} was deleted, and is bound again: keep cleaners away from its folder");
+                lost().remove(&self.path);
+                self.file = file;
+                Some(listener)
+            }
+            Err(error) => {
+                let warning = format!(
+                    "the socket {path} no longer leads to this process, and cannot be bound again: {error}. It comes \
+                     back once its folder can be written and the name is free"
+                );
+                let said = lost().insert(self.path.clone(), warning.clone());
+                if said.as_ref() != Some(&warning) {
+                    tracing::warn!("{warning}");
+                }
+                None
+            }
+        }
+    }
+}
+
+impl Drop for Name {
+    fn drop(&mut self) {
+        lost().remove(&self.path);
+        if self.is_removed_at_end && fs::symlink_metadata(&self.path).is_ok_and(|found| id_of(&found) == self.file) {
+            drop(fs::remove_file(&self.path));
+        }
+    }
+}
+
+fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> {
+    let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
+    if is_socket && knock(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+        fs::remove_file(path)?;
+    }
+    let listener = if let Some(mode) = mode {
+        // Nobody can connect before it listens, so nobody gets in under the earlier mode.
+        let socket = UnixSocket::new_stream()?;
+        socket.bind(path)?;
+        fs::set_permissions(path, Permissions::from_mode(mode))?;
+        socket.listen(BACKLOG)?
+    } else {
+        UnixListener::bind(path)?
+    };
+    Ok((listener, id_of(&fs::symlink_metadata(path)?)))
+}
+
+/// Does not wait for a listener whose queue is full.
+fn knock(path: &Path) -> io::Result<()> {
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.set_nonblocking(true)?;
+    socket.connect(&SockAddr::unix(path)?)
+}
+
+/// Device and inode. No other file gets them while the listener is open.
+type FileId = (u64, u64);
+
+fn id_of(file: &Metadata) -> FileId {
+    (file.dev(), file.ino())
+}
+
+fn lost() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
+    static LOST: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+    LOST.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The most that Linux allows by default.
+const BACKLOG: u32 = 4096;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_deleted_socket_accepts_again_and_has_its_mode() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("socket");
+        let mut socket = NamedSocket::bind(&path, Some(0o640)).unwrap();
+        fs::remove_file(&path).unwrap();
+        let connecting = async {
+            while UnixStream::connect(&path).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(20)).await;
+            }
+        };
+        let both = async { tokio::join!(socket.accept(), connecting).0 };
+        tokio::time::timeout(Duration::from_secs(60), both).await.unwrap().unwrap();
+        assert_eq!(fs::metadata(&path).unwrap().mode() & 0o777, 0o640);
+    }
+
+    #[tokio::test]
+    async fn the_socket_of_another_is_warned_of_and_neither_taken_nor_removed() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("socket");
+        let is_warned_of = || warnings().iter().any(|it| it.contains(path.to_str().unwrap()));
+        let mut socket = NamedSocket::bind(&path, None).unwrap().removed_at_end();
+        assert!(socket.name.look().await.is_none() && !is_warned_of());
+
+        fs::remove_file(&path).unwrap();
+        let _other = UnixListener::bind(&path).unwrap();
+        assert!(socket.name.look().await.is_none() && is_warned_of());
+
+        fs::remove_file(&path).unwrap();
+        socket.listener = socket.name.look().await.unwrap();
+        assert!(!is_warned_of());
+
+        fs::remove_file(&path).unwrap();
+        let _third = UnixListener::bind(&path).unwrap();
+        drop(socket);
+        knock(&path).unwrap();
+    }
+}
