@@ -10,6 +10,7 @@ use prost::Message;
 use sha2::{Digest, Sha256};
 
 use crate::messages;
+use crate::protocol::AdvisoryLock;
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Effects {
@@ -22,6 +23,20 @@ pub struct Effects {
     /// The tables that no commit since its snapshot may have written. The proxy adds them from the endorsements.
     #[prost(string, repeated, tag = "3")]
     pub unchanged: Vec<String>,
+    /// The proxy adds them from the master's answers.
+    #[prost(message, repeated, tag = "4")]
+    pub locks: Vec<HeldLock>,
+}
+
+/// An advisory lock of the transaction. It was a master's, so another master may have granted it too.
+#[derive(Clone, PartialEq, Message)]
+pub struct HeldLock {
+    #[prost(message, required, tag = "1")]
+    pub lock: AdvisoryLock,
+    /// The commits that the master had seen at its reply, which is later than the grant. The snapshot would not do:
+    /// that of a waiter is older than the commit of the holder.
+    #[prost(uint64, tag = "2")]
+    pub since: u64,
 }
 
 /// What happens up to a change of the schema, and that change.
@@ -154,6 +169,7 @@ impl Effects {
         }
         checked.extend(self.unchanged.iter().map(|name| key(name, b"written")));
         left.extend(self.segments.iter().flat_map(|segment| &segment.tables).map(|table| key(&table.name, b"written")));
+        left.extend(self.locks.iter().map(|held| lock_key(held.lock)));
         (checked, left)
     }
 
@@ -167,6 +183,13 @@ impl Effects {
         }
         let encoded = canonical.encode_to_vec();
         (Bytes::copy_from_slice(&Sha256::digest(&encoded)), encoded.len() as u64)
+    }
+}
+
+impl HeldLock {
+    /// The keys that no commit after `since` may have left.
+    pub fn rival_keys(&self) -> [u64; 2] {
+        [false, !self.lock.is_shared].map(|is_shared| lock_key(AdvisoryLock { is_shared, ..self.lock }))
     }
 }
 
@@ -203,6 +226,11 @@ impl Table {
 fn key(name: &str, value: &[u8]) -> u64 {
     let hash: [u8; 32] = Sha256::new().chain_update(name).chain_update([0]).chain_update(value).finalize().into();
     hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
+}
+
+/// No table or sequence has an empty name.
+fn lock_key(lock: AdvisoryLock) -> u64 {
+    key("", &lock.encode_to_vec())
 }
 
 /// The changes of one table.

@@ -20,6 +20,9 @@ pub const GRACE_MS: u64 = 10_000;
 pub const ADVISORY_LOCKS_MAX: usize = 10_000;
 pub const ADVISORY_LOCKS_PER_CONNECTION_MAX: usize = 100;
 
+/// The advisory locks of one transaction: about a third of PostgreSQL's table of locks.
+pub const TRANSACTION_LOCKS_MAX: usize = 50_000;
+
 /// The statements of one transaction with their input, and its effects.
 pub const SCRIPT_BYTES_MAX: usize = 256 << 20;
 

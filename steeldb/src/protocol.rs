@@ -266,6 +266,9 @@ pub struct Answer {
     /// In the last piece: the settings that PostgreSQL reports to drivers, as far as the transaction has changed them.
     #[prost(btree_map = "string, string", tag = "12")]
     pub settings: std::collections::BTreeMap<String, String>,
+    /// The advisory locks that the step has asked for, for its transaction. They are not compared.
+    #[prost(message, repeated, tag = "13")]
+    pub locks: Vec<AdvisoryLock>,
 }
 
 impl Answer {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bytes::BytesMut;
 use prost::Message;
 
+use crate::limits::TRANSACTION_LOCKS_MAX;
 use crate::messages::Failure;
 use crate::wire;
 
@@ -51,6 +52,10 @@ impl Report {
 
     pub fn retry(why: &str) -> Self {
         Self::new("40001", format!("{why}; run the transaction again"))
+    }
+
+    pub(crate) fn too_many_locks() -> Self {
+        Self::new("54000", format!("a transaction takes at most {TRANSACTION_LOCKS_MAX} advisory locks; split it"))
     }
 
     /// Less than a warning, of which some frameworks can make an error.

@@ -7,6 +7,7 @@ mod ending;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -21,9 +22,11 @@ use super::group::{Group, random};
 use super::masters::Masters;
 use super::order::{ABORT_DELAY, Begun};
 use super::savepoints::Savepoints;
-use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX};
+use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX, TRANSACTION_LOCKS_MAX};
 use crate::messages::Mode;
-use crate::protocol::{Action, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish};
+use crate::protocol::{
+    Action, AdvisoryLock, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish,
+};
 use crate::sql;
 
 /// How often one statement is sent, and how often a transaction begins for its first.
@@ -55,6 +58,8 @@ pub struct Transaction {
     answering: Option<(Step, Fingerprint)>,
     steps: u64,
     savepoints: Savepoints,
+    /// Its advisory locks, each with the `commits` of the first reply that named it.
+    locks: BTreeMap<AdvisoryLock, u64>,
     bytes: usize,
     /// The commits that the master has seen, and the time that it has taken.
     commits: u64,
@@ -138,6 +143,7 @@ impl Transaction {
             answering: None,
             steps: 0,
             savepoints: Savepoints::default(),
+            locks: BTreeMap::new(),
             bytes: 0,
             commits: 0,
             busy: Duration::ZERO,
@@ -247,9 +253,14 @@ impl Transaction {
         // What is not a row must come to an end too. The proxy bounds the rows, or passes them on.
         let notices = piece.notices.iter().map(|notice| notice.encoded_len() + size_of::<Report>());
         let is_short = piece.has_more && piece.bytes() < PIECE_BYTES / 2;
-        self.charge(
-            piece.draws.len() * size_of::<i64>() + notices.sum::<usize>() + usize::from(is_short) * PIECE_BYTES,
-        )?;
+        let listed = piece.draws.len() * size_of::<i64>() + piece.locks.len() * size_of::<(AdvisoryLock, u64)>();
+        self.charge(listed + notices.sum::<usize>() + usize::from(is_short) * PIECE_BYTES)?;
+        for lock in std::mem::take(&mut piece.locks) {
+            self.locks.entry(lock).or_insert(self.commits);
+            if self.locks.len() > TRANSACTION_LOCKS_MAX {
+                return Err(Stop::Failed(Report::too_many_locks()));
+            }
+        }
         let Some((mut step, mut fingerprint)) = self.answering.take() else { return Ok(piece) };
         fingerprint.add(&piece);
         self.has_written |= piece.has_written;

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::budget::Charge;
 use crate::effects::{Change, Sequence, Statement};
 use crate::limits::EFFECTS_BYTES_MAX;
-use crate::protocol::{Report, Session};
+use crate::protocol::{AdvisoryLock, Report, Session};
 use crate::wire;
 
 /// What a change takes besides its texts, in the effects.
@@ -28,6 +28,7 @@ pub struct Capture {
 pub enum Noticed {
     Change,
     Draw(i64),
+    Lock(AdvisoryLock),
     Other,
 }
 
@@ -52,6 +53,9 @@ impl Capture {
                 Change::Statement(Box::new(Statement { settings: settings.to_owned(), ..statement.clone() }))
             }),
             (Some(b"SD004"), Some(table), _) => Some(Change::Unchanged(table.to_owned())),
+            (Some(b"SD005"), _, _) => {
+                return text(b'M').and_then(|key| lock(key, bytes(b'H'))).map_or(Noticed::Other, Noticed::Lock);
+            }
             _ => None,
         };
         let (Some(change), Some(number)) = (change, text(b'M').and_then(|number| number.parse::<usize>().ok())) else {
@@ -111,6 +115,15 @@ impl Capture {
             }
         }
     }
+}
+
+/// From a key or its two halves, and a mode unless it is exclusive.
+fn lock(key: &str, mode: Option<&[u8]>) -> Option<AdvisoryLock> {
+    let (key, is_pair) = match key.split_once(' ') {
+        Some((high, low)) => ((high.parse::<i64>().ok()? << 32) | (low.parse::<i64>().ok()? & 0xffff_ffff), true),
+        None => (key.parse::<i64>().ok()?, false),
+    };
+    Some(AdvisoryLock { key, is_pair, is_shared: mode.is_some() })
 }
 
 /// From a text such as `{7,t,f}`.

@@ -17,7 +17,7 @@ use super::run::{Beginning, Dialect, Run};
 use super::runs::{Applying, Rank};
 use super::transactions::Transactions;
 use super::unfit::Unfit;
-use crate::effects::Effects;
+use crate::effects::{Effects, HeldLock};
 use crate::limits::former::AGE_MAX_MS;
 use crate::limits::{LEASE_MS, SPARES};
 use crate::messages::{self, Finish, Outcome, Verdict};
@@ -144,11 +144,15 @@ impl Engine {
 
     async fn commit(&mut self, database: &mut Database, open: &Open, part: Part, at: &At<'_>) -> Result<Outcome> {
         let encoded = self.books.unstage(part.transaction, part.bytes);
-        self.transactions.runs.preempt(Applying::Rows).await;
+        let effects = Effects::decode(encoded.clone());
+        let has_locks = effects.as_ref().is_ok_and(|effects| !effects.locks.is_empty());
+        self.transactions.runs.preempt(if has_locks { Applying::RowsOfHolder } else { Applying::Rows }).await;
         self.close(part.transaction).await?;
-        let Ok(effects) = Effects::decode(encoded.clone()) else { return Ok(Outcome::failed("08P01")) };
+        let Ok(effects) = effects else { return Ok(Outcome::failed("08P01")) };
         let (checked, left) = effects.certified_keys();
-        if !self.books.certifier.admits(open.snapshot, &checked) {
+        let certifier = &self.books.certifier;
+        let has_held = |held: &HeldLock| certifier.admits(held.since.max(open.snapshot), &held.rival_keys());
+        if !certifier.admits(open.snapshot, &checked) || !effects.locks.iter().all(has_held) {
             return Ok(Outcome::of(Verdict::Conflict));
         }
         let rivals = if open.snapshot == self.books.register.commits { Rivals::None } else { Rivals::Some };

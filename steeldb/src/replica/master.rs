@@ -190,10 +190,17 @@ impl Shared {
         let relies_on_locks = is_live || !effects.is_empty();
         let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
         // The statement may have got a lock that the effects of its holder are about to take back.
-        let may_lose = relies_on_locks && turn.overlaps_commit.load(Ordering::Relaxed);
+        // With an advisory lock the reply must count the commit of its last holder, or the two would conflict.
+        let has_locks = reply.answer.as_ref().is_some_and(|piece| !piece.locks.is_empty());
+        let Seen { commits, applying, .. } = *self.runs.seen.borrow();
+        let awaits_holder = has_locks && applying == Some(Applying::RowsOfHolder);
+        let may_lose = awaits_holder || (relies_on_locks && turn.overlaps_commit.load(Ordering::Relaxed));
         if may_lose {
-            let commits = self.runs.seen.borrow().commits;
-            self.sees(HOLD_MAX, |seen| seen.applying.is_none() || seen.commits > commits).await;
+            let time_max = if awaits_holder { LOCK_WAIT_MAX } else { HOLD_MAX };
+            let has_ended = self.sees(time_max, |seen| seen.applying.is_none() || seen.commits > commits).await;
+            if awaits_holder && !has_ended {
+                return Err(Status::Lost);
+            }
         }
         if !is_kept || (may_lose && !self.runs.is_kept(transaction)) {
             return Err(Status::Lost);

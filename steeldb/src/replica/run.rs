@@ -2,7 +2,7 @@
 //! back.
 
 use std::borrow::Cow;
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt::Write as _;
 use std::sync::Arc;
 
@@ -15,10 +15,10 @@ use super::capture::{Capture, Noticed};
 use super::catalog::{Catalog, Columns};
 use super::register::Open;
 use crate::effects::{Effects, Statement};
-use crate::limits::{PIECE_BYTES, ROW_BYTES_MAX};
+use crate::limits::{PIECE_BYTES, ROW_BYTES_MAX, TRANSACTION_LOCKS_MAX};
 use crate::messages::{self, Failure, Mode};
 use crate::postgres::Connection;
-use crate::protocol::{Answer, Endorsement, Report, Session, Step};
+use crate::protocol::{AdvisoryLock, Answer, Endorsement, Report, Session, Step};
 use crate::sql::{self, Kind, Scope, literal};
 use crate::wire::{self, Frame};
 
@@ -78,6 +78,7 @@ struct Unread {
     columns: Columns,
     statement: Option<Statement>,
     notices: usize,
+    locks: BTreeSet<AdvisoryLock>,
     error: Option<Report>,
 }
 
@@ -264,12 +265,22 @@ impl Run {
                     piece.draws.push(value);
                     return Ok(size_of_val(&value));
                 }
+                // Only the proxy counts across steps, since a check lacks those that failed by circumstance.
+                Noticed::Lock(lock) if self.dialect == Dialect::Current && !unread.locks.contains(&lock) => {
+                    if unread.locks.len() == TRANSACTION_LOCKS_MAX {
+                        unread.error.get_or_insert_with(Report::too_many_locks);
+                        return Ok(0);
+                    }
+                    unread.locks.insert(lock);
+                    piece.locks.push(lock);
+                    return Ok(size_of_val(&lock));
+                }
                 Noticed::Other if unread.notices < NOTICES_MAX => {
                     unread.notices += 1;
                     piece.notices.push(Report::parse(&body));
                     return Ok(piece.notices.last().map_or(0, Report::encoded_len));
                 }
-                Noticed::Change | Noticed::Other => {}
+                Noticed::Change | Noticed::Lock(_) | Noticed::Other => {}
             },
             _ if unread.queries != unread.after + 1 || unread.error.is_some() => {}
             b't' => piece.parameters = Some(unread.catalog.shown_parameters(&body)),

@@ -45,6 +45,8 @@ pub struct Seen {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Applying {
     Rows,
+    /// The rows of a transaction that had advisory locks.
+    RowsOfHolder,
     /// No run may exist meanwhile.
     Schema,
 }

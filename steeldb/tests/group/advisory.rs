@@ -1,4 +1,4 @@
-//! The advisory locks of sessions, with which tools for migrations exclude each other.
+//! The advisory locks of sessions, with which tools for migrations exclude each other, and those of transactions.
 
 use nix::sys::signal::Signal;
 
@@ -114,4 +114,40 @@ fn a_connection_that_has_lost_its_lock_cannot_write(group: &Group) {
     assert_eq!(former.code(&format!("BEGIN; {write}; SAVEPOINT s; SELECT pg_advisory_unlock_all()")), "55000");
     assert_eq!(former.code("ROLLBACK TO s; COMMIT"), "55000");
     assert_eq!([next.ok("SELECT count(*) FROM versions"), former.ok(write)], ["2", ""]);
+}
+
+const LOCK_AND_WRITE: &str = "BEGIN; SELECT pg_advisory_xact_lock(1); INSERT INTO turns VALUES (1)";
+
+/// Its snapshot is older than the holder's commit.
+pub fn a_transaction_that_has_waited_for_a_lock_commits_after_its_holder(group: &Group) {
+    let (mut holder, mut waiter) = (group.connect(), group.connect());
+    holder.ok("CREATE TABLE turns (k int)");
+    holder.ok(LOCK_AND_WRITE);
+    waiter.send(&format!("{LOCK_AND_WRITE}; COMMIT"));
+    group.await_waiting("Lock");
+    holder.ok("COMMIT");
+    assert_eq!(waiter.receive().1, "00000");
+}
+
+pub fn of_two_transactions_that_have_one_lock_at_once_only_one_commits(group: &Group) {
+    // They have different masters.
+    let (mut early, mut late) = (group.connect_to(PROXY_TO_ALL), group.connect_to(PROXY_TO_ALL));
+    for (first, second, code) in [
+        ("lock(1)", "lock(1)", "40001"),
+        ("lock_shared(0, 1)", "lock(0, 1)", "40001"),
+        ("lock(1)", "lock_shared(1)", "40001"),
+        ("lock_shared(1)", "lock_shared(1)", "00000"),
+        ("lock(1)", "lock(0, 1)", "00000"),
+    ] {
+        early.ok(&format!("BEGIN; SELECT pg_advisory_xact_{first}; INSERT INTO turns VALUES (2)"));
+        late.ok(&format!("BEGIN; SELECT pg_advisory_xact_{second}; INSERT INTO turns VALUES (3); COMMIT"));
+        assert_eq!(early.code("COMMIT"), code, "{first}, {second}");
+    }
+    early.ok("DROP TABLE turns");
+}
+
+pub fn the_locks_of_a_transaction_are_limited(group: &Group) {
+    let lock = |keys| format!("SELECT count(pg_advisory_xact_lock(k)) FROM generate_series({keys}) k");
+    assert_eq!(group.connect().code(&lock("0, 50000")), "54000");
+    assert_eq!(group.connect().code(&format!("BEGIN; {}; {}", lock("1, 50000"), lock("0, 0"))), "54000");
 }

@@ -33,6 +33,10 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     a_connection_is_told_once_that_it_gets_no_weaker_level(&group);
     a_transaction_sees_what_another_proxy_has_just_committed(&group);
     transactions_at_different_masters_exclude_each_other(&group);
+    advisory::a_transaction_that_has_waited_for_a_lock_commits_after_its_holder(&group);
+    advisory::of_two_transactions_that_have_one_lock_at_once_only_one_commits(&group);
+    advisory::the_locks_of_a_transaction_are_limited(&group);
+    a_function_that_would_skip_locked_rows_is_refused_unless_a_dump_restores_it(&group);
     a_race_for_a_key_is_a_conflict_and_no_lie(&group);
     the_master_does_not_commit_an_answer_that_has_gone_stale(&group);
     former::a_spare_transaction_is_fresh_until_a_commit(&group);
@@ -62,10 +66,13 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     assert!(group.log(1).contains("replica=3 member=4"), "the log names a member by its id");
 
     // Member 2 is master now. Without it, nothing commits unless member 1 is back.
-    let mut open = group.connect();
+    let (mut open, mut holder) = (group.connect(), group.connect());
     open.ok("BEGIN; UPDATE accounts SET balance = 6 WHERE k = 1");
+    holder.ok("BEGIN; SELECT pg_advisory_xact_lock(1); INSERT INTO notes (k) VALUES (40)");
     group.kill(2);
     assert_eq!(open.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 1 RETURNING balance; COMMIT"), "7");
+    open.ok("BEGIN; SELECT pg_advisory_xact_lock(1); INSERT INTO notes (k) VALUES (41); COMMIT");
+    assert_eq!(holder.code("COMMIT"), "40001", "its lock has ended with its master");
     let mut to_all = group.connect_to(PROXY_TO_ALL);
     for _ in 0..4 {
         assert_eq!(to_all.ok("BEGIN; SELECT balance FROM accounts WHERE k = 1; COMMIT"), "7");
@@ -274,6 +281,17 @@ fn what_could_differ_or_escape_is_refused(group: &Group) {
     ] {
         assert_eq!(psql.code(sql), code, "{sql}");
     }
+}
+
+fn a_function_that_would_skip_locked_rows_is_refused_unless_a_dump_restores_it(group: &Group) {
+    let mut driver = group.driver();
+    let create = |body| format!("CREATE OR REPLACE FUNCTION job() RETURNS int LANGUAGE sql AS $${body}$$");
+    let skipping = create("SELECT k FROM accounts ORDER BY k LIMIT 1 FOR UPDATE SKIP LOCKED");
+    assert_eq!(driver.query(&skipping), "0A000");
+    assert_eq!(driver.query("DO 'BEGIN PERFORM FROM accounts FOR UPDATE NOWAIT; END'"), "0A000");
+    assert_eq!(driver.query(&create("SELECT length('FOR UPDATE NOWAIT') /* FOR UPDATE SKIP LOCKED */")), "C");
+    driver.query("SET check_function_bodies = false");
+    assert_eq!([driver.query(&skipping), driver.query("DROP FUNCTION job")], ["N C", "C"]);
 }
 
 fn transactions_have_snapshot_isolation(group: &Group) {

@@ -40,6 +40,7 @@ INSERT INTO pg_init_privs SELECT oid, tableoid, 0, 'i', proacl FROM pg_proc WHER
 UPDATE pg_proc SET proname = 'local_' || proname
 WHERE proname IN ('now', 'transaction_timestamp', 'statement_timestamp', 'clock_timestamp', 'gen_random_uuid')
     OR proname IN ('nextval', 'currval', 'setval', 'lastval', 'pg_sequence_last_value', 'set_config')
+    OR proname IN ('pg_advisory_xact_lock', 'pg_advisory_xact_lock_shared')
     OR (proname, pronargs) IN (('random', 0), ('current_setting', 2))
     OR (proname = 'age' AND proargtypes[0] <> 'xid'::regtype AND pronargs = 1);
 
@@ -115,6 +116,26 @@ CREATE FUNCTION steeldb.advisory_key(high int4, low int4) RETURNS text STABLE
     RETURN steeldb.advisory_key((high::int8 << 32) | (low::int8 & 4294967295)) || ' pair';
 -- A proxy calls this one where it will release the locks. The original is refused, since it would release none.
 CREATE FUNCTION steeldb.pg_advisory_unlock_all() RETURNS void LANGUAGE plpgsql AS 'BEGIN END';
+
+-- Advisory locks of transactions are the master's own, so the commit checks that they have held. Each is reported before the
+-- wait: if a handler catches a timeout here, the replicas that check still get the lock, and their rows may commit.
+DO $do$
+DECLARE
+    mode text;
+    types text;
+    arguments text;
+BEGIN
+    FOR mode, types, arguments IN
+        SELECT * FROM unnest(ARRAY['', '_shared']) modes, (VALUES ('int8', '$1'), ('int4, int4', '$1, $2')) keys
+    LOOP
+        EXECUTE format($function$
+            CREATE FUNCTION pg_catalog.pg_advisory_xact_lock%1$s(%2$s) RETURNS void LANGUAGE plpgsql STRICT AS $$
+            BEGIN
+                RAISE INFO USING ERRCODE = 'SD005', MESSAGE = pg_catalog.concat_ws(' ', %3$s), HINT = '%1$s';
+                PERFORM pg_catalog.local_pg_advisory_xact_lock%1$s(%3$s);
+            END $$ $function$, mode, types, arguments);
+    END LOOP;
+END $do$;
 
 -- Settings. No transaction commits on a client's connection, so `steeldb.session` notes those that outlast it, and the
 -- proxy sends them with the next one.

@@ -10,7 +10,7 @@ use replicated_service::{ReplicaId, Voters};
 use tokio::time::{Instant, sleep_until};
 
 use super::Transaction;
-use crate::effects::Effects;
+use crate::effects::{Effects, HeldLock};
 use crate::limits::PART_BYTES;
 use crate::messages::{Outcome, Verdict};
 use crate::protocol::{Action, Endorsement, LockRefusal, Part, Reply, Report, Request, Session, Status, Step, Wish};
@@ -43,7 +43,8 @@ impl Transaction {
             self.abort_within = Some(LINGER);
             return error.map_or(Ok(session), Err);
         }
-        let effects = Effects { unchanged, ..self.download((effects, bytes), sources).await? };
+        let locks = self.locks.iter().map(|(&lock, &since)| HeldLock { lock, since }).collect();
+        let effects = Effects { unchanged, locks, ..self.download((effects, bytes), sources).await? };
         let mut effects = Bytes::from(effects.encode_to_vec());
         let (transaction, order) = (self.begun.transaction, self.group.order.clone());
         let outcome = loop {
