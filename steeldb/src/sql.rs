@@ -6,6 +6,7 @@
 
 mod catalogs;
 mod edits;
+mod lock_waits;
 mod rewriting;
 mod set_commands;
 mod shapes;
@@ -15,6 +16,7 @@ mod tokens;
 mod tree;
 
 pub use catalogs::{cast_columns, reads_catalogs};
+pub use lock_waits::body_skips_locks;
 use postgresql_cst_parser::{ParserError, ResolvedNode};
 pub use rewriting::{Names, in_former_schema_change, in_query, in_schema_change};
 pub use set_commands::SetCommands;

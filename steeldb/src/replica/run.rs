@@ -188,6 +188,10 @@ impl Run {
             self.connection.queue_single(&local_statement(step, &prepare, &Kind::Prepare, &unread.catalog));
             unread.queries += 1;
         }
+        if self.dialect == Dialect::Current && !unread.is_described && sql::body_skips_locks(&step.statement.sql) {
+            self.connection.queue_query(&format!("SELECT steeldb.refuse_skipping({})", *kind == Kind::Query));
+            unread.queries += 1;
+        }
         if !before.is_empty() {
             self.connection.queue_query(&before);
             unread.queries += 1;

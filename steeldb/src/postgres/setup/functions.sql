@@ -105,6 +105,16 @@ CREATE FUNCTION pg_catalog.gen_random_uuid() RETURNS uuid BEGIN ATOMIC
     FROM steeldb.random_hex() hex;
 END;
 
+-- Precedes a DO, or the making of a function, with NOWAIT or SKIP LOCKED. A dump turns this setting off, and must restore.
+CREATE FUNCTION steeldb.refuse_skipping(is_do bool) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    IF is_do OR pg_catalog.current_setting('check_function_bodies')::bool THEN
+        PERFORM steeldb.refuse('NOWAIT and SKIP LOCKED differ between replicas', 'Wait for the lock.');
+    END IF;
+    RAISE WARNING 'this function has NOWAIT or SKIP LOCKED, and can return a row that another transaction has locked'
+        USING HINT = 'Change it to wait for the lock.';
+END $$;
+
 -- Advisory locks of sessions. In the place of the call a proxy asks for the key and the client's own time limits. The lock is
 -- taken by an ordered operation.
 
