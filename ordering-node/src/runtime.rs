@@ -10,6 +10,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
 use replica_host::disk;
+use replica_host::replica::disk_thread;
 use tokio::sync::{RwLock, watch};
 use tokio::time::timeout;
 use tokio_util::task::AbortOnDropHandle;
@@ -37,6 +38,7 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
             "work on a disk or a token has not ended within {seconds} s, so the process ends without it"
         );
     }
+    disk_thread::wait_for_all(BLOCKING_WORK_MAX.saturating_sub(ended.elapsed()));
     outcome
 }
 

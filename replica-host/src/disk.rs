@@ -66,6 +66,12 @@ pub trait Disk: fmt::Debug + Send + Sync {
     /// The directory cannot be synced.
     fn sync_names(&self) -> Result<(), DiskError>;
 
+    /// Do names still lead into the directory that was opened? In doubt they do not.
+    #[doc(hidden)]
+    fn is_in_place(&self) -> bool {
+        true
+    }
+
     /// Gives a file this content, durably, through a temporary one. After a crash it has the old content or the new.
     ///
     /// # Errors

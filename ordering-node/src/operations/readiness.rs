@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 use super::Snapshot;
 use super::health::short;
 use super::status::{
-    GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS, REJOINING,
-    SOLE_ENDPOINTS, ServiceReport,
+    FLAWED_JOURNAL, GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS,
+    REJOINING, SOLE_ENDPOINTS, ServiceReport,
 };
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
@@ -142,9 +142,13 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let may_pause = is_set(query, "may-pause");
     let mut sole_endpoints = by_channel(snapshot, SOLE_ENDPOINTS);
     for ServiceReport { channel, need, is_always_needed, .. } in services {
-        let rejoining = needs.remove(&channel).flatten().filter(|omission| omission.starts_with(REJOINING));
+        let omission = needs.remove(&channel).flatten();
+        // The node cannot tell whether the others have the same flaw, and then none of them would come back.
+        let flawed = omission.clone().filter(|omission| omission.starts_with(FLAWED_JOURNAL));
+        let rejoining = omission.filter(|omission| omission.starts_with(REJOINING));
         let of_peers = sole_endpoints.remove(&channel).filter(|_| !may_pause);
-        needs.insert(channel, need.filter(|_| !(may_pause && is_always_needed)).or(rejoining).or(of_peers));
+        let need = need.filter(|_| !(may_pause && is_always_needed));
+        needs.insert(channel, flawed.or(need).or(rejoining).or(of_peers));
     }
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }

@@ -261,3 +261,6 @@ pub(super) const NO_CHANNEL: &str =
 
 /// How the one omission begins that a stop would prolong.
 pub(crate) const REJOINING: &str = "this node does not vote yet";
+
+/// How the omission begins that tells of a missing or damaged file of a running journal.
+pub(crate) const FLAWED_JOURNAL: &str = "this node would lose its vote at a restart";

@@ -3,7 +3,7 @@
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -114,6 +114,12 @@ impl DirDisk {
 }
 
 impl Disk for DirDisk {
+    fn is_in_place(&self) -> bool {
+        let both = || Ok((self.folder.0.metadata()?, fs::metadata(&self.root)?));
+        call("examine", &self.root.as_path().into(), both)
+            .is_ok_and(|(opened, named)| (opened.dev(), opened.ino()) == (named.dev(), named.ino()))
+    }
+
     fn list(&self) -> Result<Vec<String>, DiskError> {
         let list = || fs::read_dir(&self.root)?.map(|entry| Ok(entry?.file_name())).collect::<io::Result<Vec<_>>>();
         let all = call("list", &self.root.as_path().into(), list)?.into_iter();

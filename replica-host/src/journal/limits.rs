@@ -42,6 +42,12 @@ pub const LOCATED_MAX: usize = 4096;
 /// acknowledgement by at most as much, and no decision, because votes do not wait.
 pub const BODIES_WAIT_MAX: Duration = Duration::from_millis(2);
 
+/// How often the disk thread looks whether the files of the journal are still there.
+pub(crate) const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The longest pause between attempts to restore a segment.
+pub(crate) const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(60);
+
 /// Batches that the disk thread takes into one commit.
 pub const COMMIT_BATCHES_MAX: usize = 1024;
 

@@ -44,6 +44,7 @@ mod segment;
 mod segment_name;
 mod start;
 mod survey;
+mod watch;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -52,7 +53,7 @@ use std::time::{Duration, Instant};
 use mod_smart::{GroupId, InstanceId, Record, ReplicaId};
 
 use crate::dictionary::Packer;
-use crate::disk::{Disk, DiskError};
+use crate::disk::{Disk, DiskError, DiskFile};
 use bodies::Bodies;
 use frame::{HEAD_BYTES, Position};
 use index::Index;
@@ -60,6 +61,7 @@ use limits::{BUFFER_BYTES_MAX, RECORD_BYTES_MAX};
 use reader::Shared;
 use segment::Segment;
 use survey::{End, Survey, make_durable};
+use watch::Watch;
 
 pub(crate) use correction::set_bits_back;
 pub use error::JournalError;
@@ -103,6 +105,7 @@ pub struct Journal {
     /// The bytes of `commit` with packed bodies at their full length.
     uncommitted_bytes: u64,
     is_stopped: bool,
+    watch: Watch,
 }
 
 /// How a journal is kept.
@@ -230,6 +233,7 @@ impl Journal {
             commit: Commit::default(),
             uncommitted_bytes: 0,
             is_stopped: false,
+            watch: Watch::default(),
         };
         Ok((journal, replay))
     }
@@ -382,8 +386,14 @@ impl Journal {
     /// Goes on in a new segment, which is durable with its name before it takes a record.
     fn roll(&mut self) -> Result<(), JournalError> {
         let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
-        let segment = Segment::create(&*self.disk, number, self.group, self.chain, self.options.format)?;
+        let file = self.disk.create(&segment::name(number))?;
+        self.roll_into(file, number)
+    }
+
+    fn roll_into(&mut self, file: Arc<dyn DiskFile>, number: u32) -> Result<(), JournalError> {
+        let segment = Segment::begin(file, number, self.group, self.chain, self.options.format)?;
         make_durable(&*self.disk, &segment, self.options)?;
+        self.watch.closed = Some((Arc::clone(&self.segment), self.committed));
         let End { segment, offset, chain, saved } = End::at_begin(segment);
         (self.segment, self.chain, self.packer, self.saved) = (segment, chain, Packer::default(), saved);
         (self.committed, self.written) = (offset, offset);

@@ -50,6 +50,14 @@ impl JournalReader {
         self.shared.index().has_mark(instance)
     }
 
+    /// Why the next start could not use the journal, as far as that is known.
+    pub(crate) fn flaw(&self) -> Option<String> {
+        let first = self.shared.index().first();
+        let mut flaws = self.shared.flaws();
+        flaws.damaged.retain(|number, _| *number >= first);
+        flaws.missing.clone().or_else(|| flaws.damaged.values().next().cloned())
+    }
+
     /// Checks the committed records of a segment, counted from the first one, and returns their bytes. `None` if there
     /// are fewer segments.
     pub(crate) fn verify(&self, nth: u32) -> Option<Result<u64, JournalError>> {
@@ -75,9 +83,17 @@ impl JournalReader {
                 }
             }
         };
+        if number > last {
+            return None;
+        }
         // It may have been truncated meanwhile.
-        (number <= last)
-            .then(|| verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error))))
+        let verified = verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error)));
+        match &verified {
+            Ok(_) => drop(self.shared.flaws().damaged.remove(&number)),
+            Err(JournalError::Disk(error)) if !error.is_loss() => {}
+            Err(error) => drop(self.shared.flaws().damaged.insert(number, error.to_string())),
+        }
+        Some(verified)
     }
 
     /// Committed decisions from `from` on, with their bodies, in order and without a gap. Ends before more than
@@ -163,12 +179,31 @@ pub(crate) struct Shared {
     open: Mutex<VecDeque<Arc<Segment>>>,
     /// What long searches have found, or not found, before a place.
     located: Mutex<BTreeMap<Digest, (Position, Option<Position>)>>,
+    flaws: Mutex<Flaws>,
+}
+
+/// What is known to be wrong with the files.
+#[derive(Debug, Default)]
+pub(crate) struct Flaws {
+    /// What the writer has missed at its last look.
+    pub(crate) missing: Option<String>,
+    /// What the last verification of each segment has found.
+    damaged: BTreeMap<u32, String>,
 }
 
 impl Shared {
     pub(crate) fn new(disk: Arc<dyn Disk>, group: GroupId, index: Index) -> Self {
         let (truncating, open, located) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { disk, group, index: Mutex::new(index), truncating, open, located }
+        Self { disk, group, index: Mutex::new(index), truncating, open, located, flaws: Mutex::default() }
+    }
+
+    pub(crate) fn flaws(&self) -> MutexGuard<'_, Flaws> {
+        lock(&self.flaws)
+    }
+
+    /// The segment is in another file from now on.
+    pub(crate) fn on_restored(&self, number: u32) {
+        lock(&self.open).retain(|segment| segment.number != number);
     }
 
     pub(crate) fn index(&self) -> MutexGuard<'_, Index> {

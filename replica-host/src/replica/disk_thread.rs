@@ -12,8 +12,8 @@
 pub mod commit_queue;
 pub(crate) mod queue;
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use mod_smart::Record;
@@ -23,7 +23,9 @@ use tokio::time::{Instant, timeout_at};
 
 use self::commit_queue::CommitQueue;
 use crate::histogram::{Distribution, Histogram};
-use crate::journal::limits::{BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX, COMMIT_REQUESTS_BYTES_MAX};
+use crate::journal::limits::{
+    BODIES_WAIT_MAX, COMMIT_BATCHES_MAX, COMMIT_BYTES_MAX, COMMIT_REQUESTS_BYTES_MAX, RESTORE_PAUSE_MAX, WATCH_INTERVAL,
+};
 use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
 use crate::stages::Stage;
@@ -121,11 +123,12 @@ impl DiskThread {
         let metrics = Arc::new(DiskMetrics::default());
         metrics.count_segments(&journal);
         let mut worker = Worker { journal, input, queue, output: durable, metrics: Arc::clone(&metrics), clock };
+        let running = Arc::clone(&*RUNNING);
         let run = move || {
             let timer = Builder::new_current_thread().enable_time().build().map_err(DiskFault::Start);
             let ended = timer.and_then(|timer| worker.run(&timer).map_err(DiskFault::Journal));
             // The queues close first, so that the receiver of the reason finds them closed.
-            drop(worker);
+            drop((worker, running));
             // The receiver may be gone, which is no error.
             reason.send(ended).unwrap_or_default();
         };
@@ -147,6 +150,18 @@ impl DiskThread {
         self.stopped.await.unwrap_or(Err(DiskFault::Panicked))
     }
 }
+
+/// Lets the disk threads take their last look at their journals, before the process exits.
+#[doc(hidden)]
+pub fn wait_for_all(time_max: Duration) {
+    let began = std::time::Instant::now();
+    while Arc::strong_count(&*RUNNING) > 1 && began.elapsed() < time_max {
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// Each disk thread holds a clone.
+static RUNNING: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 impl DiskMetrics {
     /// Reads all counters. They are not one atomic snapshot.
@@ -199,10 +214,27 @@ struct Worker<T> {
 impl<T> Worker<T> {
     /// `timer` provides the timeouts.
     fn run(&mut self, timer: &Runtime) -> Result<(), JournalError> {
+        self.serve(timer)?;
+        // The descriptors are about to close, so this look waits for no pause.
+        self.journal.watch_files(Instant::now().into_std() + RESTORE_PAUSE_MAX)
+    }
+
+    fn serve(&mut self, timer: &Runtime) -> Result<(), JournalError> {
+        let mut watch_at = Instant::now() + WATCH_INTERVAL;
         loop {
+            if Instant::now() >= watch_at || self.journal.has_rolled() {
+                self.clock.commit_begins();
+                let watched = self.journal.watch_files(Instant::now().into_std());
+                self.clock.commit_ends();
+                watched?;
+                watch_at = Instant::now() + WATCH_INTERVAL;
+            }
             if self.queue.size().0 == 0 {
-                let Some(first) = self.input.blocking_recv() else { return Ok(()) };
-                self.queue.push(first);
+                match timer.block_on(async { timeout_at(watch_at, self.input.recv()).await }) {
+                    Ok(Some(first)) => self.queue.push(first),
+                    Ok(None) => return Ok(()),
+                    Err(_) => continue,
+                }
             }
             let _entered = Stage::Journal.enter();
             let Some(batches) = self.gather(timer) else { return Ok(()) };
@@ -518,6 +550,18 @@ mod tests {
         thread.stopped().await.unwrap();
         disk.crash();
         assert_eq!(journalled(&disk).len(), 100);
+    }
+
+    #[tokio::test]
+    async fn a_segment_that_was_deleted_just_before_the_end_is_restored() {
+        let disk = MemDisk::default();
+        let (thread, batches, mut durable) = start(journal(disk.clone(), Durability::Full), 8);
+        batches.send(batch(1)).await.unwrap();
+        assert_eq!(next(&mut durable).await, Some(1));
+        disk.remove("journal-000000.log").unwrap();
+        drop(batches);
+        thread.stopped().await.unwrap();
+        assert_eq!(journalled(&disk), [vote(2), vote(2)]);
     }
 
     #[tokio::test]

@@ -59,14 +59,22 @@ impl DamageSeen {
         (self.count.load(Ordering::Relaxed), last)
     }
 
-    /// The latest damage, until the replica votes again and has replaced the checkpoints that it kept then. `kept` are
-    /// those that it keeps now, oldest first.
+    /// What is missing or damaged in the running journal, so that the replica would lose its vote at a restart.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn journal_flaw(&self) -> Option<String> {
+        self.journal.get()?.flaw()
+    }
+
+    /// The flaw of the journal. Otherwise the latest damage, until the replica votes again and has replaced the
+    /// checkpoints that it kept then. `kept` are those that it keeps now, oldest first.
     #[doc(hidden)]
     #[must_use]
     pub fn unrepaired(&self, is_silent: bool, kept: &[InstanceId]) -> Option<String> {
         let outdated_after = *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner);
         let is_needed = outdated_after.is_some_and(|after| kept.iter().filter(|it| **it > after).count() < KEPT);
-        self.read().1.filter(|_| is_needed || is_silent && self.is_journal_lost.load(Ordering::Relaxed))
+        let lasts = is_needed || is_silent && self.is_journal_lost.load(Ordering::Relaxed);
+        self.journal_flaw().or_else(|| self.read().1.filter(|_| lasts))
     }
 
     /// Why a replica that has forgotten votes cannot note that, so that it neither votes nor restarts.
@@ -93,8 +101,11 @@ impl DamageSeen {
                 _ => Some(error.to_string()),
             }),
         };
-        if let Err(Some(what)) = &read {
-            self.note(what, checkpoints);
+        match &read {
+            Err(Some(what)) if step < CHECKPOINT_STEPS => self.note(what, checkpoints),
+            // The journal knows by itself how long its flaws last.
+            Err(Some(what)) => log_damage(self.count(what), what),
+            _ => {}
         }
         Some(read.unwrap_or(0))
     }
@@ -117,12 +128,16 @@ impl DamageSeen {
         self.count.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Counts damage that a read has found, and logs it whenever the count is a power of two.
+    /// Counts damage that a read has found, and logs it.
     fn note(&self, what: &str, checkpoints: &CheckpointStore) {
         let count = self.note_checkpoint(what, checkpoints.instances().pop().unwrap_or(InstanceId(0)));
-        if count.is_power_of_two() {
-            tracing::error!(count, "what was durable is damaged, and is not given to others: {what}");
-        }
+        log_damage(count, what);
+    }
+}
+
+fn log_damage(count: u64, what: &str) {
+    if count.is_power_of_two() {
+        tracing::error!(count, "what was durable is damaged, and is not given to others: {what}");
     }
 }
 

@@ -168,6 +168,21 @@ async fn a_counter_recovers_from_its_own_disk_and_from_the_state_of_others() {
     assert!(members.iter().all(|member| member.replica.misbehaviour.read().is_empty()));
 }
 
+#[tokio::test]
+async fn a_member_keeps_its_vote_though_its_open_segment_is_deleted_while_the_group_is_idle() {
+    let (world, key) = (World::new(4), FrontendKey::generate().unwrap());
+    let (mut members, dirs) = group(&world).await;
+    count(&members, &key, 1..=2).await;
+    let segment = dirs[3].path().join("journal/journal-000000.log");
+    std::fs::remove_file(&segment).unwrap();
+    until(|| segment.exists()).await;
+    count(&members, &key, 3..=10).await;
+    members.pop().unwrap().stop(&dirs[3]).await;
+    let restarted = Member::start(&world, 3, &dirs[3]).await;
+    assert!(!restarted.replica.status.borrow().is_silent);
+    assert_eq!(restarted.replica.damage.read(), (0, None));
+}
+
 /// Starts a member that loses all messages of the others while the flag is set.
 async fn start_lossy(world: &World, me: u16, dir: &TempDir, is_deaf: Arc<AtomicBool>) -> Member {
     let ((mut setup, held, node), (heard, passed)) = (setup(world, me, dir).await, mpsc::channel(64));

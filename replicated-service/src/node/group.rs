@@ -89,6 +89,11 @@ impl Group {
         self.damage.upgrade().is_some_and(|damage| damage.write_fault().is_some())
     }
 
+    /// See [`DamageSeen::journal_flaw`].
+    pub(super) fn has_journal_flaw(&self) -> bool {
+        self.damage.upgrade().is_some_and(|damage| damage.journal_flaw().is_some())
+    }
+
     /// Have more than `f` members contradicted a quorum's checkpoint?
     pub(super) fn has_two_histories(&self) -> bool {
         let mut dissent = self.dissent.lock().unwrap_or_else(PoisonError::into_inner);

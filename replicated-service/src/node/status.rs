@@ -40,6 +40,7 @@ pub struct NodeStatus {
     has_past: bool,
     has_two_histories: bool,
     has_write_fault: bool,
+    has_journal_flaw: bool,
     /// Each transfer renews `lag` and `since_decision`, so those do not show it.
     repeats_transfers: bool,
     /// Unlike one that replays its journal, it needs other nodes for its replica.
@@ -74,6 +75,7 @@ impl NodeStatus {
             has_past: group.as_ref().is_some_and(|group| group.has_past),
             has_two_histories: group.as_ref().is_some_and(|group| group.has_two_histories()),
             has_write_fault: group.as_ref().is_some_and(|group| group.has_write_fault()),
+            has_journal_flaw: group.as_ref().is_some_and(|group| group.has_journal_flaw()),
             repeats_transfers: group.as_ref().is_some_and(|group| group.protocol.repeats_transfers()),
             unconfirmed_checkpoints: group.map_or(0, |group| group.unconfirmed_checkpoints()),
             is_filling: *progress.is_filling.borrow(),
@@ -141,6 +143,9 @@ impl NodeStatus {
             "too many members say that they lack the state with which this membership begins. If the members are being \
              changed, keep those of the last membership running, or start them. Otherwise waiting does not help: see \
              \"Too many lost disks\" in the README"
+        } else if self.has_journal_flaw {
+            "a file of its journal is damaged, so it would lose its vote at a restart; keep it running until later \
+             checkpoints end this. Restart it only if there are enough other members, and they are all well"
         } else if self.is_too_large {
             "its state is too large for a checkpoint, so its journal grows; shrink the state"
         } else if let Some(stall) = self.service_stall {
@@ -247,6 +252,7 @@ mod tests {
             has_past: false,
             has_two_histories: false,
             has_write_fault: false,
+            has_journal_flaw: false,
             repeats_transfers: false,
             lacks_founding: false,
             has_failed: false,
@@ -338,6 +344,13 @@ mod tests {
     #[test]
     fn a_member_that_cannot_note_its_lost_votes_awaits_no_readmission() {
         assert!(says(&NodeStatus { is_voting: false, has_write_fault: true, ..well() }, "repair the disk"));
+    }
+
+    #[test]
+    fn a_member_that_would_lose_its_vote_at_a_restart_is_not_healthy_and_still_counts_for_the_others() {
+        let status = NodeStatus { has_journal_flaw: true, ..well() };
+        assert!(says(&status, "keep it running"));
+        assert_eq!(status.standing().pace, Pace::KeepsUp);
     }
 
     #[test]

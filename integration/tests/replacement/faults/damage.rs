@@ -298,6 +298,12 @@ async fn a_lone_node_reports_a_damaged_journal_while_it_runs_and_is_recovered_wi
     zero_in(&last_journal(&orderers), &sent[7]);
     let is_found = async || Ok(journal_is_damaged(&orderers, 1).await == Some(true));
     wait_until("the scrub finds it", is_found).await.unwrap();
+    for page in ["/readyz?all", "/ok-to-stop?may-pause"] {
+        assert_eq!(orderers.wait_for_page(1, page, "would lose its vote at a restart").await, 503);
+    }
+    for page in ["/readyz", "/healthz"] {
+        assert_eq!(get(orderers.operations(1), page).await.status, 200);
+    }
     orderers.stop(1, Signal::SIGTERM).await;
     zero_in(&first_file(&orderers, 1), &sent[1]);
     zero_in(&first_file(&orderers, 1), &Block::decode(&config[..]).unwrap().entries()[0]);

@@ -13,8 +13,8 @@ use fabric_proto::ChannelId;
 use ordering_frontend::process::status::Counters;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
-use crate::operations::status::REJOINING;
 use crate::operations::status::subject::{Subject, Warning};
+use crate::operations::status::{FLAWED_JOURNAL, REJOINING};
 
 impl Registrar {
     /// What is still to be done for each channel, with the remedy.
@@ -37,8 +37,9 @@ impl Registrar {
         let distrusted =
             distrusted.filter_map(|it| Some((it.id().clone(), inner.distrust_of_listeners(&it.config(), counters)?)));
         let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
-        // The last one of a channel counts, and `/ok-to-stop` goes by that about a former group.
-        faults.chain(inner.omissions_as_follower()).chain(rejoining).collect()
+        let flawed = inner.hosting.list().into_iter().flat_map(|hosted| hosted.flawed_journal());
+        // The last one of a channel counts, and `/ok-to-stop` goes by those about a former group or a journal.
+        faults.chain(inner.omissions_as_follower()).chain(rejoining).chain(flawed).collect()
     }
 
     /// The omissions that keep a channel's peers away for certain. Expiry is left out: no rolling restart spreads it,
@@ -158,6 +159,15 @@ impl Inner {
 }
 
 impl HostedGroup {
+    fn flawed_journal(&self) -> Vec<(ChannelId, String)> {
+        let Some(flaw) = self.group.replica.damage.journal_flaw() else { return Vec::new() };
+        let why = format!(
+            "{FLAWED_JOURNAL} ({flaw}): restart it only if the channel has enough other consenters, and they all pass \
+             /readyz?all (docs/backup-and-recovery.md#a-damaged-journal)"
+        );
+        self.group.sessions.channels.list().keys().map(|id| (id.clone(), why.clone())).collect()
+    }
+
     /// Does the group order this channel, and a correct member have it? One that was removed everywhere stays open in
     /// the group's state.
     pub(super) fn orders_for_others(&self, id: &ChannelId) -> bool {

@@ -1,0 +1,298 @@
+//! Notices that files of a running journal are gone, as after a cleaner of logs, and restores the one that was open.
+//!
+//! The writer goes on into a file without a name and meets no error, and the next start would take the rest for a whole
+//! journal. So a flawed open segment is closed first: once another follows it, every start sees the flaw. Only then is
+//! it copied back from its descriptor, which may therefore fail anywhere.
+
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use crate::disk::DiskError;
+use crate::journal::limits::{RESTORE_PAUSE_MAX, SCAN_BYTES, WATCH_INTERVAL};
+use crate::journal::segment::{self, Segment};
+use crate::journal::start::START_NAME;
+use crate::journal::{Journal, JournalError};
+
+/// Closed segments whose descriptors are kept, each with its length.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    /// The one that was closed since the last look.
+    pub(super) closed: Option<(Arc<Segment>, u32)>,
+    flawed: Vec<(Arc<Segment>, u32)>,
+    /// When the last copy has failed, and the pause after it. Copies take space that other groups may need.
+    failed: Option<(Instant, Duration)>,
+}
+
+impl Journal {
+    /// Is a look due, because the next roll would drop a descriptor that may be the last trace of a segment?
+    pub(crate) const fn has_rolled(&self) -> bool {
+        self.watch.closed.is_some()
+    }
+
+    /// Restores what it can, and tells the readers what else the next start would miss. Call it between commits.
+    ///
+    /// # Errors
+    /// The disk failed while a segment was begun, and the journal has stopped.
+    pub(crate) fn watch_files(&mut self, now: Instant) -> Result<(), JournalError> {
+        debug_assert_eq!(self.commit.records, 0);
+        self.watch.flawed.extend(self.watch.closed.take());
+        let mut missing = self.close_if_flawed()?;
+        self.watch.flawed.extend(self.watch.closed.take());
+        for (segment, len) in std::mem::take(&mut self.watch.flawed) {
+            if self.needs_copy(&segment, len) {
+                self.try_to_restore(&segment, len, now);
+            }
+            // A truncation writes the start, then moves `first`, then deletes. In this order it never looks like a loss.
+            if let Err(error) = self.check_segment(&segment, len)
+                && segment.number >= self.shared.index().first()
+            {
+                missing = missing.or_else(|| loss(&error));
+                self.watch.flawed.push((segment, len));
+            }
+        }
+        match self.check_names() {
+            Err(error) if missing.is_none() && loss(&error).is_none() => return Ok(()),
+            checked => missing = missing.or_else(|| loss(&checked.err()?)),
+        }
+        let before = std::mem::replace(&mut self.shared.flaws().missing, missing.clone());
+        if let (None, Some(what)) = (before, missing) {
+            tracing::error!(group = %self.group, "this replica would lose its vote at a restart: {what}");
+        }
+        Ok(())
+    }
+
+    /// Returns the flaw of the open segment if that stays open.
+    fn close_if_flawed(&mut self) -> Result<Option<String>, JournalError> {
+        let Some(flaw) = self.check_segment(&self.segment, self.committed).err().as_ref().and_then(loss) else {
+            return Ok(None);
+        };
+        // Another folder is written to only if a start could take what it holds for this journal.
+        if !self.disk.is_in_place() && segment::numbers(&*self.disk).unwrap_or_default().is_empty() {
+            return Ok(Some(flaw));
+        }
+        let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
+        match self.disk.create(&segment::name(number)) {
+            Ok(file) => self.guarded(|journal| journal.roll_into(file, number)).map(|()| None),
+            Err(error) => Ok(Some(format!(
+                "{flaw}. A start might not notice that ({error}), so move the journal's folder away before one"
+            ))),
+        }
+    }
+
+    /// Is the name of the segment gone, or that of an older copy of it? Any other file or folder is left alone.
+    fn needs_copy(&self, segment: &Segment, len: u32) -> bool {
+        let is_lost = match Segment::open(&*self.disk, segment.number, self.group) {
+            Ok(named) => named.stamp.mark == segment.stamp.mark && named.len().is_ok_and(|it| it < len),
+            Err(JournalError::Disk(error)) => error.source.kind() == ErrorKind::NotFound,
+            Err(_) => false,
+        };
+        let is_kept = segment.number >= self.shared.index().first();
+        is_lost && is_kept && segment.len().is_ok_and(|it| it >= len) && self.disk.is_in_place()
+    }
+
+    fn try_to_restore(&mut self, segment: &Segment, len: u32, now: Instant) {
+        if self.watch.failed.is_some_and(|(at, pause)| now < at + pause) {
+            return;
+        }
+        let name = segment::name(segment.number);
+        if let Err(error) = self.restore(segment, len as usize) {
+            crate::paced!(warn!(%error, "a segment of the journal cannot be restored"));
+            drop(self.disk.remove(COPY_NAME));
+            let pause = self.watch.failed.map_or(WATCH_INTERVAL, |(_, pause)| pause);
+            self.watch.failed = Some((now, RESTORE_PAUSE_MAX.min(2 * pause)));
+            return;
+        }
+        self.watch.failed = None;
+        tracing::warn!(group = %self.group,
+            "{name} was deleted or replaced while in use, and is restored: keep cleaners of logs out of the journal's folder");
+    }
+
+    fn restore(&self, segment: &Segment, len: usize) -> Result<(), DiskError> {
+        self.disk.remove(COPY_NAME)?;
+        let copy = self.disk.create(COPY_NAME)?;
+        let mut buffer = vec![0; SCAN_BYTES];
+        for offset in (0..len).step_by(SCAN_BYTES) {
+            let part = &mut buffer[..SCAN_BYTES.min(len - offset)];
+            segment.file.read_at(offset as u64, part)?;
+            copy.write_at(offset as u64, part)?;
+        }
+        copy.sync()?;
+        self.disk.rename(COPY_NAME, &segment::name(segment.number))?;
+        self.shared.on_restored(segment.number);
+        self.disk.sync_names()
+    }
+
+    fn check_segment(&self, segment: &Segment, len: u32) -> Result<(), JournalError> {
+        let named = Segment::open(&*self.disk, segment.number, self.group)?;
+        if named.stamp.mark != segment.stamp.mark || named.len()? < len {
+            return Err(named.damaged(0, "it is cut short, or another file"));
+        }
+        Ok(())
+    }
+
+    fn check_names(&self) -> Result<(), JournalError> {
+        // In this order a truncation never looks like a loss.
+        let present = segment::numbers(&*self.disk)?;
+        let first = self.shared.index().first();
+        if first > 0 {
+            self.disk.open(START_NAME)?;
+        }
+        let missing = (first..self.segment.number).find(|number| present.binary_search(number).is_err());
+        missing.map_or(Ok(()), |segment| Err(JournalError::SegmentMissing { segment }))
+    }
+}
+
+/// A disk that is only out of descriptors, for example, has lost nothing.
+fn loss(error: &JournalError) -> Option<String> {
+    match error {
+        JournalError::Disk(error) if !error.is_loss() => None,
+        _ => Some(error.to_string()),
+    }
+}
+
+const COPY_NAME: &str = "journal.copy.new";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::{InstanceId, Record};
+
+    use super::*;
+    use crate::disk::{DirDisk, Disk as _, MemDisk};
+    use crate::journal::JournalOptions;
+    use crate::journal::tests::fixture::{GROUP, commit, content, instance, open, plant, small_segments, try_open};
+
+    fn flaw(journal: &mut Journal) -> Option<String> {
+        journal.watch_files(Instant::now()).unwrap();
+        journal.reader().flaw()
+    }
+
+    /// Each has an instance.
+    fn two_segments() -> (MemDisk, Journal) {
+        let disk = MemDisk::default();
+        let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
+        commit(&mut journal, &instance(1));
+        commit(&mut journal, &instance(2));
+        assert_eq!((flaw(&mut journal), journal.segment.number), (None, 1));
+        (disk, journal)
+    }
+
+    fn is_damaged(disk: &MemDisk) -> bool {
+        try_open(disk, JournalOptions::default(), 0).is_err_and(|error| error.is_damage())
+    }
+
+    #[test]
+    fn an_open_segment_that_was_deleted_or_replaced_by_an_old_copy_is_restored() {
+        let disk = MemDisk::default();
+        let (mut journal, ..) = open(&disk);
+        let reader = journal.reader();
+        for number in 1..=4 {
+            let last = journal.segment.number;
+            let old = content(&disk, last);
+            commit(&mut journal, &instance(number));
+            match number {
+                3 => plant(&disk, last, &old),
+                _ => disk.remove(&segment::name(last)).unwrap(),
+            }
+            assert_eq!(flaw(&mut journal), None);
+            assert_eq!(reader.read_decisions(InstanceId(1), usize::MAX, 9).unwrap().len() as u64, number);
+        }
+        disk.crash();
+        assert_eq!(open(&disk).1, (1..=4).flat_map(instance).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn a_restoration_that_fails_anywhere_leaves_no_journal_that_lacks_a_commit() {
+        for changes in 0..12 {
+            let (disk, mut journal) = two_segments();
+            disk.remove(&segment::name(1)).unwrap();
+            disk.sync_names().unwrap();
+            disk.fail_once_after(changes, ErrorKind::StorageFull);
+            let goes_on = journal.watch_files(Instant::now()).is_ok();
+            assert!(goes_on || (1..=3).contains(&changes), "only the beginning of a segment may stop it");
+            disk.heal();
+            if changes == 0 {
+                assert!(journal.reader().flaw().unwrap().contains("A start might not notice"));
+                assert_eq!(flaw(&mut journal), None);
+            }
+            disk.crash_torn(&mut |_| !goes_on);
+            assert!(is_damaged(&disk) || open(&disk).1 == [instance(1), instance(2)].concat(), "{changes}");
+        }
+    }
+
+    #[test]
+    fn an_open_segment_that_was_shortened_in_place_is_reported_and_no_start_uses_the_journal() {
+        for len in [0, segment::SEGMENT_HEAD_BYTES as u64] {
+            let (disk, mut journal) = two_segments();
+            disk.open(&segment::name(1)).unwrap().truncate(len).unwrap();
+            assert!(flaw(&mut journal).unwrap().contains(&segment::name(1)));
+            assert!(is_damaged(&disk.duplicate()));
+        }
+    }
+
+    #[test]
+    fn a_segment_that_was_deleted_just_before_a_roll_is_restored() {
+        let (disk, mut journal) = two_segments();
+        disk.remove(&segment::name(1)).unwrap();
+        commit(&mut journal, &instance(3));
+        assert!(journal.has_rolled());
+        assert_eq!(flaw(&mut journal), None);
+        disk.crash();
+        assert_eq!(open(&disk).1, (1..=3).flat_map(instance).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn the_pause_after_a_failed_copy_doubles_up_to_a_minute() {
+        let ((disk, mut journal), mut now) = (two_segments(), Instant::now());
+        disk.remove(&segment::name(1)).unwrap();
+        commit(&mut journal, &instance(3));
+        for seconds in [4, 8, 16, 32, 60, 60] {
+            disk.fail_after(0, ErrorKind::StorageFull);
+            journal.watch_files(now).unwrap();
+            disk.heal();
+            journal.watch_files(now + Duration::from_secs(seconds - 1)).unwrap();
+            assert!(journal.reader().flaw().is_some());
+            now += Duration::from_secs(seconds);
+        }
+        journal.watch_files(now).unwrap();
+        assert_eq!(journal.reader().flaw(), None);
+    }
+
+    #[test]
+    fn nothing_is_restored_into_another_folder_and_an_old_copy_there_is_not_taken_for_the_journal() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, name) = (dir.path().join("journal"), segment::name(0));
+        let start =
+            || Journal::open(Arc::new(DirDisk::open(&path).unwrap()), GROUP, JournalOptions::default(), InstanceId(0));
+        let (mut journal, _) = start().unwrap();
+        commit(&mut journal, &instance(1));
+        let old = std::fs::read(path.join(&name)).unwrap();
+        commit(&mut journal, &instance(2));
+        std::fs::rename(&path, dir.path().join("away")).unwrap();
+        std::fs::create_dir(&path).unwrap();
+        assert!(flaw(&mut journal).is_some());
+        assert_eq!(std::fs::read_dir(&path).unwrap().count(), 0);
+        std::fs::write(path.join(&name), old).unwrap();
+        assert!(flaw(&mut journal).is_some());
+        assert!(start().is_err_and(|error| error.is_damage()));
+    }
+
+    #[test]
+    fn a_missing_closed_segment_is_reported_until_a_truncation_passes_it() {
+        let disk = MemDisk::default();
+        let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
+        commit(&mut journal, &instance(1));
+        commit(&mut journal, &[Record::Mark(InstanceId(1))]);
+        assert_eq!(flaw(&mut journal), None);
+        disk.run_out_of_descriptors();
+        assert_eq!(flaw(&mut journal), None);
+        disk.heal();
+        disk.remove(&segment::name(0)).unwrap();
+        assert!(flaw(&mut journal).unwrap().contains(&segment::name(0)));
+        assert_eq!(journal.truncator().truncate(InstanceId(1)).unwrap(), 1);
+        assert_eq!(flaw(&mut journal), None);
+        disk.remove(START_NAME).unwrap();
+        assert!(flaw(&mut journal).unwrap().contains(START_NAME));
+    }
+}
