@@ -45,6 +45,9 @@ pub const BODIES_WAIT_MAX: Duration = Duration::from_millis(2);
 /// How often the disk thread looks whether the files of the journal are still there.
 pub(crate) const WATCH_INTERVAL: Duration = Duration::from_secs(2);
 
+/// The closed segments that the writer keeps open, so that it can restore them.
+pub(crate) const SEGMENTS_HELD_MAX: u32 = 16;
+
 /// The longest pause between attempts to restore a segment.
 pub(crate) const RESTORE_PAUSE_MAX: Duration = Duration::from_secs(60);
 

@@ -201,6 +201,10 @@ impl Shared {
         lock(&self.flaws)
     }
 
+    pub(crate) fn hold_off_truncation(&self) -> MutexGuard<'_, ()> {
+        lock(&self.truncating)
+    }
+
     /// The segment is in another file from now on.
     pub(crate) fn on_restored(&self, number: u32) {
         lock(&self.open).retain(|segment| segment.number != number);

@@ -1,15 +1,17 @@
-//! Notices that files of a running journal are gone, as after a cleaner of logs, and restores the one that was open.
+//! Notices that files of a running journal are gone, as after a cleaner of logs, and restores its segments.
 //!
 //! The writer goes on into a file without a name and meets no error, and the next start would take the rest for a whole
 //! journal. So a flawed open segment is closed first: once another follows it, every start sees the flaw. Only then is
 //! it copied back from its descriptor, which may therefore fail anywhere.
 
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::io::ErrorKind;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::disk::DiskError;
-use crate::journal::limits::{RESTORE_PAUSE_MAX, SCAN_BYTES, WATCH_INTERVAL};
+use crate::journal::limits::{RESTORE_PAUSE_MAX, SCAN_BYTES, SEGMENTS_HELD_MAX, WATCH_INTERVAL};
 use crate::journal::segment::{self, Segment};
 use crate::journal::start::START_NAME;
 use crate::journal::{Journal, JournalError};
@@ -19,7 +21,7 @@ use crate::journal::{Journal, JournalError};
 pub(super) struct Watch {
     /// The one that was closed since the last look.
     pub(super) closed: Option<(Arc<Segment>, u32)>,
-    flawed: Vec<(Arc<Segment>, u32)>,
+    held: BTreeMap<u32, (Arc<Segment>, u32)>,
     /// When the last copy has failed, and the pause after it. Copies take space that other groups may need.
     failed: Option<(Instant, Duration)>,
 }
@@ -36,10 +38,13 @@ impl Journal {
     /// The disk failed while a segment was begun, and the journal has stopped.
     pub(crate) fn watch_files(&mut self, now: Instant) -> Result<(), JournalError> {
         debug_assert_eq!(self.commit.records, 0);
-        self.watch.flawed.extend(self.watch.closed.take());
+        self.hold_closed();
         let mut missing = self.close_if_flawed()?;
-        self.watch.flawed.extend(self.watch.closed.take());
-        for (segment, len) in std::mem::take(&mut self.watch.flawed) {
+        self.hold_closed();
+        for (segment, len) in self.watch.held.clone().into_values() {
+            if self.check_segment(&segment, len).is_ok() {
+                continue;
+            }
             if self.needs_copy(&segment, len) {
                 self.try_to_restore(&segment, len, now);
             }
@@ -48,7 +53,6 @@ impl Journal {
                 && segment.number >= self.shared.index().first()
             {
                 missing = missing.or_else(|| loss(&error));
-                self.watch.flawed.push((segment, len));
             }
         }
         match self.check_names() {
@@ -60,6 +64,22 @@ impl Journal {
             tracing::error!(group = %self.group, "this replica would lose its vote at a restart: {what}");
         }
         Ok(())
+    }
+
+    /// Keeps the descriptors of the newest closed segments. Those of an earlier run are opened by name.
+    fn hold_closed(&mut self) {
+        let (held, open) = (&mut self.watch.held, self.segment.number);
+        let first = self.shared.index().first().max(open.saturating_sub(SEGMENTS_HELD_MAX));
+        held.extend(self.watch.closed.take().map(|closed| (closed.0.number, closed)));
+        held.retain(|number, _| *number >= first);
+        for number in first..open {
+            if let Entry::Vacant(place) = held.entry(number)
+                && let Ok(segment) = Segment::open(&*self.disk, number, self.group)
+                && let Ok(len) = segment.len()
+            {
+                place.insert((Arc::new(segment), len));
+            }
+        }
     }
 
     /// Returns the flaw of the open segment if that stays open.
@@ -118,6 +138,10 @@ impl Journal {
             copy.write_at(offset as u64, part)?;
         }
         copy.sync()?;
+        let _no_truncation = self.shared.hold_off_truncation();
+        if segment.number < self.shared.index().first() {
+            return self.disk.remove(COPY_NAME);
+        }
         self.disk.rename(COPY_NAME, &segment::name(segment.number))?;
         self.shared.on_restored(segment.number);
         self.disk.sync_names()
@@ -203,6 +227,21 @@ mod tests {
     }
 
     #[test]
+    fn a_journal_outlasts_the_deletion_of_all_its_segments_again_and_again_also_after_a_start() {
+        let (disk, journal) = two_segments();
+        drop(journal);
+        let (mut journal, ..) = open(&disk);
+        assert_eq!(flaw(&mut journal), None);
+        for number in 3..=5 {
+            commit(&mut journal, &instance(number));
+            segment::numbers(&disk).unwrap().into_iter().for_each(|it| disk.remove(&segment::name(it)).unwrap());
+            assert_eq!(flaw(&mut journal), None);
+        }
+        disk.crash();
+        assert_eq!(open(&disk).1, (1..=5).flat_map(instance).collect::<Vec<_>>());
+    }
+
+    #[test]
     fn a_restoration_that_fails_anywhere_leaves_no_journal_that_lacks_a_commit() {
         for changes in 0..12 {
             let (disk, mut journal) = two_segments();
@@ -284,7 +323,9 @@ mod tests {
         let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
         commit(&mut journal, &instance(1));
         commit(&mut journal, &[Record::Mark(InstanceId(1))]);
-        assert_eq!(flaw(&mut journal), None);
+        drop(journal);
+        // This one never gets a descriptor of the closed segment.
+        let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
         disk.run_out_of_descriptors();
         assert_eq!(flaw(&mut journal), None);
         disk.heal();
