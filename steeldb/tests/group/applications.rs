@@ -52,10 +52,18 @@ fn replicas_that_have_all_lost_their_folders_serve_no_empty_database(group: &mut
 
 /// It comes first, while the second proxy still spreads its transactions.
 fn a_client_that_takes_all_locks_stops_no_replica(group: &Group) {
-    let (mut greedy, mut other) = (group.connect(), group.connect_to(PROXY_TO_ALL));
+    let mut other = group.connect_to(PROXY_TO_ALL);
     other.ok("CREATE TABLE crowded (k int)");
-    let take = "BEGIN PERFORM pg_advisory_xact_lock(i); EXCEPTION WHEN out_of_memory THEN EXIT; END";
-    greedy.ok(&format!("BEGIN; DO 'BEGIN FOR i IN 1..10000000 LOOP {take}; END LOOP; END'"));
+    // One transaction may take too few locks to fill the table.
+    let mut greedy: Vec<_> = (0..10).map(|_| group.driver()).collect();
+    let is_full = greedy.iter_mut().enumerate().any(|(nth, driver)| {
+        let take = format!("PERFORM pg_advisory_xact_lock({nth}, i)");
+        let take = format!("BEGIN {take}; EXCEPTION WHEN out_of_memory THEN RAISE NOTICE ''full''; EXIT; END");
+        let answers = driver.query(&format!("BEGIN; DO 'BEGIN FOR i IN 1..45000 LOOP {take}; END LOOP; END'"));
+        assert!(answers.ends_with(" C"), "{answers}: {}", driver.error);
+        answers.contains('N')
+    });
+    assert!(is_full);
     group.await_that("another master commits", || {
         group.connect_to(PROXY_TO_ALL).code("INSERT INTO crowded VALUES (1)") == "00000"
     });
