@@ -212,7 +212,7 @@ impl Journal {
         let replay = Replay::new(Arc::clone(&shared), &mut survey);
         let End { segment, offset, chain, saved } = survey.end;
         let synced = if options.durability == Durability::Full { offset } else { 0 };
-        let journal = Self {
+        let mut journal = Self {
             disk,
             group,
             options,
@@ -235,6 +235,7 @@ impl Journal {
             is_stopped: false,
             watch: Watch::default(),
         };
+        journal.hold_closed();
         Ok((journal, replay))
     }
 

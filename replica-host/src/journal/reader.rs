@@ -55,16 +55,31 @@ impl JournalReader {
         let first = self.shared.index().first();
         let mut flaws = self.shared.flaws();
         flaws.damaged.retain(|number, _| *number >= first);
-        flaws.missing.clone().or_else(|| flaws.damaged.values().next().cloned())
+        flaws.missing.clone().or_else(|| flaws.damaged.values().next().map(|found| found.what.clone()))
+    }
+
+    /// Repeats each verification that has failed, if a segment was restored since it began.
+    pub(super) fn verify_outdated_findings(&self) {
+        let flaws = self.shared.flaws();
+        let outdated = flaws.damaged.iter().filter(|(_, found)| found.restorations < flaws.restorations);
+        let numbers: Vec<u32> = outdated.map(|(number, _)| *number).collect();
+        drop(flaws);
+        for number in numbers {
+            drop(self.verify_segment(number));
+        }
     }
 
     /// Checks the committed records of a segment, counted from the first one, and returns their bytes. `None` if there
     /// are fewer segments.
     pub(crate) fn verify(&self, nth: u32) -> Option<Result<u64, JournalError>> {
+        let first = self.shared.index().first();
+        self.verify_segment(first.saturating_add(nth))
+    }
+
+    fn verify_segment(&self, number: u32) -> Option<Result<u64, JournalError>> {
         let Shared { disk, group, .. } = &*self.shared;
-        let index = self.shared.index();
-        let (number, (last, committed)) = (index.first().saturating_add(nth), index.committed);
-        drop(index);
+        let restorations = self.shared.flaws().restorations;
+        let (last, committed) = self.shared.index().committed;
         let verify = || {
             self.shared.verify_start()?;
             // Opened anew, because its head or its name may be what is damaged.
@@ -91,7 +106,9 @@ impl JournalReader {
         match &verified {
             Ok(_) => drop(self.shared.flaws().damaged.remove(&number)),
             Err(JournalError::Disk(error)) if !error.is_loss() => {}
-            Err(error) => drop(self.shared.flaws().damaged.insert(number, error.to_string())),
+            Err(error) => {
+                drop(self.shared.flaws().damaged.insert(number, Finding { what: error.to_string(), restorations }))
+            }
         }
         Some(verified)
     }
@@ -188,7 +205,16 @@ pub(crate) struct Flaws {
     /// What the writer has missed at its last look.
     pub(crate) missing: Option<String>,
     /// What the last verification of each segment has found.
-    damaged: BTreeMap<u32, String>,
+    damaged: BTreeMap<u32, Finding>,
+    /// How many segments were restored.
+    restorations: u64,
+}
+
+#[derive(Debug)]
+struct Finding {
+    what: String,
+    /// [`Flaws::restorations`] when the verification began.
+    restorations: u64,
 }
 
 impl Shared {
@@ -208,6 +234,7 @@ impl Shared {
     /// The segment is in another file from now on.
     pub(crate) fn on_restored(&self, number: u32) {
         lock(&self.open).retain(|segment| segment.number != number);
+        self.flaws().restorations += 1;
     }
 
     pub(crate) fn index(&self) -> MutexGuard<'_, Index> {
@@ -379,8 +406,9 @@ impl Shared {
 
     /// Visits every committed record of a segment.
     fn scan(&self, number: u32, mut show: impl FnMut(Position, Entry)) -> Result<(), JournalError> {
-        let segment = self.segment(number)?;
+        // In this order, because the writer may go on in a restored copy of the segment.
         let (last, end) = self.index().committed;
+        let segment = self.segment(number)?;
         let end = if number == last { end } else { segment.len()? };
         let mut scan = Scan::new(Arc::clone(&segment), end);
         loop {

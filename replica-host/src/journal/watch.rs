@@ -1,8 +1,8 @@
 //! Notices that files of a running journal are gone, as after a cleaner of logs, and restores its segments.
 //!
 //! The writer goes on into a file without a name and meets no error, and the next start would take the rest for a whole
-//! journal. So a flawed open segment is closed first: once another follows it, every start sees the flaw. Only then is
-//! it copied back from its descriptor, which may therefore fail anywhere.
+//! journal. So the open segment comes first: it is copied back from its descriptor, and the writer goes on in the copy.
+//! If that fails it is closed, because every start sees the flaw of a segment that another follows.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -39,22 +39,22 @@ impl Journal {
     pub(crate) fn watch_files(&mut self, now: Instant) -> Result<(), JournalError> {
         debug_assert_eq!(self.commit.records, 0);
         self.hold_closed();
-        let mut missing = self.close_if_flawed()?;
+        let mut missing = self.watch_open_segment(now)?;
         self.hold_closed();
         for (segment, len) in self.watch.held.clone().into_values() {
             if self.check_segment(&segment, len).is_ok() {
                 continue;
             }
-            if self.needs_copy(&segment, len) {
-                self.try_to_restore(&segment, len, now);
-            }
-            // A truncation writes the start, then moves `first`, then deletes. In this order it never looks like a loss.
-            if let Err(error) = self.check_segment(&segment, len)
+            if let Some(copy) = self.try_to_restore(&segment, len, now) {
+                self.watch.held.insert(segment.number, (copy, len));
+            } else if let Err(error) = self.check_segment(&segment, len)
+                // A truncation writes the start, then moves `first`, then deletes. So it never looks like a loss.
                 && segment.number >= self.shared.index().first()
             {
                 missing = missing.or_else(|| loss(&error));
             }
         }
+        self.reader().verify_outdated_findings();
         match self.check_names() {
             Err(error) if missing.is_none() && loss(&error).is_none() => return Ok(()),
             checked => missing = missing.or_else(|| loss(&checked.err()?)),
@@ -67,7 +67,7 @@ impl Journal {
     }
 
     /// Keeps the descriptors of the newest closed segments. Those of an earlier run are opened by name.
-    fn hold_closed(&mut self) {
+    pub(super) fn hold_closed(&mut self) {
         let (held, open) = (&mut self.watch.held, self.segment.number);
         let first = self.shared.index().first().max(open.saturating_sub(SEGMENTS_HELD_MAX));
         held.extend(self.watch.closed.take().map(|closed| (closed.0.number, closed)));
@@ -83,10 +83,14 @@ impl Journal {
     }
 
     /// Returns the flaw of the open segment if that stays open.
-    fn close_if_flawed(&mut self) -> Result<Option<String>, JournalError> {
+    fn watch_open_segment(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
         let Some(flaw) = self.check_segment(&self.segment, self.committed).err().as_ref().and_then(loss) else {
             return Ok(None);
         };
+        if let Some(copy) = self.try_to_restore(&Arc::clone(&self.segment), self.committed, now) {
+            self.segment = copy;
+            return Ok(None);
+        }
         // Another folder is written to only if a start could take what it holds for this journal.
         if !self.disk.is_in_place() && segment::numbers(&*self.disk).unwrap_or_default().is_empty() {
             return Ok(Some(flaw));
@@ -100,20 +104,21 @@ impl Journal {
         }
     }
 
-    /// Is the name of the segment gone, or that of an older copy of it? Any other file or folder is left alone.
+    /// Is the name of the segment gone, or that of an empty file or an older copy? Any other file or folder is left alone.
     fn needs_copy(&self, segment: &Segment, len: u32) -> bool {
         let is_lost = match Segment::open(&*self.disk, segment.number, self.group) {
             Ok(named) => named.stamp.mark == segment.stamp.mark && named.len().is_ok_and(|it| it < len),
             Err(JournalError::Disk(error)) => error.source.kind() == ErrorKind::NotFound,
-            Err(_) => false,
+            Err(_) => self.disk.open(&segment::name(segment.number)).and_then(|it| it.len()).is_ok_and(|it| it == 0),
         };
         let is_kept = segment.number >= self.shared.index().first();
         is_lost && is_kept && segment.len().is_ok_and(|it| it >= len) && self.disk.is_in_place()
     }
 
-    fn try_to_restore(&mut self, segment: &Segment, len: u32, now: Instant) {
-        if self.watch.failed.is_some_and(|(at, pause)| now < at + pause) {
-            return;
+    /// Returns the copy, once it is durable under the segment's name.
+    fn try_to_restore(&mut self, segment: &Segment, len: u32, now: Instant) -> Option<Arc<Segment>> {
+        if self.watch.failed.is_some_and(|(at, pause)| now < at + pause) || !self.needs_copy(segment, len) {
+            return None;
         }
         let name = segment::name(segment.number);
         if let Err(error) = self.restore(segment, len as usize) {
@@ -121,11 +126,13 @@ impl Journal {
             drop(self.disk.remove(COPY_NAME));
             let pause = self.watch.failed.map_or(WATCH_INTERVAL, |(_, pause)| pause);
             self.watch.failed = Some((now, RESTORE_PAUSE_MAX.min(2 * pause)));
-            return;
+            return None;
         }
         self.watch.failed = None;
+        let copy = self.check_segment(segment, len).ok()?;
         tracing::warn!(group = %self.group,
             "{name} was deleted or replaced while in use, and is restored: keep cleaners of logs out of the journal's folder");
+        Some(Arc::new(copy))
     }
 
     fn restore(&self, segment: &Segment, len: usize) -> Result<(), DiskError> {
@@ -147,12 +154,13 @@ impl Journal {
         self.disk.sync_names()
     }
 
-    fn check_segment(&self, segment: &Segment, len: u32) -> Result<(), JournalError> {
+    /// Opens what has the segment's name now, if that is all of it.
+    fn check_segment(&self, segment: &Segment, len: u32) -> Result<Segment, JournalError> {
         let named = Segment::open(&*self.disk, segment.number, self.group)?;
         if named.stamp.mark != segment.stamp.mark || named.len()? < len {
             return Err(named.damaged(0, "it is cut short, or another file"));
         }
-        Ok(())
+        Ok(named)
     }
 
     fn check_names(&self) -> Result<(), JournalError> {
@@ -202,6 +210,10 @@ mod tests {
         (disk, journal)
     }
 
+    fn delete_all(disk: &MemDisk) {
+        segment::numbers(disk).unwrap().into_iter().for_each(|it| disk.remove(&segment::name(it)).unwrap());
+    }
+
     fn is_damaged(disk: &MemDisk) -> bool {
         try_open(disk, JournalOptions::default(), 0).is_err_and(|error| error.is_damage())
     }
@@ -234,11 +246,72 @@ mod tests {
         assert_eq!(flaw(&mut journal), None);
         for number in 3..=5 {
             commit(&mut journal, &instance(number));
-            segment::numbers(&disk).unwrap().into_iter().for_each(|it| disk.remove(&segment::name(it)).unwrap());
+            delete_all(&disk);
             assert_eq!(flaw(&mut journal), None);
         }
         disk.crash();
         assert_eq!(open(&disk).1, (1..=5).flat_map(instance).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn deletions_make_no_segments_that_would_push_older_ones_out_of_reach() {
+        let disk = MemDisk::default();
+        let (mut journal, ..) = open(&disk);
+        let count = 2 * u64::from(SEGMENTS_HELD_MAX);
+        for number in 1..=count {
+            commit(&mut journal, &instance(number));
+            delete_all(&disk);
+            assert_eq!(flaw(&mut journal), None, "{number}");
+        }
+        assert_eq!(segment::numbers(&disk).unwrap(), [0]);
+        disk.crash();
+        assert_eq!(open(&disk).1, (1..=count).flat_map(instance).collect::<Vec<_>>());
+    }
+
+    #[test]
+    fn segments_that_are_deleted_before_the_first_look_are_restored() {
+        let (disk, journal) = two_segments();
+        drop(journal);
+        let (mut journal, ..) = open(&disk);
+        delete_all(&disk);
+        assert_eq!(flaw(&mut journal), None);
+    }
+
+    #[test]
+    fn segments_that_a_rotation_has_replaced_with_empty_files_are_restored() {
+        let (disk, mut journal) = two_segments();
+        for name in [0, 1].map(segment::name) {
+            disk.rename(&name, &format!("{name}.1")).unwrap();
+            disk.create(&name).unwrap();
+        }
+        assert_eq!(flaw(&mut journal), None);
+        disk.crash();
+        assert_eq!(open(&disk).1, [instance(1), instance(2)].concat());
+    }
+
+    #[test]
+    fn what_a_scrub_has_found_before_a_restoration_is_reported_only_if_it_still_holds() {
+        let (disk, mut journal) = two_segments();
+        let reader = journal.reader();
+        let delete_and_scrub = || {
+            delete_all(&disk);
+            assert!((0..2).all(|nth| reader.verify(nth).unwrap().is_err()));
+        };
+        delete_and_scrub();
+        assert_eq!(flaw(&mut journal), None);
+        let at = segment::SEGMENT_HEAD_BYTES + 40;
+        disk.open(&segment::name(0)).unwrap().write_at(at as u64, &[!content(&disk, 0)[at]]).unwrap();
+        delete_and_scrub();
+        assert!(flaw(&mut journal).unwrap().contains("checksum"));
+    }
+
+    #[test]
+    fn no_deleted_file_keeps_its_space_after_the_restoration() {
+        let (disk, mut journal) = two_segments();
+        let originals = [&journal.watch.held[&0].0, &journal.segment].map(Arc::downgrade);
+        delete_all(&disk);
+        assert_eq!(flaw(&mut journal), None);
+        assert!(originals.iter().all(|segment| segment.upgrade().is_none()));
     }
 
     #[test]
@@ -248,16 +321,28 @@ mod tests {
             disk.remove(&segment::name(1)).unwrap();
             disk.sync_names().unwrap();
             disk.fail_once_after(changes, ErrorKind::StorageFull);
-            let goes_on = journal.watch_files(Instant::now()).is_ok();
-            assert!(goes_on || (1..=3).contains(&changes), "only the beginning of a segment may stop it");
+            let is_flawed = flaw(&mut journal).is_some();
             disk.heal();
-            if changes == 0 {
-                assert!(journal.reader().flaw().unwrap().contains("A start might not notice"));
-                assert_eq!(flaw(&mut journal), None);
+            commit(&mut journal, &instance(3));
+            disk.crash();
+            if is_flawed {
+                assert!(is_damaged(&disk), "{changes}");
+            } else {
+                assert_eq!(open(&disk).1, (1..=3).flat_map(instance).collect::<Vec<_>>(), "{changes}");
             }
-            disk.crash_torn(&mut |_| !goes_on);
-            assert!(is_damaged(&disk) || open(&disk).1 == [instance(1), instance(2)].concat(), "{changes}");
         }
+    }
+
+    #[test]
+    fn a_deleted_open_segment_that_can_be_neither_copied_nor_closed_is_reported_as_one_that_a_start_might_miss() {
+        let ((disk, mut journal), now) = (two_segments(), Instant::now());
+        disk.remove(&segment::name(1)).unwrap();
+        disk.fail_after(0, ErrorKind::StorageFull);
+        journal.watch_files(now).unwrap();
+        assert!(journal.reader().flaw().unwrap().contains("A start might not notice"));
+        disk.heal();
+        journal.watch_files(now + RESTORE_PAUSE_MAX).unwrap();
+        assert_eq!(journal.reader().flaw(), None);
     }
 
     #[test]
@@ -323,9 +408,8 @@ mod tests {
         let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
         commit(&mut journal, &instance(1));
         commit(&mut journal, &[Record::Mark(InstanceId(1))]);
-        drop(journal);
-        // This one never gets a descriptor of the closed segment.
-        let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
+        // As if it were older than those that are held.
+        journal.watch = Watch::default();
         disk.run_out_of_descriptors();
         assert_eq!(flaw(&mut journal), None);
         disk.heal();
