@@ -121,12 +121,10 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
         _ => return Err(syntax_error(sql).unwrap_or_else(|| refusal(&words))),
     };
     let stores_text = || words[0] == "comment" || matches!(object(&words[1..]), Some("function" | "procedure"));
-    let mut previous = None;
+    if lock_waits::skips_locks(sql) {
+        return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
+    }
     for token in Tokens::new(sql) {
-        // They would see the locks of unordered transactions, which only the master has.
-        if token.is("nowait") || (token.is("locked") && previous.is_some_and(|it: Token| it.is("skip"))) {
-            return Err(Report::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
-        }
         if kind == Kind::Replicated(Scope::Schema)
             && is_relative_time(token)
             && rewriting::end_of_old_clock(sql, token).is_none()
@@ -138,7 +136,6 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
                 format!("{} in a change of the schema can be the time of each replica's own clock", token.text);
             return Err(Report::unsupported(message).with_hint("Write now() for a time, and '..'::text for a text."));
         }
-        previous = Some(token);
     }
     Ok(kind)
 }

@@ -1,10 +1,10 @@
-//! Finds NOWAIT and SKIP LOCKED in the body of a function or DO.
-//!
-//! They are no part of [`kind`](super::kind), which also judges what was committed before, in a copy or an upgrade.
+//! Finds NOWAIT and SKIP LOCKED. They would see the locks of unordered transactions, which only the master has.
 
-use super::{Token, Tokens, first_words, object};
+use super::{Class, Token, Tokens, first_words, object};
 
 /// Whether it is a DO, or makes a function, whose text shows that it does not wait for a lock.
+///
+/// This is no part of [`kind`](super::kind), which also judges what was committed before, in a copy or an upgrade.
 pub fn body_skips_locks(sql: &str) -> bool {
     let words = first_words(sql, 4);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -14,27 +14,65 @@ pub fn body_skips_locks(sql: &str) -> bool {
         _ => return false,
     };
     let pairs = Tokens::new(sql).zip(Tokens::new(sql).skip(1));
-    let mut bodies = pairs.filter(|(previous, _)| is_do || previous.is("as")).filter_map(|(_, token)| token.string());
-    bodies.any(|body| skips_locks(&body) || executed(&body).any(|text| skips_locks(&text)))
+    let mut bodies = pairs.filter(|(previous, _)| is_do || previous.is("as")).filter_map(|(_, token)| unescaped(token));
+    bodies.any(|body| skips_locks(&body) || skips_locks(&executed(&body)))
 }
 
-/// A variable may have the name `nowait`, so it counts only in a statement that locks.
-fn skips_locks(text: &str) -> bool {
-    let mut is_locking = false;
-    Tokens::new(text).zip(Tokens::new(text).skip(1)).any(|(token, next)| {
-        is_locking &= !token.is(";");
-        is_locking |= token.is("lock") || (token.is_any(&["for", "key"]) && next.is_any(&["update", "share"]));
-        (token.is("skip") && next.is("locked")) || (is_locking && next.is("nowait"))
+/// Whether these statements have such a clause. The words are not reserved, so they may also be names.
+pub(super) fn skips_locks(text: &str) -> bool {
+    let start = Token { class: Class::Sign, text: ";", start: 0 };
+    // LOCK, also within PL/pgSQL, and a move to another tablespace can end with NOWAIT.
+    let (mut previous, mut takes_nowait, mut name_is_next) = (start, false, false);
+    Tokens::new(text).any(|token| {
+        let mut rest = Tokens::new(&text[token.end()..]);
+        let before = std::mem::replace(&mut previous, token);
+        if before.is_any(&["for", "key"]) && token.is_any(&["update", "share"]) {
+            return declines_to_wait(rest);
+        }
+        takes_nowait &= !token.is(";");
+        let begins_lock = token.is("lock") && before.is_any(&[";", "begin", "then", "else", "loop"]);
+        takes_nowait |= begins_lock || (token.is("tablespace") && before.is("in"));
+        let precedes_name = begins_lock || (takes_nowait && token.is_any(&["table", "only", ",", ".", "="]));
+        let is_name = std::mem::replace(&mut name_is_next, precedes_name);
+        takes_nowait && token.is("nowait") && !is_name && rest.next().is_none_or(|next| next.is(";"))
     })
 }
 
-/// The strings from which an EXECUTE makes its statement.
-fn executed(body: &str) -> impl Iterator<Item = String> {
-    let mut is_executed = false;
-    Tokens::new(body).filter_map(move |token: Token| {
-        is_executed = token.is("execute") || (is_executed && !token.is_any(&[";", "using", "loop"]));
-        if is_executed { token.string() } else { None }
-    })
+/// Reads what follows FOR UPDATE or the like. `%` stands for a part that is known only at run time.
+fn declines_to_wait(rest: Tokens) -> bool {
+    let (mut rest, mut is_name, mut follows_placeholder) = (rest.peekable(), false, false);
+    while let Some(token) = rest.next() {
+        if (token.is("nowait") && !is_name) || (token.is("skip") && rest.peek().is_some_and(|next| next.is("locked"))) {
+            return true;
+        }
+        if !(is_name || follows_placeholder || token.is_any(&["of", ",", ".", "%"])) {
+            break;
+        }
+        (is_name, follows_placeholder) = (!is_name && token.is_any(&["of", ",", "."]), token.is("%"));
+    }
+    false
+}
+
+/// The statement of each EXECUTE, as far as its strings show it.
+fn executed(body: &str) -> String {
+    let (mut text, mut is_executed) = (String::new(), false);
+    for token in Tokens::new(body) {
+        if token.is_any(&["execute", ";", "using", "loop"]) {
+            is_executed = token.is("execute");
+            text.push_str("\n;");
+        } else if let Some(part) = is_executed.then(|| unescaped(token)).flatten() {
+            text.push_str(if text.ends_with(';') { "" } else { " % " });
+            text.push_str(&part);
+        }
+    }
+    text
+}
+
+/// The text of a string, with the escapes that separate words.
+fn unescaped(token: Token) -> Option<String> {
+    let text = token.string()?;
+    let has_escapes = token.text.starts_with(['e', 'E']);
+    Some(if has_escapes { text.replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t") } else { text })
 }
 
 #[cfg(test)]
@@ -51,13 +89,43 @@ mod tests {
             ("execute 'select $1' using 'skip locked'", false),
             ("execute s; raise 'for update nowait'; -- skip locked", false),
             ("perform from t for update; nowait := true", false),
+            ("execute 'lock table ' || quote_ident(t) || ' in exclusive mode nowait'", true),
+            ("execute 'select from t for update of ' || t || ' nowait'", true),
+            ("execute format('select from t for update of %I %s', t, 'skip locked')", true),
+            ("if a then lock table only s.t, u in share mode nowait; end if", true),
+            ("execute format('insert into t values (%L)', 'skip locked rows')", false),
+            ("update t set lock = 1, nowait = true", false),
+            ("for r in select from t for update loop if nowait then exit; end if; end loop", false),
         ] {
             let quoted = body.replace('\'', "''");
             for sql in [format!("do $${body}$$"), format!("create or replace procedure p() as '{quoted}'")] {
                 assert_eq!(body_skips_locks(&sql), skips, "{sql}");
             }
         }
+        assert!(body_skips_locks(r"create function f() as E'select from t\nfor update\nskip locked'"));
         assert!(!body_skips_locks("create function f(a text = 'skip locked') as 'select 1'"));
         assert!(!body_skips_locks("comment on function f is 'skip locked'"));
+    }
+
+    #[test]
+    fn a_statement_may_have_the_words_as_names() {
+        for (sql, is_refused) in [
+            ("COPY public.j (id, nowait, lock) TO stdout", false),
+            ("select skip locked, lock, nowait from j for update", false),
+            ("select lock nowait", false),
+            ("select from nowait for update of nowait", false),
+            ("lock nowait", false),
+            ("LOCK TABLE public.nowait IN ACCESS SHARE MODE", false),
+            ("lock t, nowait", false),
+            ("lock t * nowait", true),
+            ("lock table lock nowait", true),
+            ("table t for update of of nowait", true),
+            ("table t for key share nowait limit 1", true),
+            ("select from t, u for share of t for no key update of u, \"v\" skip locked", true),
+            ("with j as (select from t for update skip locked) table j", true),
+            ("alter table all in tablespace a set tablespace b nowait", true),
+        ] {
+            assert_eq!(crate::sql::kind(sql).is_err(), is_refused, "{sql}");
+        }
     }
 }
