@@ -107,14 +107,15 @@ impl Report {
         let is_disguised = is_of_storage && ["42501", "54000", "XX000"].contains(&&*code);
         // `steeldb.refuse` raises the code that passes a client's handlers.
         let is_refusal = code == "P0004" && text(b's').is_some_and(|schema| schema == "steeldb");
+        let message = text(b'M').unwrap_or_default();
         let code = if is_disguised {
             "58030".to_owned()
         } else if is_refusal {
-            "0A000".to_owned()
+            if message.starts_with("permission denied") { "42501" } else { "0A000" }.to_owned()
         } else {
             code
         };
-        Self { code, message: text(b'M').unwrap_or_default(), fields }
+        Self { code, message, fields }
     }
 
     fn field(&self, letter: u8) -> Option<&str> {

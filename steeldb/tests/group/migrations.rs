@@ -64,6 +64,9 @@ fn no_handler_swallows_a_refusal(group: &Group) {
         ("ALTER TABLE filled ADD w int", "feature_not_supported", "0A000"),
         ("ALTER TABLE filled ADD w xml", "OTHERS", "0A000"),
         ("PERFORM set_config('default_transaction_isolation', 'serializable', false)", "OTHERS", "0A000"),
+        ("PERFORM pg_advisory_lock(1)", "OTHERS", "42501"),
+        ("PERFORM pg_try_advisory_xact_lock(1, 2)", "OTHERS", "42501"),
+        ("PERFORM txid_current()", "insufficient_privilege", "42501"),
         // These are the application's own.
         ("RAISE feature_not_supported", "OTHERS", "00000"),
         ("ASSERT false", "OTHERS", "P0004"),

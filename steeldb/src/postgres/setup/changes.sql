@@ -40,7 +40,7 @@ BEGIN
     END LOOP;
 END $$;
 
-CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN txid_current();
+CREATE FUNCTION steeldb.own_transaction() RETURNS int8 SECURITY DEFINER RETURN local_txid_current();
 
 CREATE FUNCTION steeldb.is_in_progress(transaction int8) RETURNS bool
 LANGUAGE plpgsql SECURITY DEFINER SET search_path = pg_catalog AS $$

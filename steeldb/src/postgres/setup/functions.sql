@@ -76,6 +76,29 @@ BEGIN
     RAISE assert_failure USING MESSAGE = message, HINT = hint, SCHEMA = 'steeldb';
 END $$;
 
+-- A handler could catch a missing right too, and go on without a lock or an audit record. So the refused functions that
+-- applications call under one raise the code of `refuse`. The replica reports it as insufficient_privilege.
+DO $do$
+DECLARE
+    original pg_proc;
+BEGIN
+    FOR original IN
+        SELECT * FROM pg_proc
+        WHERE proname ~ '^pg_(try_advisory_|advisory_(un)?lock)'
+            OR proname IN ('pg_notify', 'setseed', 'txid_current', 'pg_current_xact_id', 'inet_client_addr')
+        ORDER BY oid
+    LOOP
+        UPDATE pg_proc SET proname = 'local_' || proname WHERE oid = original.oid;
+        EXECUTE format($function$
+            CREATE FUNCTION pg_catalog.%1$s(%2$s) RETURNS %3$s %4$s LANGUAGE plpgsql AS $$
+            BEGIN
+                RAISE assert_failure USING MESSAGE = 'permission denied for function %1$s', SCHEMA = 'steeldb';
+            END $$ $function$,
+            original.proname, oidvectortypes(original.proargtypes), original.prorettype::regtype,
+            CASE original.provolatile WHEN 's' THEN 'STABLE' END);
+    END LOOP;
+END $do$;
+
 -- For what only the replica itself may call. It has the role of clients, so rights cannot tell them apart.
 CREATE FUNCTION steeldb.refuse_clients() RETURNS void
     RETURN CASE WHEN session_user <> 'applier' THEN steeldb.refuse('this function is steeldb''s own', 'Leave it out.') END;
