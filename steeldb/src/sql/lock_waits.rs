@@ -18,7 +18,9 @@ pub fn body_skips_locks(sql: &str) -> bool {
     bodies.any(|body| skips_locks(&body) || skips_locks(&executed(&body)))
 }
 
-/// Whether these statements have such a clause. The words are not reserved, so they may also be names.
+/// Whether these statements have such a clause. `%` stands for a part that is known only at run time.
+///
+/// The words are not reserved. A column `nowait` must pass, since a dump names it. `skip locked` is never needed as names.
 pub(super) fn skips_locks(text: &str) -> bool {
     let start = Token { class: Class::Sign, text: ";", start: 0 };
     // LOCK, also within PL/pgSQL, and a move to another tablespace can end with NOWAIT.
@@ -26,29 +28,31 @@ pub(super) fn skips_locks(text: &str) -> bool {
     Tokens::new(text).any(|token| {
         let mut rest = Tokens::new(&text[token.end()..]);
         let before = std::mem::replace(&mut previous, token);
-        if before.is_any(&["for", "key"]) && token.is_any(&["update", "share"]) {
-            return declines_to_wait(rest);
+        if before.is("skip") && token.is("locked") {
+            return true;
         }
-        takes_nowait &= !token.is(";");
+        if before.is_any(&["for", "key"]) && token.is_any(&["update", "share"]) {
+            return has_nowait(rest);
+        }
+        // `THEN lock` was a column if its CASE ends.
+        takes_nowait &= !token.is_any(&[";", "end"]);
         let begins_lock = token.is("lock") && before.is_any(&[";", "begin", "then", "else", "loop"]);
         takes_nowait |= begins_lock || (token.is("tablespace") && before.is("in"));
         let precedes_name = begins_lock || (takes_nowait && token.is_any(&["table", "only", ",", ".", "="]));
         let is_name = std::mem::replace(&mut name_is_next, precedes_name);
-        takes_nowait && token.is("nowait") && !is_name && rest.next().is_none_or(|next| next.is(";"))
+        takes_nowait && token.is("nowait") && !is_name && rest.next().is_none_or(|next| next.is_any(&[";", "%"]))
     })
 }
 
-/// Reads what follows FOR UPDATE or the like. `%` stands for a part that is known only at run time.
-fn declines_to_wait(rest: Tokens) -> bool {
-    let (mut rest, mut is_name, mut follows_placeholder) = (rest.peekable(), false, false);
-    while let Some(token) = rest.next() {
-        if (token.is("nowait") && !is_name) || (token.is("skip") && rest.peek().is_some_and(|next| next.is("locked"))) {
-            return true;
+/// Reads what follows FOR UPDATE or the like, up to where that clause has surely ended.
+fn has_nowait(rest: Tokens) -> bool {
+    const ENDS: &[&str] = &[";", "(", ")", "into", "loop", "on", "returning", "set", "share", "update", "using"];
+    let mut is_name = false;
+    for token in rest {
+        if !is_name && (token.is("nowait") || token.is_any(ENDS)) {
+            return token.is("nowait");
         }
-        if !(is_name || follows_placeholder || token.is_any(&["of", ",", ".", "%"])) {
-            break;
-        }
-        (is_name, follows_placeholder) = (!is_name && token.is_any(&["of", ",", "."]), token.is("%"));
+        is_name = !is_name && token.is_any(&["of", ",", "."]);
     }
     false
 }
@@ -93,7 +97,12 @@ mod tests {
             ("execute 'select from t for update of ' || t || ' nowait'", true),
             ("execute format('select from t for update of %I %s', t, 'skip locked')", true),
             ("if a then lock table only s.t, u in share mode nowait; end if", true),
-            ("execute format('insert into t values (%L)', 'skip locked rows')", false),
+            ("execute format('select from %1$I for update of %1$I skip locked', t)", true),
+            ("execute format('select from %1$I for update of %1$I nowait', t)", true),
+            ("execute format('select from t for %s skip locked', strength)", true),
+            ("execute q || ' skip locked'", true),
+            ("execute format('select from t for update %s limit 1', 'skip locked')", true),
+            ("execute format('lock table %I in exclusive mode nowait', 't')", true),
             ("update t set lock = 1, nowait = true", false),
             ("for r in select from t for update loop if nowait then exit; end if; end loop", false),
         ] {
@@ -111,12 +120,15 @@ mod tests {
     fn a_statement_may_have_the_words_as_names() {
         for (sql, is_refused) in [
             ("COPY public.j (id, nowait, lock) TO stdout", false),
-            ("select skip locked, lock, nowait from j for update", false),
+            ("select skip as locked, lock, nowait from j for update", false),
             ("select lock nowait", false),
             ("select from nowait for update of nowait", false),
             ("lock nowait", false),
             ("LOCK TABLE public.nowait IN ACCESS SHARE MODE", false),
             ("lock t, nowait", false),
+            ("select case when a then lock else 0 end from t order by nowait", false),
+            ("insert into u select a from t for update returning nowait", false),
+            ("table t for update of U&\"t\" nowait", true),
             ("lock t * nowait", true),
             ("lock table lock nowait", true),
             ("table t for update of of nowait", true),
