@@ -154,7 +154,6 @@ async fn a_node_that_is_told_to_stop_ends_in_good_order() {
     assert!(network.log(2).contains("stopping"), "{}", network.log(2));
 }
 
-/// The machine may be slow. The part `campaigns` of the long tier holds the nodes to the promise itself.
 /// Waits until all nodes vote in one regency and are idle.
 async fn idle_regency(network: &DevNetwork) -> OrderingReport {
     let mut before = network.ordering(1).await.unwrap();
@@ -173,6 +172,7 @@ async fn idle_regency(network: &DevNetwork) -> OrderingReport {
     before
 }
 
+/// The machine may be slow. The part `campaigns` of the long tier holds the nodes to the promise itself.
 fn three_leaders(fault: LeaderFault) -> LeaderPlan {
     LeaderPlan {
         fault,
