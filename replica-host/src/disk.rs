@@ -137,6 +137,12 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Advises that these bytes need not stay in memory.
     #[doc(hidden)]
     fn release(&self, _bytes: Range<u64>) {}
+
+    /// The device and inode, which tell a file from its copy. `None` if they are not known.
+    #[doc(hidden)]
+    fn identity(&self) -> Option<(u64, u64)> {
+        None
+    }
 }
 
 /// Rewrites and syncs the readable tail of a file, at least its last [`REWRITTEN_BYTES`], whatever became of earlier
@@ -187,6 +193,15 @@ impl DiskError {
         const EIO: i32 = 5;
         matches!(self.source.kind(), io::ErrorKind::UnexpectedEof | io::ErrorKind::NotFound)
             || self.source.raw_os_error() == Some(EIO)
+    }
+
+    pub(crate) fn is_denial(&self) -> bool {
+        self.source.kind() == io::ErrorKind::PermissionDenied
+    }
+
+    /// Would the next start meet it too? Not a lack of descriptors, for example.
+    pub(crate) fn outlasts_a_restart(&self) -> bool {
+        self.is_loss() || self.is_denial()
     }
 }
 

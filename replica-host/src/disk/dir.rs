@@ -225,6 +225,10 @@ impl DiskFile for DirFile {
         // Only advice: the data is safe whether or not it is taken.
         let _ = posix_fadvise(&self.file, start, len, PosixFadviseAdvice::POSIX_FADV_DONTNEED);
     }
+
+    fn identity(&self) -> Option<(u64, u64)> {
+        call("examine", &self.path, || self.file.metadata()).ok().map(|metadata| (metadata.dev(), metadata.ino()))
+    }
 }
 
 /// The operation and the file for which this process has waited longest, among all its disks, and for how long.

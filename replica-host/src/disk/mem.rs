@@ -80,6 +80,14 @@ impl MemDisk {
         self.state().lacks_descriptors = true;
     }
 
+    /// Opens the file that has this name no more, as if it were another user's.
+    #[cfg(test)]
+    pub(crate) fn deny(&self, name: &str) {
+        let mut state = self.state();
+        let id = state.names[name];
+        state.denied.push(id);
+    }
+
     /// Ends the failures.
     pub fn heal(&self) {
         let mut state = self.state();
@@ -159,6 +167,9 @@ impl Disk for MemDisk {
         let state = self.state();
         state.open("open", name)?;
         let id = state.names.get(name).ok_or_else(|| fault("open", name, io::ErrorKind::NotFound))?;
+        if state.denied.contains(id) {
+            return Err(fault("open", name, io::ErrorKind::PermissionDenied));
+        }
         Ok(self.file(name, *id, &state))
     }
 
@@ -196,6 +207,7 @@ struct State {
     generation: u64,
     failure: Option<Failure>,
     lacks_descriptors: bool,
+    denied: Vec<u64>,
     syncs: u64,
 }
 
@@ -358,6 +370,10 @@ impl MemFile {
 }
 
 impl DiskFile for MemFile {
+    fn identity(&self) -> Option<(u64, u64)> {
+        Some((0, self.id))
+    }
+
     fn len(&self) -> Result<u64, DiskError> {
         self.with("examine", |state, file| Ok(state.files[&file.id].live.len() as u64))
     }

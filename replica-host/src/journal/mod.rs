@@ -209,6 +209,10 @@ impl Journal {
                 None => return Err(JournalError::BodyMissing { instance, digest }),
             }
         }
+        // A restoration that was cut off only takes space.
+        if disk.open(watch::COPY_NAME).is_ok() {
+            drop(disk.remove(watch::COPY_NAME));
+        }
         let replay = Replay::new(Arc::clone(&shared), &mut survey);
         let End { segment, offset, chain, saved } = survey.end;
         let synced = if options.durability == Durability::Full { offset } else { 0 };

@@ -105,7 +105,7 @@ impl JournalReader {
         let verified = verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error)));
         match &verified {
             Ok(_) => drop(self.shared.flaws().damaged.remove(&number)),
-            Err(JournalError::Disk(error)) if !error.is_loss() => {}
+            Err(JournalError::Disk(error)) if !error.outlasts_a_restart() => {}
             Err(error) => {
                 drop(self.shared.flaws().damaged.insert(number, Finding { what: error.to_string(), restorations }))
             }

@@ -84,9 +84,8 @@ impl Journal {
 
     /// Returns the flaw of the open segment if that stays open.
     fn watch_open_segment(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
-        let Some(flaw) = self.check_segment(&self.segment, self.committed).err().as_ref().and_then(loss) else {
-            return Ok(None);
-        };
+        let Err(cause) = self.check_segment(&self.segment, self.committed) else { return Ok(None) };
+        let Some(flaw) = loss(&cause) else { return Ok(None) };
         if let Some(copy) = self.try_to_restore(&Arc::clone(&self.segment), self.committed, now) {
             self.segment = copy;
             return Ok(None);
@@ -98,17 +97,20 @@ impl Journal {
         let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
         match self.disk.create(&segment::name(number)) {
             Ok(file) => self.guarded(|journal| journal.roll_into(file, number)).map(|()| None),
+            // A start fails there too, and the journal is whole once it is given back.
+            Err(_) if matches!(cause, JournalError::Disk(error) if error.is_denial()) => Ok(Some(flaw)),
             Err(error) => Ok(Some(format!(
                 "{flaw}. A start might not notice that ({error}), so move the journal's folder away before one"
             ))),
         }
     }
 
-    /// Is the name of the segment gone, or that of an empty file or an older copy? Any other file or folder is left alone.
+    /// Is the name of the segment gone, or that of an empty file, a stale copy or another user's file? Anything else is
+    /// left alone, and so is another folder.
     fn needs_copy(&self, segment: &Segment, len: u32) -> bool {
         let is_lost = match Segment::open(&*self.disk, segment.number, self.group) {
-            Ok(named) => named.stamp.mark == segment.stamp.mark && named.len().is_ok_and(|it| it < len),
-            Err(JournalError::Disk(error)) => error.source.kind() == ErrorKind::NotFound,
+            Ok(named) => named.stamp.mark == segment.stamp.mark && self.is_stale(&named, len).unwrap_or(false),
+            Err(JournalError::Disk(error)) => error.source.kind() == ErrorKind::NotFound || error.is_denial(),
             Err(_) => self.disk.open(&segment::name(segment.number)).and_then(|it| it.len()).is_ok_and(|it| it == 0),
         };
         let is_kept = segment.number >= self.shared.index().first();
@@ -129,7 +131,8 @@ impl Journal {
             return None;
         }
         self.watch.failed = None;
-        let copy = self.check_segment(segment, len).ok()?;
+        let named = Segment::open(&*self.disk, segment.number, self.group).ok();
+        let copy = named.filter(|it| it.stamp.mark == segment.stamp.mark && it.len().is_ok_and(|it| it == len))?;
         tracing::warn!(group = %self.group,
             "{name} was deleted or replaced while in use, and is restored: keep cleaners of logs out of the journal's folder");
         Some(Arc::new(copy))
@@ -154,13 +157,21 @@ impl Journal {
         self.disk.sync_names()
     }
 
-    /// Opens what has the segment's name now, if that is all of it.
-    fn check_segment(&self, segment: &Segment, len: u32) -> Result<Segment, JournalError> {
+    /// Would a start find all of the segment under its name?
+    fn check_segment(&self, segment: &Segment, len: u32) -> Result<(), JournalError> {
         let named = Segment::open(&*self.disk, segment.number, self.group)?;
-        if named.stamp.mark != segment.stamp.mark || named.len()? < len {
+        if named.stamp.mark != segment.stamp.mark || self.is_stale(&named, len)? {
             return Err(named.damaged(0, "it is cut short, or another file"));
         }
-        Ok(named)
+        Ok(())
+    }
+
+    /// Even a whole copy of the open segment is stale, because it would lack the next commit.
+    fn is_stale(&self, named: &Segment, len: u32) -> Result<bool, JournalError> {
+        let is_displaced = named.number == self.segment.number
+            && named.file.identity().zip(self.segment.file.identity()).is_some_and(|(named, open)| named != open)
+            && self.disk.is_in_place();
+        Ok(is_displaced || named.len()? < len)
     }
 
     fn check_names(&self) -> Result<(), JournalError> {
@@ -178,12 +189,12 @@ impl Journal {
 /// A disk that is only out of descriptors, for example, has lost nothing.
 fn loss(error: &JournalError) -> Option<String> {
     match error {
-        JournalError::Disk(error) if !error.is_loss() => None,
+        JournalError::Disk(error) if !error.outlasts_a_restart() => None,
         _ => Some(error.to_string()),
     }
 }
 
-const COPY_NAME: &str = "journal.copy.new";
+pub(super) const COPY_NAME: &str = "journal.copy.new";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -287,6 +298,53 @@ mod tests {
         assert_eq!(flaw(&mut journal), None);
         disk.crash();
         assert_eq!(open(&disk).1, [instance(1), instance(2)].concat());
+    }
+
+    #[test]
+    fn segments_that_a_rotation_has_replaced_with_files_of_another_user_are_restored() {
+        let (disk, mut journal) = two_segments();
+        for number in [0, 1] {
+            plant(&disk, number, &[]);
+            disk.deny(&segment::name(number));
+        }
+        assert_eq!(flaw(&mut journal), None);
+        disk.crash();
+        assert_eq!(open(&disk).1, [instance(1), instance(2)].concat());
+    }
+
+    #[test]
+    fn a_journal_that_was_given_to_another_user_is_reported_without_the_advice_to_move_it_away() {
+        let (disk, mut journal) = two_segments();
+        disk.deny(&segment::name(1));
+        disk.fail_after(0, ErrorKind::PermissionDenied);
+        assert_eq!(flaw(&mut journal).unwrap(), format!("cannot open {}: permission denied", segment::name(1)));
+    }
+
+    #[test]
+    fn what_is_committed_after_the_open_segment_was_replaced_by_an_equal_copy_is_kept() {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, copy) = (dir.path().join(segment::name(0)), dir.path().join("copy"));
+        let start = || {
+            let disk = Arc::new(DirDisk::open(dir.path()).unwrap());
+            Journal::open(disk, GROUP, JournalOptions::default(), InstanceId(0)).unwrap().0
+        };
+        let mut journal = start();
+        commit(&mut journal, &instance(1));
+        std::fs::copy(&path, &copy).unwrap();
+        std::fs::rename(&copy, &path).unwrap();
+        assert_eq!(flaw(&mut journal), None);
+        commit(&mut journal, &instance(2));
+        drop(journal);
+        assert_eq!(start().reader().read_decisions(InstanceId(1), usize::MAX, 9).unwrap().len(), 2);
+    }
+
+    #[test]
+    fn a_start_removes_a_copy_that_was_cut_off() {
+        let (disk, journal) = two_segments();
+        drop(journal);
+        disk.plant(COPY_NAME, b"half");
+        open(&disk);
+        assert_eq!(disk.content(COPY_NAME), None);
     }
 
     #[test]

@@ -89,7 +89,7 @@ impl DamageSeen {
     #[doc(hidden)]
     pub fn scrub(&self, checkpoints: &CheckpointStore, step: u32) -> Option<u64> {
         // A disk that is only out of descriptors, for example, has lost nothing.
-        let lost = |error: &DiskError| error.is_loss().then(|| error.to_string());
+        let lost = |error: &DiskError| error.outlasts_a_restart().then(|| error.to_string());
         let read = match step.checked_sub(CHECKPOINT_STEPS) {
             None => match checkpoints.verify(step as usize).unwrap_or(Ok(Ok(0))) {
                 Ok(read) => read.map_err(|DamagedFile { file, reason }| Some(format!("{file}: {reason}"))),
