@@ -34,7 +34,8 @@ impl<'a> Script<'a> {
             return Err(Failure::new("53400", "the script is too long"));
         }
         let script = Self { claimed: finish.digest.clone(), ..Self::unclaimed(&finish.script)? };
-        Ok(Self { is_kept: finish.commit && script.kinds().any(Kind::writes), ..script })
+        let is_kept = finish.commit && script.steps.iter().any(|(written, statement)| writes(written, statement));
+        Ok(Self { is_kept, ..script })
     }
 
     pub fn unclaimed(steps: &'a [messages::Step]) -> Result<Self, Failure> {
@@ -54,6 +55,9 @@ impl<'a> Script<'a> {
     /// Runs it, before all other work.
     pub async fn judge(&self, run: &mut Run, dialect: Dialect, precedence: &Precedence) -> Result<Verdict> {
         let steps: Vec<_> = self.steps.iter().map(|(written, statement)| step(written, statement, dialect)).collect();
+        if let Some(first) = self.steps.iter().position(|(written, statement)| writes(written, statement)) {
+            run.allow_writes_from(first as u64);
+        }
         let (mut transcript, mut whole, mut errors) = (Transcript::default(), Whole::default(), Vec::new());
         let on_piece = |at: usize, piece| {
             if whole.add(piece) {
@@ -74,6 +78,11 @@ impl<'a> Script<'a> {
             false => Verdict::Conflict,
         })
     }
+}
+
+/// Whether its words have the transaction kept at a COMMIT.
+pub fn writes(written: &messages::Step, statement: &Statement) -> bool {
+    written.mode() == Mode::Run && statement.kind.writes()
 }
 
 pub fn step(written: &messages::Step, statement: &Statement, dialect: Dialect) -> Step {

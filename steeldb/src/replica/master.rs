@@ -307,7 +307,8 @@ impl Shared {
     ) -> Result<messages::Answer, Failure> {
         let gone = |_| Failure::from(Report::retry("the transaction was too old, or in the way of another"));
         let dialect = if self.runs.seen.borrow().is_current { Dialect::WithoutHints } else { Dialect::Former };
-        let step = former::step(step, &former::rules::inspect(&step.sql)?, dialect);
+        let statement = former::rules::inspect(&step.sql)?;
+        let (writes, step) = (former::writes(step, &statement), former::step(step, &statement, dialect));
         let is_first = self.runs.begins(transaction, owner).map_err(gone)?;
         let (turn, kept) = self.runs.take(transaction, owner, Rank::Speculation).map_err(gone)?;
         let working = async {
@@ -315,6 +316,9 @@ impl Shared {
                 None if is_first => self.runs.begin(transaction, &turn, dialect, &Default::default()).await?,
                 kept => kept.ok_or(Status::Lost)?,
             };
+            if writes {
+                run.allow_writes_from(run.steps);
+            }
             run.queue(&step).await.map_err(|_| Status::Lost)?;
             let mut whole = former::Whole::default();
             while !whole.add(self.next_piece(&mut run).await.map_err(|_| Status::Lost)?) {}

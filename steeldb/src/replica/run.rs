@@ -24,6 +24,11 @@ use crate::wire::{self, Frame};
 
 const NOTICES_MAX: usize = 1000;
 
+/// Fails a step that has written. A proxy of release 23865a62 shows no hint, so the message has the remedy.
+const REFUSE_WRITES: &str = "; SELECT steeldb.refuse('this query writes, and a proxy of release 23865a62 commits that \
+    only after an INSERT, UPDATE or DELETE of the same transaction; send one first, or upgrade the proxy', '') \
+    FROM steeldb.finish() WHERE changes <> '0'";
+
 /// The database that a run meets, and the messages that it serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
@@ -62,6 +67,8 @@ pub struct Run {
     settings: BTreeMap<String, String>,
     /// How many steps it has run.
     pub steps: u64,
+    /// The number of the first step that may write, from 0.
+    first_write: u64,
 }
 
 /// A step that is queued, between queries of the replica's own.
@@ -115,7 +122,14 @@ impl Run {
             has_failed,
             settings: BTreeMap::new(),
             steps: 0,
+            first_write: if dialect == Dialect::WithoutHints { u64::MAX } else { 0 },
         }
+    }
+
+    /// Lets the steps from this number on write. A transaction of a proxy of release 23865a62 is kept only if the words
+    /// of a statement say that it writes. Whether one will follow is unknown, so a query that writes before it fails.
+    pub fn allow_writes_from(&mut self, step: u64) {
+        self.first_write = self.first_write.min(step);
     }
 
     /// The catalog of its snapshot, if it has that.
@@ -177,8 +191,11 @@ impl Run {
         unread.catalog = self.catalog.clone().unwrap_or_default();
         let statement = local_statement(step, &step.statement, kind, &unread.catalog);
         unread.is_rewritten = statement.sql != step.statement.sql;
-        let (before, after) =
+        let (before, mut after) =
             if unread.is_described { Default::default() } else { surroundings(step, kind, &unread.catalog) };
+        if self.steps <= self.first_write && !unread.is_described {
+            after.push_str(REFUSE_WRITES);
+        }
         if !step.prepare.is_empty() || *kind == Kind::Prepare {
             self.connection.queue_query("DEALLOCATE ALL");
             unread.queries += 1;

@@ -10,23 +10,69 @@ use crate::support::{Group, PROXY};
 
 /// Runs a transaction as a proxy of that release does, and gives the first value of its last answer.
 pub fn transact(group: &Group, script: &[&str]) -> String {
+    let (last, verdict) = attempt(group, script);
+    assert_eq!((last.failure, verdict), (None, Verdict::Done), "{script:?}");
+    last.rows.first().map(|row| String::from_utf8(row[6..].to_vec()).unwrap()).unwrap_or_default()
+}
+
+/// Gives the last answer, and the verdict of a replica that has checked it. After an error there, it rolls back.
+fn attempt(group: &Group, script: &[&str]) -> (Answer, Verdict) {
     tokio::runtime::Runtime::new().unwrap().block_on(async {
         let client = group.connect_directly().await;
         let order =
             async |action: Action| Outcome::decode(client.invoke(action.into_operation()).await.unwrap()).unwrap();
         let Outcome { transaction, master, .. } = order(Action::Begin(())).await;
         let (script, mut transcript, mut last) =
-            (script.iter().copied().map(Step::run).collect::<Vec<_>>(), Transcript::default(), None);
+            (script.iter().copied().map(Step::run).collect::<Vec<_>>(), Transcript::default(), Answer::default());
         for step in &script {
             let question = Question { transaction, step: Some(step.clone()), ..Question::default() };
-            let answer = Answer::decode(client.ask(master, question.encode_to_vec()).await.unwrap()).unwrap();
-            transcript.add(&answer, RowOrder::Any);
-            last = answer.rows.into_iter().next();
+            last = Answer::decode(client.ask(master, question.encode_to_vec()).await.unwrap()).unwrap();
+            transcript.add(&last, RowOrder::Any);
         }
-        let finish = Finish { transaction, script, digest: transcript.digest(), commit: true };
-        assert_eq!(order(Action::Finish(finish)).await.verdict(), Verdict::Done);
-        last.map(|row| String::from_utf8(row[6..].to_vec()).unwrap()).unwrap_or_default()
+        let finish = Finish { transaction, script, digest: transcript.digest(), commit: last.failure.is_none() };
+        let mut outcome = order(Action::Finish(finish)).await;
+        if outcome.verdict() == Verdict::Checked {
+            let question = Question { check: outcome.check, ..Question::default() }.encode_to_vec();
+            outcome = Outcome::decode(client.ask(2, question).await.unwrap()).unwrap();
+        }
+        (last, outcome.verdict())
     })
+}
+
+/// The others must confirm each refusal, or the proxy would replace the master.
+pub fn what_a_query_writes_is_committed_or_refused(group: &Group) {
+    let mut psql = group.connect();
+    psql.ok("BEGIN; CREATE TABLE w (k int); INSERT INTO w VALUES (1); CREATE SEQUENCE s; \
+         CREATE FUNCTION put() RETURNS int LANGUAGE sql AS 'INSERT INTO w VALUES (2) RETURNING k'; \
+         CREATE VIEW putting AS SELECT put(); \
+         CREATE FUNCTION run(sql text) RETURNS void LANGUAGE plpgsql AS 'BEGIN EXECUTE sql; END'; COMMIT");
+    let outcome = |script: &[&str]| {
+        let (last, verdict) = attempt(group, script);
+        (last.failure.map(|failure| failure.code).unwrap_or_default(), verdict)
+    };
+    let writing = [
+        "SELECT put()",
+        "TABLE putting",
+        "VALUES (nextval('s'))",
+        "SELECT setval('s', 7)",
+        "SELECT 1 INTO made",
+        "SELECT run('ALTER ROLE client SET work_mem = 100')",
+        "SELECT put(), run('RESET ALL')",
+        "WITH RECURSIVE r (n) AS (SELECT 1 UNION SELECT n FROM r) SEARCH DEPTH FIRST BY n SET key UPDATE w SET k = 0",
+    ];
+    let refused = ("0A000".to_owned(), Verdict::Done);
+    assert_eq!(writing.map(|sql| (sql, outcome(&[sql]))), writing.map(|sql| (sql, refused.clone())));
+    let failure = attempt(group, &["SELECT 1", "SELECT put()"]).0.failure.unwrap();
+    assert!(failure.message.contains("upgrade the proxy"), "{}", failure.message);
+
+    // Locks, and a write that a handler has undone, leave nothing to commit.
+    let undone = "SELECT run('DO $$ BEGIN PERFORM put(); RAISE no_data_found; EXCEPTION WHEN OTHERS THEN END $$')";
+    assert_eq!(transact(group, &["LOCK w", undone, "SELECT k FROM w FOR UPDATE"]), "1");
+    // A refused query leaves nothing in a transaction that goes on, and one that follows a write commits.
+    transact(group, &["SAVEPOINT a", "SELECT put()", "ROLLBACK TO a", "INSERT INTO w VALUES (3)"]);
+    assert_eq!(transact(group, &["DELETE FROM w WHERE false", "SELECT put()", "SELECT nextval('s')"]), "1");
+    transact(group, &["WITH added AS (INSERT INTO w VALUES (4) RETURNING k) SELECT k FROM added"]);
+    assert_eq!(psql.ok("SELECT array_agg(k ORDER BY k), nextval('s') > 1 FROM w"), "{1,2,3,4}|t");
 }
 
 pub fn a_spare_transaction_is_fresh_until_a_commit(group: &Group) {

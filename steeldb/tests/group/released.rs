@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::former::transact;
+use crate::former::{self, transact};
 use crate::support::{Group, STEELDB};
 
 /// The replicas were stopped by SIGTERM. The archive lacks PostgreSQL's folders, which a start makes anew.
@@ -22,6 +22,7 @@ fn replicas_go_on_from_the_folder_of_a_release() {
     group.connect().ok("INSERT INTO t VALUES (62); INSERT INTO u DEFAULT VALUES");
     let times = "SELECT count(DISTINCT at) FROM u WHERE at > '2020-01-01'";
     assert_eq!(transact(&group, &["INSERT INTO t VALUES (63)", times]), "2");
+    former::what_a_query_writes_is_committed_or_refused(&group);
     group.connect().ok("CREATE TABLE v ()");
     group.restart_all();
     assert_eq!(group.connect().ok(keys), "63|1|63");
