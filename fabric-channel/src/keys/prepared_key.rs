@@ -156,10 +156,12 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
 
 /// Points whose sum is that of the products of the base point and the key with their factors.
 fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
-    let mut summands = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
-    let entries = BASE_POINT.summands(of_base).chain(key.summands(of_key));
-    entries.for_each(|(point, is_negated)| summands.push(point.negated_if(is_negated)));
-    summands
+    let mut entries = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
+    BASE_POINT.summands(of_base).chain(key.summands(of_key)).for_each(|entry| entries.push(entry));
+    // The entries are read in a loop that does nothing else, so that many of their cache misses overlap.
+    let mut points: Vec<Point> = entries.iter().map(|(point, _)| **point).collect();
+    points.iter_mut().zip(entries).for_each(|(point, (_, is_negated))| *point = point.negated_if(is_negated));
+    points
 }
 
 /// Little-endian octets to little-endian limbs.
