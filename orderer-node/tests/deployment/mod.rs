@@ -5,6 +5,7 @@
 mod agreement;
 mod alerts_reference;
 mod containerfile;
+mod hardening;
 mod images;
 mod kubernetes;
 mod manifests;
