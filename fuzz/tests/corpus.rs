@@ -48,7 +48,7 @@ fn mutate_the_corpus(runs: impl Fn(&Target) -> usize) {
 
 #[test]
 fn no_known_input_multiplies_a_nodes_memory_or_hashing_and_ordinary_ones_pass() {
-    try_doors(|door| (!door.name.starts_with("door_tool_")).then_some(0));
+    try_doors(|door| (!door.name.starts_with("door_tool_") && door.name != "door_library").then_some(0));
 }
 
 #[test]

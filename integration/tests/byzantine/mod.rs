@@ -76,6 +76,7 @@ async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_name
 
 /// It takes every connection and never says a word on it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_silent_node_is_not_waited_for_and_is_named() {
     let (network, _byzantine) = with_byzantine_node(Manners::Silent).await;
     let load = begin(&network).await;
@@ -91,6 +92,7 @@ async fn a_silent_node_is_not_waited_for_and_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
     let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
     let load = begin(&network).await;

@@ -25,8 +25,8 @@ use super::chains::chain_after;
 /// Only the killed leader may be replaced, so the others may stall for 4 s. `campaign kill-leader` measures the gap.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
-    let plan =
-        LeaderPlan { rounds: 2, gap_max: PATIENCE, gap_median_max: PATIENCE, ..three_leaders(LeaderFault::Kill) };
+    let (load, plan) = (LoadPlan { rate_per_s: 8, ..LOAD }, three_leaders(LeaderFault::Kill));
+    let plan = LeaderPlan { rounds: 2, load, gap_max: PATIENCE, gap_median_max: PATIENCE, ..plan };
     print!("{}", with_decision_time(2_000, leader(&plan)).await.unwrap());
 }
 

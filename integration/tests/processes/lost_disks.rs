@@ -198,6 +198,7 @@ async fn more_than_f_lost_disks_stop_the_group_until_one_is_had_back() {
 
 /// Nobody sends anything: it makes the decisions come about that it needs.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_lost_its_disk_speaks_again_in_an_idle_network() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let load = Load::start(&network, &network.ids(), LOAD).unwrap();

@@ -62,6 +62,7 @@ async fn updates_go_through_it_and_it_judges_by_them_also_after_it_was_killed() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_was_killed() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let mut frontend = StandaloneFrontend::start(&network).unwrap();

@@ -150,6 +150,7 @@ async fn a_join_that_fails_leaves_the_blocks_that_were_here_before_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_with_new_tls_keys_and_another_port_takes_part_again_without_a_restart_of_the_others() {
     let mut orderers = Orderers::start_with_two_authorities().await;
     let genesis = orderers.genesis.clone();

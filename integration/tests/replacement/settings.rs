@@ -119,6 +119,7 @@ async fn the_expiry_of_certificates_is_logged_as_fabric_logs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_nobody_shares() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     // Its policy is weak, which the metric leaves out.

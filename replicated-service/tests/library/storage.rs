@@ -271,6 +271,7 @@ async fn fill_lost_disk(twist: Twist) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_checkpoint_that_the_others_are_slow_to_take() {
     fill_lost_disk(Twist::SlowSnapshots).await;
 }
@@ -286,6 +287,7 @@ async fn a_lost_disk_is_filled_for_a_later_membership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_a_byzantine_member_spoils_each_copy() {
     fill_lost_disk(Twist::FalseOffer).await;
 }

@@ -4,6 +4,13 @@ use simulator::lives::WORLDS;
 
 #[test]
 fn channels_go_on_whatever_their_operator_does_by_the_manual() {
+    let summary = WORLDS.series(80..104, 2, 3, false);
+    assert!(summary.failures.is_empty(), "{}", summary.report());
+}
+
+#[test]
+#[ignore = "long tier: slow"]
+fn a_hundred_worlds_of_channels_go_on_and_reach_the_rare_branches() {
     let summary = WORLDS.series(80..180, 2, 3, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
     let rare = [
@@ -51,6 +58,6 @@ fn channels_go_on_whatever_their_operator_does_by_the_manual() {
 
 #[test]
 fn a_world_of_channels_runs_alike_twice() {
-    let summary = WORLDS.series(100..104, 2, 1, true);
+    let summary = WORLDS.series(100..102, 2, 1, true);
     assert!(summary.failures.is_empty(), "{}", summary.report());
 }

@@ -22,8 +22,8 @@ use support::{Group, PROXY, PROXY_TO_ALL};
 
 /// One group serves all cases, because starting one takes most of the time.
 #[test]
-fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
-    let Some(mut group) = Group::start() else {
+fn replicas_keep_equal_tables_through_conflicts_and_refusals() {
+    let Some(group) = Group::start() else {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
     };
     statements_behave_as_on_one_database(&group);
@@ -46,6 +46,14 @@ fn replicas_keep_equal_tables_through_conflicts_lies_and_crashes() {
     former::a_transaction_that_keeps_nothing_stops_no_replica(&group);
     group.await_equal_tables();
     assert_eq!(group.master_changes(), 0);
+}
+
+#[test]
+fn replicas_keep_equal_tables_through_lies_and_crashes() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
+    };
+    statements_behave_as_on_one_database(&group);
 
     // A statement and effects that travel in parts.
     group.connect().ok(&format!("INSERT INTO notes (k, note) VALUES (100, '{}')", "x".repeat(5 << 20)));

@@ -103,6 +103,7 @@ async fn a_move_lets_no_node_wait_again_for_a_former_group_that_cannot_readmit_i
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn no_new_channel_founds_a_group_again_whose_journals_are_lost() {
     let mut orderers = Orderers::start(false).await;
     for id in 1..=4 {
@@ -180,6 +181,7 @@ async fn a_former_group_that_cannot_wake_is_shown_and_tried_again() {
 
 /// The first of the three leads a new group.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn two_of_three_consenters_order_until_the_third_has_restarted_with_its_new_key() {
     let mut orderers = Orderers::start_with_spare_keys().await;
     for id in 1..=4 {

@@ -17,6 +17,7 @@ use crate::orderers::{CHANNEL, Orderers};
 
 /// Found by reading: the group was born again, and three nodes of four certified another block 1.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_whose_folder_was_deleted_does_not_begin_its_channels_anew() {
     let mut orderers = Orderers::start(false).await;
     let genesis = orderers.genesis.clone();

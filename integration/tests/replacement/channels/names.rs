@@ -116,6 +116,7 @@ async fn a_frontend_of_the_old_chain_gets_nothing_into_the_new_one_and_a_new_fro
 
 /// The trial lasts longer than a client waits for any other answer.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_time() {
     let mut orderers = first_chain().await;
     orderers.keep_quiet_between_steps();

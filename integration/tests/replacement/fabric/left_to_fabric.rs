@@ -70,6 +70,7 @@ async fn a_recovery_does_not_pass_over_the_chains_of_an_export_on_which_fabric_h
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_restore_leaves_no_chain_to_a_takeover_that_nobody_has_asked_for() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -175,6 +175,7 @@ async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_aga
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
     let (mut orderers, height) = come_back_from_backups(None).await;
     assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
@@ -529,6 +530,7 @@ async fn a_channel_that_only_dead_members_had_is_not_missed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_is_ready_and_has_forgotten_a_group_holds_up_the_stop_of_the_next() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.turn_to(OTHER, orderers.genesis_of(OTHER));

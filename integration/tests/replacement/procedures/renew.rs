@@ -61,6 +61,7 @@ async fn all_nodes_take_new_certificates_and_tls_keys_without_a_restart_and_the_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn on_etcdraft_blocks_are_signed_with_the_new_certificates_and_what_would_stop_the_node_is_held_back() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);

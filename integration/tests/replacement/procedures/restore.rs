@@ -90,6 +90,7 @@ async fn groups_and_journals_from_a_snapshot_are_set_aside_and_the_ledger_stays(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn no_journal_is_set_aside_while_the_others_run_but_too_few_of_them_vote() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
@@ -119,6 +120,7 @@ async fn no_journal_is_set_aside_while_the_others_run_but_too_few_of_them_vote()
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_config_block_leads_a_backup_to_consenters_that_it_does_not_know() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;
@@ -188,6 +190,7 @@ async fn a_consenter_whose_join_block_does_not_name_it_is_not_restored_without_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_of_one_consenter_is_left_out_and_the_others_are_restored() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -102,6 +102,7 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_takes_that_along() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=4, LEVEL, "1");

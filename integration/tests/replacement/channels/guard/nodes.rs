@@ -71,6 +71,7 @@ async fn the_only_endpoint_of_a_channel_may_stop_only_if_that_may_pause() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn blocks_that_wait_for_a_node_with_a_revoked_certificate_are_certified_once_it_is_renewed() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| {
@@ -170,6 +171,7 @@ async fn a_consenter_gets_a_key_that_no_node_shows_only_if_the_others_satisfy_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_added_consenter_that_every_block_needs_is_refused_with_its_reason_until_it_passes_the_trial() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
