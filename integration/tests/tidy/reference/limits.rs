@@ -102,7 +102,9 @@ fn expression<'a>(text: &'a str, name: &str) -> Option<&'a str> {
         return rest.split([',', '}']).next();
     }
     let (constant, field) = (format!("const {name}: "), format!("{name}: "));
-    text.lines().find_map(|line| match line.split_once(&constant) {
+    // A search in every line of every file would take seconds without optimisation.
+    let from = text[..text.find(&field)?].rfind('\n').unwrap_or(0);
+    text[from..].lines().find_map(|line| match line.split_once(&constant) {
         Some((_, rest)) => rest.split_once(" = ")?.1.strip_suffix(';'),
         None => line.trim().strip_prefix(&field)?.strip_suffix(','),
     })
