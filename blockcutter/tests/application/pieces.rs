@@ -116,6 +116,7 @@ fn a_snapshot_of_level_3_with_a_wrong_byte_is_refused_or_is_another_state() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn at_level_5_a_busy_channel_remembers_until_its_group_has_ordered_a_million_more() {
     let mut running = opened(&Genesis::free().block());
     let other = channel("other");

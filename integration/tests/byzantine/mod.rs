@@ -45,6 +45,7 @@ async fn a_wrong_block_is_outvoted_and_its_sender_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_is_named() {
     let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Garbage)).await;
     let load = begin(&network).await;

@@ -31,6 +31,7 @@ use super::chains::chain_after;
 use super::own_tls::{FOR_ALL, OwnTls};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn clients_of_a_node_whose_certificate_has_ended_are_served_after_the_others_have_started_again() {
     const AGED: NodeId = 4;
     let keys = OwnTls::new();

@@ -126,6 +126,7 @@ async fn probes_and_metrics_tell_how_a_running_node_is() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_join_that_fails_leaves_the_blocks_that_were_here_before_it() {
     let mut orderers = Orderers::start(false).await;
     let genesis = orderers.genesis.clone();

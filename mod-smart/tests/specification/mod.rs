@@ -135,6 +135,7 @@ fn a_sync_needs_the_parts_of_a_quorum_and_no_more() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_last_delivery_that_is_proven_alone_forks_a_group_and_stops_it() {
     let old = |group| Group { without: OLD_RULES, instances: 2, promises: &[AGREEMENT], ..group };
     assert_eq!(steps_to_break(old(FOUR)), 8);

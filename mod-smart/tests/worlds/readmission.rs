@@ -53,6 +53,7 @@ fn a_wiped_replica_is_silent_until_it_is_safe_and_costs_one_regency_change() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_replica_wiped_at_any_moment_never_contradicts_what_it_signed_before() {
     for seed in 1..=150 {
         let limits = Limits { instances_open_max: 1 + seed / 2 % 3, ..limits() };

@@ -171,6 +171,7 @@ fn a_node_whose_log_has_lost_its_reader_stops_in_order() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_work() {
     let dir = tempfile::tempdir().unwrap();
     let fifo = dir.path().join("data/release.toml");
@@ -192,6 +193,7 @@ fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_wor
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_command_names_the_file_that_it_hangs_on() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::create_dir_all(dir.path().join("data/joined")).unwrap();

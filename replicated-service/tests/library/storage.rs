@@ -117,6 +117,7 @@ impl Storage for Appender {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_disk_that_is_behind_is_filled_from_the_others_and_never_from_a_byzantine_member() {
     let mut world = World::unstarted(4, |it| it.checkpoint_interval(8));
     let mut disks: Vec<Disk> = (0..=5).map(|_| Disk::default()).collect();
@@ -287,7 +288,6 @@ async fn a_lost_disk_is_filled_for_a_later_membership() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_a_byzantine_member_spoils_each_copy() {
     fill_lost_disk(Twist::FalseOffer).await;
 }

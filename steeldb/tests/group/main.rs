@@ -22,8 +22,8 @@ use support::{Group, PROXY, PROXY_TO_ALL};
 
 /// One group serves all cases, because starting one takes most of the time.
 #[test]
-fn replicas_keep_equal_tables_through_conflicts_and_refusals() {
-    let Some(group) = Group::start() else {
+fn replicas_keep_equal_tables_through_conflicts_refusals_and_a_change_of_members() {
+    let Some(mut group) = Group::start() else {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");
     };
     statements_behave_as_on_one_database(&group);
@@ -45,7 +45,7 @@ fn replicas_keep_equal_tables_through_conflicts_and_refusals() {
     former::an_error_that_a_statement_asks_for_stops_no_replica(&group);
     former::a_transaction_that_keeps_nothing_stops_no_replica(&group);
     group.await_equal_tables();
-    assert_eq!(group.master_changes(), 0);
+    the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(&mut group);
 }
 
 #[test]
@@ -100,16 +100,16 @@ fn replicas_keep_equal_tables_through_lies_and_crashes() {
     group
         .await_that("member 2 gets only what it lacks", || group.log(2).contains("caught up with the others' commits"));
     group.await_health();
-
-    the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(&mut group);
+    assert_eq!(group.master_changes(), 2);
 }
 
 fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Group) {
-    assert_eq!(group.master_changes(), 2, "member 3 is master");
+    assert_eq!(group.master_changes(), 0, "member 1 is master");
+    group.connect().ok("UPDATE accounts SET balance = 7 WHERE k = 1");
     let newcomer = group.start_newcomer(5);
     for (arguments, complaint) in [
         (["--remove", "9"], "no member 9"),
-        (["--remove", "3"], "tolerate no fault"),
+        (["--remove", "1"], "tolerate no fault"),
         (["--add", &format!("4{}", &newcomer[1..])], "has a member 4"),
         (["--add", "5,127.0.0.1:1"], "with commas"),
     ] {
@@ -118,7 +118,7 @@ fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Gro
     let (mut open, mut writer, mut written) = (group.connect(), group.connect(), 0);
     open.ok("BEGIN; DELETE FROM notes");
     let listed = std::thread::scope(|scope| {
-        let change = scope.spawn(|| group.command("members", &["--remove", "3", "--add", &newcomer]));
+        let change = scope.spawn(|| group.command("members", &["--remove", "1", "--add", &newcomer]));
         while !change.is_finished() {
             writer.ok("UPDATE accounts SET balance = balance + 1 WHERE k = 1");
             written += 1;
@@ -127,15 +127,15 @@ fn the_master_is_replaced_by_a_new_replica_while_a_proxy_goes_on(group: &mut Gro
         change.join().unwrap().unwrap()
     });
     assert!(listed.contains(&newcomer));
-    assert_eq!(group.command("members", &["--remove", "3", "--add", &newcomer]), Ok(listed), "a script may repeat it");
-    assert_eq!(group.members(), [1, 2, 4, 5]);
+    assert_eq!(group.command("members", &["--remove", "1", "--add", &newcomer]), Ok(listed), "a script may repeat it");
+    assert_eq!(group.members(), [2, 3, 4, 5]);
     assert_eq!(writer.ok("SELECT balance - 7 FROM accounts WHERE k = 1"), written.to_string());
     group.await_equal_tables();
     let changes = group.master_changes();
     assert!(["00000", "40001"].contains(&&open.code("SELECT 1")[..]));
     open.ok("ROLLBACK");
     assert_eq!(group.master_changes(), changes, "the next master is not blamed");
-    group.kill(3);
+    group.kill(1);
     writer.ok("UPDATE notes SET note = 'after the change'");
     group.await_equal_tables();
 }

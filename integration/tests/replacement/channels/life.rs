@@ -96,6 +96,7 @@ async fn miss_a_move(mut orderers: Orderers) {
 
 /// Found by reading: the wrong block stayed, and what the others gave did not fit behind it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_is_given_a_wrong_first_block_begins_again_with_another_source() {
     let mut orderers = Orderers::start(false).await;
     let genesis = orderers.genesis.clone();

@@ -61,6 +61,7 @@ async fn a_name_is_used_again_with_the_same_and_with_another_genesis_block_and_r
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_envelope_that_the_old_chain_has_ordered_is_new_to_the_next() {
     let mut orderers = first_chain().await;
     let (mut sent, genesis) = (orderers.order(1, 1).await, orderers.genesis.clone());
@@ -95,6 +96,7 @@ async fn a_chain_goes_on_as_long_as_one_member_holds_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_frontend_of_the_old_chain_gets_nothing_into_the_new_one_and_a_new_frontend_does() {
     let mut orderers = first_chain().await;
     let stale = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();

@@ -169,6 +169,7 @@ async fn a_copied_ledger_does_not_make_an_export_look_used() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

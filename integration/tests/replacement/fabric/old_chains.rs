@@ -22,6 +22,7 @@ use crate::admin::join;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_chain_whose_genesis_block_has_no_data_hash_comes_and_goes() {
     let orderers = Orderers::prepare_with_spare_keys(1).await;
     let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];

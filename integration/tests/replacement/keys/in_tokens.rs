@@ -78,6 +78,7 @@ async fn a_member_with_a_token_votes_again_after_a_lost_disk_and_after_a_failure
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_that_could_not_start_for_its_token_starts_when_the_token_is_back() {
     let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;

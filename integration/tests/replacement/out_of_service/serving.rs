@@ -59,6 +59,7 @@ async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_an
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_follower_says_that_it_is_on_another_chain_although_the_channel_has_one_endpoint() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

@@ -105,6 +105,7 @@ fn tentative_signatures_of_several_instances_satisfy_a_peer_too_early() {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn what_was_passed_over_in_one_regency_stays_decided_over_three() {
     let views = [view(4, Weights::Flat), three(), three_that_only_crash()];
     let names = ["n = 4", "n = 3, nobody lies", "n = 3, crashes only"];

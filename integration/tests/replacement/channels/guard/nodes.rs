@@ -120,6 +120,7 @@ async fn on_etcdraft_a_second_tls_key_is_changed_only_when_the_first_node_runs_w
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_names_it() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let mut model = Model::of(&orderers.keys, &orderers.genesis);
@@ -149,6 +150,7 @@ async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_n
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_consenter_gets_a_key_that_no_node_shows_only_if_the_others_satisfy_the_policy() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis_with(&[1, 2, 3, 4], |channel| demand(orderer_group(channel), 4, 4));

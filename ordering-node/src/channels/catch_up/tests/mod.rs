@@ -48,6 +48,7 @@ async fn a_fetch_without_sources_ends_when_another_group_has_brought_its_blocks(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_ledger_ten_thousand_blocks_behind_catches_up_from_two_honest_sources_and_a_byzantine_one_in_bounded_memory()
 {
     let world = World::new();
