@@ -72,8 +72,8 @@ pub(crate) struct Readmission {
     /// Whether it has ever been non-voting, so that others may still be.
     was_silent: bool,
     founding: Founding,
-    /// Whether it began to vote in this run, before anybody had shown it a decision.
-    is_founder: bool,
+    /// Whether it began to vote before anybody had shown it a decision.
+    pub(super) is_founder: bool,
 }
 
 /// A regency change that this replica asked for on behalf of a non-voting one.
@@ -233,7 +233,7 @@ impl Replica {
         self.readmission.silent.is_some()
     }
 
-    /// Whether this replica has founded its group in this run.
+    /// Whether this replica has founded its group. After a restart it knows that only while its journal goes back so far.
     #[doc(hidden)]
     #[must_use]
     pub const fn is_founder(&self) -> bool {

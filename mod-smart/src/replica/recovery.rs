@@ -52,6 +52,7 @@ pub struct Recovered {
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
     was_silent: bool,
+    is_founder: bool,
     answered: Vec<(ReplicaId, u64)>,
     /// Bodies of ended sessions that no decision has named so far.
     ended: BTreeMap<Digest, Sealed<Request>>,
@@ -124,6 +125,7 @@ impl Recovered {
             unmarked: None,
             silence: None,
             was_silent: false,
+            is_founder: false,
             answered: Vec::new(),
             ended: BTreeMap::new(),
             has_past,
@@ -213,7 +215,11 @@ impl Recovered {
                 self.replica.checkpoints.mark(instance);
             }
             Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
-            Record::Readmitted => self.silence = None,
+            Record::Readmitted => {
+                // A replica that is shown a decision has to wait for it, and for more.
+                let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 == 0);
+                self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
+            }
             Record::Answered(replica, nonce) => self.answered.push((replica, nonce)),
         }
         Ok(())
@@ -233,6 +239,7 @@ impl Recovered {
         replica.pending.begin();
         let past = (self.has_past, self.founding);
         replica.readmission = Readmission::recover((self.silence, self.was_silent), past, replica.me, &self.answered);
+        replica.readmission.is_founder = self.is_founder && self.silence.is_none();
         replica.checkpoints.begin_log(self.log.start(replica.delivered, replica.checkpoints.stable_instance()));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
         replica.recover_resignation();

@@ -307,6 +307,27 @@ fn two_founders_of_three_begin_without_the_newcomer_which_votes_when_it_comes() 
     }
 }
 
+/// The host acts on it a moment later, and a crash may come first.
+#[test]
+fn a_restart_makes_and_unmakes_no_founder() {
+    for (n, founders) in [(1, 1), (4, 4), (4, 3), (7, 7), (7, 5)] {
+        let mut world = World::empty(View::flat(GROUP, usize::from(n)).unwrap(), limits(), u64::from(n));
+        (0..founders).for_each(|node| world.start_silent(node));
+        world.run(15 * SECOND);
+        load(&mut world, 1..=4);
+        world.run(5 * SECOND);
+        (founders..n).for_each(|node| world.start_silent(node));
+        world.run(15 * SECOND);
+        check_all_delivered(&world, 4);
+        for node in 0..n {
+            assert_eq!(world.replica(node).is_founder(), node < founders, "{node} of {n}");
+            world.crash(node);
+            world.restart(node);
+            assert_eq!(world.replica(node).is_founder(), node < founders, "{node} of {n}, restarted");
+        }
+    }
+}
+
 #[test]
 fn a_founder_that_has_lost_its_disk_does_not_found_the_group_again_with_the_other_one() {
     let (mut world, founders) = (World::empty(View::flat(GROUP, 3).unwrap(), limits(), 1), Voters::from_bits(0b011));

@@ -64,7 +64,7 @@ impl ProtocolMetrics {
         InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
     }
 
-    /// Whether the replica has founded its group since its start.
+    /// Whether the replica knows that it has founded its group.
     #[doc(hidden)]
     #[must_use]
     pub fn is_founder(&self) -> bool {

@@ -13,7 +13,7 @@ use rcgen::{CertificateParams, DnType, DnValue, Issuer, KeyPair};
 
 use crate::admin::{get, join};
 use crate::clients::Clients;
-use crate::orderers::{Orderers, user_of};
+use crate::orderers::{CHANNEL, Orderers, user_of};
 use crate::upgrades::upgrading::follow;
 
 pub const LEVEL: &str = "ORDERER_BFT_ORDERING_LEVEL";
@@ -38,6 +38,15 @@ async fn a_new_network_has_the_highest_level_and_compact_files_with_nothing_set_
     orderers.check_chain(&sent).await;
     let (stored, ordered) = (bytes_in(&orderers.data(2)) - before, sent.concat().len() as u64);
     assert!(stored < ordered * 5 / 4, "{stored} bytes for {ordered}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_network_rises_although_it_is_restarted_right_after_the_join() {
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_again(1).await;
+    assert_eq!(join(orderers.admin(1), &orderers.bft_genesis_of(CHANNEL, &[1])).await.status, 201);
+    orderers.crash(1).await;
+    wait_for_line(&orderers, 1, "level 5").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
