@@ -17,7 +17,6 @@ use crate::orderers::Orderers;
 
 /// A limit on the size of files meets the same places as a full disk, and needs no rights.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
 async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it_catches_up_once_it_can() {
     let mut orderers = started().await;
     let mut sent = orderers.order(1, 20).await;
