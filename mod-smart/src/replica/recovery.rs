@@ -216,8 +216,9 @@ impl Recovered {
             }
             Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
             Record::Readmitted => {
-                // A replica that is shown a decision has to wait for it, and for more.
-                let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 == 0);
+                // The bound is at most two windows beyond what a quorum has delivered.
+                let margin = 2 * self.replica.limits.instances_open_max;
+                let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 <= margin);
                 self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
             }
             Record::Answered(replica, nonce) => self.answered.push((replica, nonce)),

@@ -310,8 +310,11 @@ fn two_founders_of_three_begin_without_the_newcomer_which_votes_when_it_comes() 
 /// The host acts on it a moment later, and a crash may come first.
 #[test]
 fn a_restart_makes_and_unmakes_no_founder() {
-    for (n, founders) in [(1, 1), (4, 4), (4, 3), (7, 7), (7, 5)] {
-        let mut world = World::empty(View::flat(GROUP, usize::from(n)).unwrap(), limits(), u64::from(n));
+    let byzantine = [(1, 1), (4, 4), (4, 3), (7, 7), (7, 5)].map(|(n, founders)| (View::flat(GROUP, n), founders));
+    for (view, founders) in byzantine.into_iter().chain([(View::crash_only(GROUP, 3), 3)]) {
+        let view = view.unwrap();
+        let n = view.n() as u16;
+        let mut world = World::empty(view, limits(), u64::from(n));
         (0..founders).for_each(|node| world.start_silent(node));
         world.run(15 * SECOND);
         load(&mut world, 1..=4);

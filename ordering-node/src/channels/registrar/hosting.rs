@@ -413,7 +413,8 @@ impl Hosting {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
         stored_settings::keep(&setup.dir, &ordering)?;
-        if ordering.moves() == 0 && !stored_settings::has_decided(&setup.dir, id)? {
+        let has_decided = stored_settings::has_decided(&setup.dir, id)?;
+        if ordering.moves() == 0 && !has_decided {
             self.note_first_start(id).await;
         }
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
@@ -466,7 +467,7 @@ impl Hosting {
         };
         let observer = frontend.as_ref().map(embedded::Prepared::observer).unwrap_or_default();
         let notes = self.store.notes();
-        let (founding, may_be_new) = (notes.founding(&view, founders), !notes.has_begun(id));
+        let (founding, may_be_new) = (notes.founding(&view, founders), !has_decided && !notes.has_begun(id));
         let (group, own_requests) =
             group::start_in_node(group, observer, founding, Arc::clone(&self.departures), spool.index.clone()).await?;
         traces.new_folders.clear();

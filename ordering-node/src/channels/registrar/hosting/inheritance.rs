@@ -138,8 +138,8 @@ impl Hosting {
         } else {
             let is_founder = hosted.may_be_new && hosted.group.replica.protocol.is_founder();
             let first = if is_founder { Level::HIGHEST } else { vouched };
-            // The journal of an earlier release may tell of a founding too.
-            let goes_along = self.consent().is_none() && first > known && self.has_inheritance(hosted.id());
+            let is_new_here = || is_founder || self.has_inheritance(hosted.id());
+            let goes_along = self.consent().is_none() && first > known && is_new_here();
             goes_along.then(|| first.min(self.level_elsewhere(hosted.id())))?
         };
         (level > known).then_some(level)
