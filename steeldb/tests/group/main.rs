@@ -20,7 +20,7 @@ mod support;
 
 use support::{Group, PROXY, PROXY_TO_ALL};
 
-/// One group serves all cases, because starting one takes most of the time.
+/// The cases share a group, because starting one takes longer than most of them.
 #[test]
 fn replicas_keep_equal_tables_through_conflicts_refusals_and_a_change_of_members() {
     let Some(mut group) = Group::start() else {
