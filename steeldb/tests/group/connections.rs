@@ -8,12 +8,11 @@ use nix::unistd::Pid;
 use replicated_service::LocalGroup;
 
 use crate::driver::Driver;
-use crate::support::{Group, STEELDB, await_that};
+use crate::support::{Group, STEELDB, await_that, work_folder};
 
 #[test]
 fn a_proxy_without_a_quorum_tells_its_clients_why_and_can_be_stopped() {
-    // TMPDIR may be too long for a socket.
-    let work = tempfile::tempdir_in("/tmp").unwrap();
+    let work = work_folder();
     let (folder, socket) = (work.path().join("group"), work.path().join(".s.PGSQL.5432"));
     let _ports = LocalGroup::create_with(&folder, 4, |membership| membership).unwrap();
     let mut command = Command::new(STEELDB);

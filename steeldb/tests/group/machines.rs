@@ -9,7 +9,7 @@ use nix::unistd::Pid;
 use replicated_service::Service as _;
 use steeldb::{Replica, Server};
 
-use crate::support::{Group, PROXY, PROXY_TO_ALL, STEELDB, await_that};
+use crate::support::{Group, PROXY, PROXY_TO_ALL, STEELDB, await_that, work_folder};
 
 #[test]
 #[ignore = "long tier: slow"]
@@ -166,15 +166,12 @@ fn a_proxy_is_not_ready_while_the_replicas_answer_and_cannot_order() {
 
 #[test]
 fn the_initdb_of_a_killed_replica_keeps_the_folder_locked_until_it_ends() {
-    // The place is chosen as for a whole group.
-    let work = tempfile::tempdir_in("/tmp").unwrap();
+    let work = work_folder();
     let [group, postgres, initdb] = ["group", "postgres", "initdb"].map(|name| work.path().join(name));
     fs::write(postgres, "").unwrap();
     fs::write(&initdb, "#!/bin/sh\n: >$PGDATA.runs\nwhile [ -e $PGDATA.runs ]; do /bin/sleep 0.1; done\n").unwrap();
     assert!(Command::new(STEELDB).arg("init").arg(&group).output().unwrap().status.success());
-    for path in [work.path(), initdb.as_path()] {
-        fs::set_permissions(path, Permissions::from_mode(0o755)).unwrap();
-    }
+    fs::set_permissions(&initdb, Permissions::from_mode(0o755)).unwrap();
     let mut replica =
         Command::new(STEELDB).arg("replica").arg(&group).arg("1").env("PATH", work.path()).spawn().unwrap();
     let (folder, sign) = (group.join("postgres-1"), group.join("postgres-1/data.runs"));

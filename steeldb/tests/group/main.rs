@@ -92,6 +92,7 @@ fn replicas_keep_equal_tables_through_lies_and_crashes() {
     assert!(group.http(1, "/metrics").unwrap().contains(" counter\nsteeldb_panics 0\n"));
     // Only a checkpoint that a quorum has signed truncates a journal, and busy members may leave out different ones.
     group.await_that("the journals no longer have that commit", || {
+        open.ok("UPDATE notes SET note = note WHERE k = 1");
         [1, 3, 4].into_iter().all(|member| group.stable_checkpoint(member) > Some(before + 50))
     });
     assert!(group.postgres(1).join("data.replaced-1").exists(), "tables that were set aside stay");

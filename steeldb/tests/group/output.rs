@@ -1,9 +1,8 @@
 //! Programs whose output has lost its reader, or has one that does not read, that get stray signals, or whose
 //! folder is moved.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::io::{self, PipeWriter};
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixStream;
 use std::path::Path;
 use std::process::{Child, Command};
@@ -11,10 +10,9 @@ use std::process::{Child, Command};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replicated_service::LocalGroup;
-use tempfile::TempDir;
 
 use crate::driver::Driver;
-use crate::support::{STEELDB, await_that, programs};
+use crate::support::{STEELDB, await_that, programs, work_folder};
 
 #[test]
 fn a_closed_output_changes_no_exit_code() {
@@ -77,13 +75,6 @@ fn postgresql_stops_with_its_replica_after_the_folder_was_moved() {
     fs::rename(&folder, &moved).unwrap();
     drop(replica);
     await_that("PostgreSQL stops when the replica is killed", || !lock.exists());
-}
-
-/// TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
-fn work_folder() -> TempDir {
-    let work = tempfile::tempdir_in("/tmp").unwrap();
-    fs::set_permissions(&work, Permissions::from_mode(0o755)).unwrap();
-    work
 }
 
 /// It is killed when this is dropped.

@@ -57,10 +57,7 @@ impl Group {
         // One case fills a proxy with connections, for which the usual 1,024 files are too few.
         let (files, files_max) = getrlimit(Resource::RLIMIT_NOFILE).unwrap();
         setrlimit(Resource::RLIMIT_NOFILE, files.max(4096).min(files_max), files_max).unwrap();
-        // TMPDIR may be too long for a socket, or closed to the user that runs PostgreSQL.
-        let work = tempfile::tempdir_in("/tmp").unwrap();
-        let mut group = Self { processes: BTreeMap::new(), programs, work, _ports: None };
-        fs::set_permissions(&group.work, fs::Permissions::from_mode(0o755)).unwrap();
+        let mut group = Self { processes: BTreeMap::new(), programs, work: work_folder(), _ports: None };
         fill(&group);
         group._ports = Some(claim_ports(&group.folder()));
         (1..=4).for_each(|member| group.start_replica(member));
@@ -305,6 +302,16 @@ impl Group {
     pub fn await_that(&self, what: &str, holds: impl FnMut() -> bool) {
         await_that(what, holds);
     }
+}
+
+/// A new folder that the user who runs PostgreSQL can enter, with a path that is short enough for a socket.
+pub fn work_folder() -> TempDir {
+    let is_open = |folder: &Path| fs::metadata(folder).is_ok_and(|it| it.mode() & 0o001 != 0);
+    let usual = std::env::temp_dir();
+    let suits = usual.is_absolute() && usual.as_os_str().len() <= 10 && usual.ancestors().all(is_open);
+    let work = tempfile::tempdir_in(if suits { &usual } else { Path::new("/tmp") }).unwrap();
+    fs::set_permissions(&work, fs::Permissions::from_mode(0o755)).unwrap();
+    work
 }
 
 /// The folder of PostgreSQL's programs, if they are of version 15 or later.
