@@ -14,7 +14,7 @@ jobs:
   long:
     name: ${{ matrix.part }}
     # The image's C library is older than that of 24.04.
-    runs-on: ${{ contains(fromJSON('["image", "arm64"]'), matrix.part) && 'ubuntu-22.04' || 'ubuntu-24.04' }}
+    runs-on: ${{ contains(fromJSON('["packages", "image", "arm64"]'), matrix.part) && 'ubuntu-22.04' || 'ubuntu-24.04' }}
     timeout-minutes: 360
     strategy:
       fail-fast: false
@@ -48,6 +48,10 @@ jobs:
           }
           download 3.1.5 ""
           download 2.5.16 _25
+
+      - name: Install the tools for packages
+        if: matrix.part == 'packages'
+        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring
 
       - name: Install the tools for images and for arm64
         if: contains(fromJSON('["image", "arm64"]'), matrix.part)
