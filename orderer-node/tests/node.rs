@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod deadline;
 mod deployment;
 mod http;
 mod operations;

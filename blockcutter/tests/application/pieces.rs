@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use blockcutter::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS};
 use blockcutter::{Command, Level, Ordering, SkipReason};
 use bytes::Bytes;
 use mod_smart::Manifest;
@@ -113,6 +113,21 @@ fn a_snapshot_of_level_3_with_a_wrong_byte_is_refused_or_is_another_state() {
         }
     }
     assert!(0 < others && others < pieces[0].len(), "{others} are accepted");
+}
+
+#[test]
+fn at_level_5_a_channel_remembers_more_than_a_full_memory_also_when_it_is_restored() {
+    let mut running = opened(&Genesis::free().block());
+    raise(&mut running, Level::GUARDED);
+    // Beyond the page that holds the first digest.
+    let count = FULL + PAGE_DIGESTS as u64 + 300;
+    send(&mut running, 0..count);
+    let mut restarted = restored(&running);
+    for ordering in [&mut running, &mut restarted] {
+        send(ordering, count..count + 1000);
+        assert_eq!(skips(&order_envelopes(ordering, vec![envelope(0)])), [SkipReason::Duplicate]);
+    }
+    assert_eq!(manifest(&restarted), manifest(&running));
 }
 
 #[test]

@@ -94,16 +94,23 @@ async fn ranges_of_blocks_come_one_after_another_on_one_stream() {
     let connection = served.endpoint().connect().await.unwrap();
     let mut client = DeliverClient::open(&connection, &served.factory, Seek::range(1, 3)).await.unwrap();
     for expected in &blocks[1..4] {
-        assert_eq!(client.next().await.unwrap().unwrap().encode_to_vec(), *expected);
+        assert_eq!(timeout(TIMEOUT, client.next()).await.unwrap().unwrap().unwrap().encode_to_vec(), *expected);
     }
-    assert_eq!(client.next().await.unwrap(), None);
+    assert_eq!(timeout(TIMEOUT, client.next()).await.unwrap().unwrap(), None);
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     client.seek(newest).await.unwrap();
-    let block = client.next().await.unwrap().unwrap();
+    let block = timeout(TIMEOUT, client.next()).await.unwrap().unwrap().unwrap();
     assert_eq!((block.header.as_ref().unwrap().number, block.entries().len()), (4, 0));
-    assert_eq!(client.next().await.unwrap(), None);
+    assert_eq!(timeout(TIMEOUT, client.next()).await.unwrap().unwrap(), None);
     client.seek(Seek::range(17, 18)).await.unwrap();
-    assert!(client.next().await.unwrap_err().to_string().ends_with("Deliver ended with status NOT_FOUND"));
+    assert!(
+        timeout(TIMEOUT, client.next())
+            .await
+            .unwrap()
+            .unwrap_err()
+            .to_string()
+            .ends_with("Deliver ended with status NOT_FOUND")
+    );
 }
 
 #[tokio::test]

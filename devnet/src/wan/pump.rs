@@ -115,6 +115,8 @@ mod tests {
     use super::super::matrix::OneWay;
     use super::*;
 
+    const DEADLINE: Duration = Duration::from_secs(60);
+
     const DELAY: Duration = Duration::from_millis(20);
 
     fn line(deviation: Duration, bytes_per_s: Option<f64>) -> Line {
@@ -137,8 +139,8 @@ mod tests {
             server.read_to_end(&mut all).await.unwrap();
             all
         };
-        let ((), carried, all) =
-            tokio::join!(sending, carry(near, far, (&line, &line), &alarm, Instant::now()), receiving);
+        let all = async { tokio::join!(sending, carry(near, far, (&line, &line), &alarm, Instant::now()), receiving) };
+        let ((), carried, all) = timeout(DEADLINE, all).await.unwrap();
         assert_eq!(carried, Ok(()));
         assert_eq!(all, (0..200).collect::<Vec<u8>>());
     }
@@ -151,7 +153,7 @@ mod tests {
         let mut taken = 0;
         let chunk = vec![1; 1 << 16];
         while taken < 4 << 20 {
-            timeout(Duration::from_secs(60), client.write_all(&chunk)).await.expect("the line has capacity").unwrap();
+            timeout(DEADLINE, client.write_all(&chunk)).await.expect("the line has capacity").unwrap();
             taken += chunk.len();
         }
         while timeout(Duration::from_millis(200), client.write_all(&chunk)).await.is_ok() {
@@ -159,6 +161,6 @@ mod tests {
             assert!(taken < 16 << 20, "more than the capacity of the line is held");
         }
         drop(server);
-        assert_eq!(carrying.await.unwrap(), Err(Broken));
+        assert_eq!(timeout(DEADLINE, carrying).await.unwrap().unwrap(), Err(Broken));
     }
 }

@@ -115,9 +115,12 @@ mod tests {
     use std::time::Duration;
 
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::time::timeout;
 
     use super::super::matrix::OneWay;
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     async fn relay(target: SocketAddr, delay: Duration, bytes_per_s: Option<f64>) -> Relay {
         let line = || Arc::new(Line::new(OneWay { mean: delay, ..OneWay::default() }, bytes_per_s, 1));
@@ -130,7 +133,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let relay = relay(listener.local_addr().unwrap(), delay, bytes_per_s).await;
         let client = TcpStream::connect(relay.address()).await.unwrap();
-        let (server, _) = listener.accept().await.unwrap();
+        let (server, _) = timeout(DEADLINE, listener.accept()).await.unwrap().unwrap();
         (relay, client, server)
     }
 
@@ -147,7 +150,7 @@ mod tests {
         for number in 0..60 {
             let since = Instant::now();
             client.write_u8(number).await.unwrap();
-            assert_eq!(client.read_u8().await.unwrap(), number);
+            assert_eq!(timeout(DEADLINE, client.read_u8()).await.unwrap().unwrap(), number);
             trips.push(since.elapsed());
         }
         trips.remove(0);
@@ -180,9 +183,9 @@ mod tests {
         let since = Instant::now();
         let mut client = TcpStream::connect(relay.address()).await.unwrap();
         client.write_u8(1).await.unwrap();
-        let (mut server, _) = listener.accept().await.unwrap();
+        let (mut server, _) = timeout(DEADLINE, listener.accept()).await.unwrap().unwrap();
         assert!(since.elapsed() >= delay);
-        server.read_u8().await.unwrap();
+        timeout(DEADLINE, server.read_u8()).await.unwrap().unwrap();
         assert!(since.elapsed() >= 3 * delay);
     }
 
@@ -194,9 +197,9 @@ mod tests {
             client.write_all(&vec![1; 200_000]).await.unwrap();
             client
         });
-        server.read_exact(&mut vec![0; 200_000]).await.unwrap();
+        timeout(DEADLINE, server.read_exact(&mut vec![0; 200_000])).await.unwrap().unwrap();
         assert!(since.elapsed() >= Duration::from_millis(200), "{:?}", since.elapsed());
-        drop(sending.await.unwrap());
+        drop(timeout(DEADLINE, sending).await.unwrap().unwrap());
     }
 
     #[tokio::test]
@@ -205,11 +208,11 @@ mod tests {
         client.write_all(b"question").await.unwrap();
         client.shutdown().await.unwrap();
         let mut question = Vec::new();
-        server.read_to_end(&mut question).await.unwrap();
+        timeout(DEADLINE, server.read_to_end(&mut question)).await.unwrap().unwrap();
         server.write_all(b"answer").await.unwrap();
         drop(server);
         let mut answer = Vec::new();
-        client.read_to_end(&mut answer).await.unwrap();
+        timeout(DEADLINE, client.read_to_end(&mut answer)).await.unwrap().unwrap();
         assert_eq!((&question[..], &answer[..]), (&b"question"[..], &b"answer"[..]));
     }
 
@@ -220,7 +223,7 @@ mod tests {
         let since = Instant::now();
         server.set_zero_linger().unwrap();
         drop(server);
-        assert_eq!(client.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert_eq!(timeout(DEADLINE, client.read_u8()).await.unwrap().unwrap_err().kind(), ErrorKind::ConnectionReset);
         assert!(since.elapsed() >= delay);
     }
 
@@ -233,7 +236,7 @@ mod tests {
         let relay = relay(gone.local_addr().unwrap(), delay, None).await;
         let since = Instant::now();
         let mut client = TcpStream::connect(relay.address()).await.unwrap();
-        assert_eq!(client.read_u8().await.unwrap_err().kind(), ErrorKind::ConnectionReset);
+        assert_eq!(timeout(DEADLINE, client.read_u8()).await.unwrap().unwrap_err().kind(), ErrorKind::ConnectionReset);
         assert!(since.elapsed() >= 2 * delay);
     }
 }

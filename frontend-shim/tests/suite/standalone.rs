@@ -27,6 +27,7 @@ use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust, client_config, server_config};
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
 use tonic::transport::Endpoint;
 
@@ -213,7 +214,7 @@ async fn deliver_1(
     let request = seek_1(reader, tls_cert_hash);
     let requests = futures::stream::iter([request]).chain(futures::stream::pending());
     let mut answers = client.deliver(requests).await.unwrap();
-    let answer = answers.next().await.unwrap().unwrap();
+    let answer = timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap();
     match deliver_response(answer).unwrap().r#type.unwrap() {
         Type::Block(block) => Ok(block),
         Type::Status(status) => Err(Status::try_from(status).unwrap()),
@@ -247,7 +248,7 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
         let request = node.next_request().await;
         node.answer(&request, Answer::Held).await;
     }
-    let answer = broadcast_response(answers.next().await.unwrap().unwrap()).unwrap();
+    let answer = broadcast_response(timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()).unwrap();
     assert_eq!(answer.status(), Status::Success);
 
     let entries = vec![canonical::canonicalize(envelope).unwrap()];
@@ -383,7 +384,7 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
         SigningIdentity::new("Org1MSP", certificate, Arc::new(SigningKey::from_pem(key_pem.as_bytes()).unwrap()));
     let requests = futures::stream::iter([seek(&peer, (0, u64::MAX), b"")]).chain(futures::stream::pending());
     let mut answers = proxy.deliver(requests).await.unwrap();
-    let answer = deliver_response(answers.next().await.unwrap().unwrap()).unwrap();
+    let answer = deliver_response(timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()).unwrap();
     assert!(matches!(answer.r#type, Some(Type::Block(_))), "{answer:?}");
     assert!(!world.unready("/readyz?all").await.unwrap_or_default().contains(fault));
     drop((answers, proxy));

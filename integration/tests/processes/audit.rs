@@ -27,6 +27,7 @@ use replica_host::tls::{self, ServerTrust};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 use super::chains::chain_after;
 
@@ -197,7 +198,7 @@ async fn osnadmin(
     if let Ok(mut stream) = tls::dial(address, tls::client_config(identity, b"http/1.1", trust).unwrap()).await {
         drop(stream.write_all(&[head.as_bytes(), &body[..]].concat()).await);
         drop(stream.flush().await);
-        drop(stream.read_to_end(&mut received).await);
+        drop(timeout(PATIENCE, stream.read_to_end(&mut received)).await.unwrap());
     }
     String::from_utf8_lossy(&received).into_owned()
 }

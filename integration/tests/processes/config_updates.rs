@@ -15,6 +15,7 @@ use integration::network::{CHANNEL, Network};
 use integration::ports::free_ports;
 use integration::site::{NodeId, PATIENCE, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
+use tokio::time::timeout;
 
 use super::chains::chain_with;
 
@@ -64,7 +65,11 @@ async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
     for id in network.ids() {
         let mut stream = reading(&network, id, &stranger, added.number).await;
         // Only a block shows that the node has judged the request before the removal.
-        assert_eq!(stream.next().await.unwrap().unwrap().header.unwrap().number, added.number, "node {id}");
+        assert_eq!(
+            timeout(PATIENCE, stream.next()).await.unwrap().unwrap().unwrap().header.unwrap().number,
+            added.number,
+            "node {id}"
+        );
         streams.push(stream);
     }
     // Two administrators are asked from now on, and the majority of two is two.
@@ -164,7 +169,7 @@ async fn a_node_that_starts_again_gives_nothing_to_an_organization_that_was_remo
         let Ok(connection) = network.endpoint(2)?.connect().await else { return Ok(false) };
         let opened = DeliverClient::open(&connection, &reader, Seek::from(0)).await;
         let Ok(mut stream) = opened else { return Ok(false) };
-        match stream.next().await {
+        match timeout(PATIENCE, stream.next()).await.unwrap() {
             Ok(block) => bail!("a block was given: {:?}", block.and_then(|block| block.header)),
             Err(ClientError::Status { status, .. }) => Ok(status == "FORBIDDEN"),
             Err(_) => Ok(false),

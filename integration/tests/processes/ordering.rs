@@ -16,6 +16,7 @@ use integration::network::Network;
 use integration::site::PATIENCE;
 use orderer_node::client::{DeliverClient, Seek};
 use prost::Message as _;
+use tokio::time::timeout;
 
 use super::chains::chain_with;
 
@@ -68,7 +69,7 @@ async fn a_block_has_a_time_between_sending_and_delivery_that_no_false_or_late_c
     while in_a_row < TIMED_BLOCKS {
         let sent = now();
         broadcast(&endpoint, [network.user().transaction_of_size(200)]).await.unwrap();
-        let block = stream.next().await.unwrap().unwrap();
+        let block = timeout(PATIENCE, stream.next()).await.unwrap().unwrap().unwrap();
         let span = sent..=now();
         let file = folder.path().join(format!("{height}.block"));
         std::fs::write(&file, block.encode_to_vec()).unwrap();

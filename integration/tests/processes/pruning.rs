@@ -13,9 +13,11 @@ use integration::client::{Load, LoadPlan, broadcast};
 use integration::folder;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 use integration::network::{CHANNEL, Filler, Network, output_of, verify_archive};
+use integration::site::PATIENCE;
 use integration::site::{NodeId, wait_until};
 use orderer_node::client::{ClientError, Content, DeliverClient, Position, Seek};
 use prost::Message as _;
+use tokio::time::timeout;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
@@ -219,7 +221,7 @@ async fn deliver(network: &Network, id: NodeId, seek: Seek) -> (Vec<Block>, Stri
     let connection = network.endpoint(id).unwrap().connect().await.unwrap();
     let (mut stream, mut blocks) = (DeliverClient::open(&connection, network.user(), seek).await.unwrap(), Vec::new());
     loop {
-        match stream.next().await {
+        match timeout(PATIENCE, stream.next()).await.unwrap() {
             Ok(Some(block)) => blocks.push(block),
             Ok(None) => return (blocks, "SUCCESS".to_owned()),
             Err(ClientError::Status { status, .. }) => return (blocks, status),

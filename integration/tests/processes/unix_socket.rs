@@ -10,6 +10,7 @@ use integration::verifier::VerifiedBlock;
 use serde_json::Value;
 
 use super::chains::chain_with;
+use crate::deadline::InTime as _;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_on_the_same_machine_needs_no_tcp_and_no_tls() {
@@ -60,5 +61,5 @@ async fn the_status_command_says_so_when_nobody_is_there() {
 }
 
 fn status(socket: &std::path::Path) -> Output {
-    Command::new(orderer_node().unwrap()).args(["status", "--json", "--socket"]).arg(socket).output().unwrap()
+    Command::new(orderer_node().unwrap()).args(["status", "--json", "--socket"]).arg(socket).output_in_time().unwrap()
 }

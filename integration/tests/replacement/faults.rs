@@ -4,6 +4,7 @@ mod damage;
 mod disaster;
 mod disks;
 mod gathering;
+mod hung_files;
 pub mod lies;
 pub mod misleading;
 pub mod operators;

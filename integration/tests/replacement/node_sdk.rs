@@ -17,6 +17,7 @@ use prost::Message as _;
 use serde_json::{Value, json};
 
 use crate::admin::join;
+use crate::deadline::InTime as _;
 use crate::fabric::release::Fabric;
 use crate::fabric::stage::Stage;
 use crate::orderers::{CHANNEL, Orderers};
@@ -49,7 +50,7 @@ async fn submits_and_receives(program: PathBuf, orderers: &Orderers) {
 
     let mut command = Command::new("node");
     command.arg(program).arg(settings(orderers).to_string());
-    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
+    let output = tokio::task::spawn_blocking(move || command.output_in_time()).await.unwrap().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let said = String::from_utf8(output.stdout).unwrap();
     let received: Vec<Value> = said.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -95,7 +96,7 @@ fn settings(orderers: &Orderers) -> Value {
 /// The client, if there is something to run it.
 fn program() -> Option<PathBuf> {
     let folder = binary::workspace().join("integration/tests/replacement/node_sdk");
-    let has_node = Command::new("node").arg("--version").output().is_ok_and(|output| output.status.success());
+    let has_node = Command::new("node").arg("--version").output_in_time().is_ok_and(|output| output.status.success());
     let is_installed = folder.join("node_modules/fabric-common").exists();
     if !has_node || !is_installed {
         say_skipped("Fabric's Node SDK: there is no Node, or `npm ci` has not been run (CONTRIBUTING.md)");

@@ -119,6 +119,22 @@ async fn the_expiry_of_certificates_is_logged_as_fabric_logs_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_lone_node_names_the_setting_that_keeps_it_from_sending_a_block() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.raft_genesis(&[1]);
+    orderers.set(1..=1, "ORDERER_GENERAL_MAXSENDMSGSIZE", "20000");
+    orderers.start_and_join(&[1]).await;
+    let remedy = "raise General.MaxSendMsgSize above that";
+    let warns = async || orderers.section(1, "warnings").await.to_string().contains(remedy);
+    assert!(!warns().await);
+
+    orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
+    let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns().await);
+    wait_until("it warns of the block", is_refused).await.unwrap();
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", remedy).await, 503);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_nobody_shares() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;

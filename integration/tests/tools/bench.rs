@@ -8,6 +8,8 @@ use integration::bench::{TargetsTable, Unit};
 use integration::binary;
 use integration::network::alone;
 
+use crate::deadline::InTime as _;
+
 #[test]
 #[ignore = "long tier: slow"]
 fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about() {
@@ -35,7 +37,7 @@ fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about(
         .arg(&file)
         .arg("--with")
         .arg(&file)
-        .output()
+        .output_in_time()
         .unwrap();
     let said = String::from_utf8_lossy(&compared.stderr);
     assert_eq!(compared.status.code(), Some(2), "{said}");
@@ -48,7 +50,7 @@ fn a_run_that_would_leave_no_figures_is_refused_before_it_begins() {
     let refusal = |row: &str, json: &Path| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
         command.env_remove("FABRIC_BIN").args(["targets", "--runs", "1", "--only", row, "--json"]).arg(json);
-        let output = command.output().unwrap();
+        let output = command.output_in_time().unwrap();
         assert_eq!((output.status.code(), &output.stdout[..]), (Some(2), &b""[..]), "{row}");
         String::from_utf8(output.stderr).unwrap()
     };
@@ -64,7 +66,7 @@ async fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
     command.args("library --only waiting-1024 --clients 2 --warmup 0 --seconds 6 --dir".split(' ')).arg(folder.path());
-    let measured = command.output().unwrap();
+    let measured = command.output_in_time().unwrap();
     let said = String::from_utf8_lossy(&measured.stdout).into_owned() + &String::from_utf8_lossy(&measured.stderr);
     assert!(measured.status.success() && said.contains("\nskipped: BFT-SMaRt"), "{said}");
     let row = said.lines().find(|line| line.starts_with("waiting-1024 ")).unwrap();
@@ -75,7 +77,7 @@ async fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
 
 fn bench(arguments: &[&str], folder: &Path, json: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
-    command.args(arguments).arg(folder).arg("--json").arg(json).output().unwrap()
+    command.args(arguments).arg(folder).arg("--json").arg(json).output_in_time().unwrap()
 }
 
 #[test]

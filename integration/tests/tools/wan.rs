@@ -5,7 +5,9 @@ use std::time::{Duration, Instant};
 use fabric_proto::common::Status;
 use integration::dev_network::DevNetwork;
 use integration::ports::free_ports;
+use integration::site::PATIENCE;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, Seek};
+use tokio::time::timeout;
 
 /// The third node and the frontend are at the far site.
 const MATRIX: &str = "site,near,middle,far\nnear,,10,20\nmiddle,10,,14\n";
@@ -46,7 +48,7 @@ async fn a_network_orders_over_emulated_distances() {
     for number in 1..=3 {
         let since = Instant::now();
         let answer = sender.submit(network.user().transaction(&[number; 40])).await.unwrap();
-        let block = blocks.next().await.unwrap().unwrap();
+        let block = timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().unwrap();
         assert_eq!(block.entries().len(), 1);
         assert!(since.elapsed() >= FAR, "{:?}", since.elapsed());
         assert_eq!(answer.answer().await.unwrap().status, Status::Success);
@@ -61,13 +63,13 @@ async fn question(network: &DevNetwork, address: &str, is_enough: fn(u32, Durati
     let authority = &network.file().nodes[0].tls_ca;
     let connection = Endpoint::tls(address, authority, None).unwrap().connect().await.unwrap();
     let mut blocks = DeliverClient::open(&connection, network.user(), Seek::range(0, 0)).await.unwrap();
-    blocks.next().await.unwrap();
+    timeout(PATIENCE, blocks.next()).await.unwrap().unwrap();
     let (began, mut answers, mut quickest) = (Instant::now(), 0, Duration::MAX);
     while !is_enough(answers, quickest) && began.elapsed() < Duration::from_secs(60) {
         let since = Instant::now();
-        while blocks.next().await.unwrap().is_some() {}
+        while timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().is_some() {}
         blocks.seek(Seek::range(0, 0)).await.unwrap();
-        assert!(blocks.next().await.unwrap().is_some());
+        assert!(timeout(PATIENCE, blocks.next()).await.unwrap().unwrap().is_some());
         quickest = quickest.min(since.elapsed());
         answers += 1;
     }

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use super::images::{Stage, stages, words};
 use super::{config, tree, understood};
+use crate::deadline::InTime as _;
 
 /// The recipe's stages by name.
 fn recipe() -> BTreeMap<String, Stage> {
@@ -124,7 +125,8 @@ fn the_two_images_offer_the_same_to_whoever_runs_them() {
         assert!(variant.all("ENTRYPOINT").is_empty());
         let command = words(variant.one("CMD"));
         assert!(variant.programs().contains(&command[0]), "{command:?}");
-        let taken = Command::new(env!("CARGO_BIN_EXE_orderer")).args(&command[1..]).arg("--help").output().unwrap();
+        let taken =
+            Command::new(env!("CARGO_BIN_EXE_orderer")).args(&command[1..]).arg("--help").output_in_time().unwrap();
         assert!(taken.status.success(), "{command:?}: {}", String::from_utf8_lossy(&taken.stderr));
         let folder = variant.environment().into_iter().find(|(name, _)| name == "FABRIC_CFG_PATH").unwrap().1;
         let file = format!("{folder}/orderer.yaml");
@@ -147,7 +149,7 @@ fn asked(variables: &[(&str, &str)]) -> String {
     std::fs::set_permissions(&curl, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &check]).env_clear().env("PATH", dir.path()).envs(variables.iter().copied());
-    let output = shell.output().unwrap();
+    let output = shell.output_in_time().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let told = String::from_utf8(output.stdout).unwrap();
     assert!(told.contains("--fail ") && told.contains("--insecure "), "{told}");

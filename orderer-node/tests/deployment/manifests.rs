@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use super::{Variables, config, tree, yaml};
+use crate::deadline::InTime as _;
 
 /// Everything that is applied for one organisation.
 #[derive(Debug)]
@@ -26,7 +27,7 @@ impl Manifests {
         let helm = |command: &[&str]| {
             let mut helm = std::process::Command::new("helm");
             helm.args(command).args(["configs/helm", "--values", "orderer-node/tests/deployment/chart-values.yaml"]);
-            let run = helm.current_dir(tree()).output();
+            let run = helm.current_dir(tree()).output_in_time();
             let run = run.inspect_err(|error| skips::missing(&format!("the chart needs helm: {error}"))).ok()?;
             let said = String::from_utf8(run.stdout).unwrap();
             assert!(run.status.success(), "{said}{}", String::from_utf8_lossy(&run.stderr));

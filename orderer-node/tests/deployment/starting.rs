@@ -16,6 +16,7 @@ use serde_json::Value;
 use super::images::stages;
 use super::manifests::{Manifests, list, text};
 use super::{Variables, config, tree};
+use crate::deadline::{InTime as _, Watchdog};
 use crate::http::authority::Authority;
 use crate::http::get;
 
@@ -107,6 +108,7 @@ struct Running {
     said: Vec<Value>,
     /// What else it says goes here: a program whose log cannot be written is not what is looked at.
     _log: BufReader<ChildStderr>,
+    _watchdog: Watchdog,
 }
 
 impl Running {
@@ -115,6 +117,7 @@ impl Running {
         let mut command = Command::new(env!("CARGO_BIN_EXE_orderer"));
         command.arg("start").current_dir(root).env_clear().envs(variables).stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
+        let watchdog = Watchdog::of(&process);
         let (mut log, mut said) = (BufReader::new(process.stderr.take().unwrap()), Vec::new());
         for line in log.by_ref().lines() {
             let line = line.unwrap();
@@ -122,7 +125,7 @@ impl Running {
             let serves = entry["msg"] == "Beginning to serve requests";
             said.push(entry);
             if serves {
-                return Self { process, said, _log: log };
+                return Self { process, said, _log: log, _watchdog: watchdog };
             }
         }
         panic!("it ended with {} after {said:#?}", process.wait().unwrap());
@@ -195,7 +198,7 @@ fn the_program_does_not_start_without_the_key() {
     secrets.insert(("msp", "key.pem"), Vec::new());
     lay_out(root.path(), &manifests, &secrets);
     let mut command = Command::new(env!("CARGO_BIN_EXE_orderer"));
-    let output = command.env_clear().envs(variables(root.path(), &manifests)).output().unwrap();
+    let output = command.env_clear().envs(variables(root.path(), &manifests)).output_in_time().unwrap();
     let told = String::from_utf8(output.stderr).unwrap();
     let last = told.lines().last().unwrap();
     let folder = list(&manifests.container()["volumeMounts"]).iter().find(|mount| mount["name"] == "msp").unwrap();

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use super::understood;
 use super::unit::Unit;
+use crate::deadline::InTime as _;
 
 #[test]
 fn it_calls_a_command_that_the_program_has() {
@@ -13,11 +14,11 @@ fn it_calls_a_command_that_the_program_has() {
     assert_eq!(words.next(), Some("/usr/local/bin/orderer"));
     let arguments: Vec<&str> = words.collect();
     let taken = |arguments: &[&str]| {
-        Command::new(env!("CARGO_BIN_EXE_orderer")).args(arguments).arg("--help").output().unwrap().status
+        Command::new(env!("CARGO_BIN_EXE_orderer")).args(arguments).arg("--help").output_in_time().unwrap().status
     };
     assert!(taken(&arguments).success(), "{arguments:?}");
     // Wrong arguments end it with a status after which it is not started again.
-    let wrong = Command::new(env!("CARGO_BIN_EXE_orderer")).arg("begin").output().unwrap().status;
+    let wrong = Command::new(env!("CARGO_BIN_EXE_orderer")).arg("begin").output_in_time().unwrap().status;
     assert_eq!(wrong.code().unwrap().to_string(), unit.of_service("RestartPreventExitStatus"));
 }
 

@@ -7,6 +7,7 @@ use orderer_node::operations::render;
 
 use super::exposition::Exposition;
 use super::node::well;
+use crate::deadline::InTime as _;
 
 fn config(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs").join(name);
@@ -98,7 +99,7 @@ fn under_prometheus_every_alert_fires_for_an_ill_node_and_not_for_a_well_one() {
     for (name, _) in alerts() {
         assert!(text.contains(&format!("alertname=\"{name}\"")), "alerts.yml has no test of {name}");
     }
-    match std::process::Command::new("promtool").args(["test", "rules"]).arg(tests).output() {
+    match std::process::Command::new("promtool").args(["test", "rules"]).arg(tests).output_in_time() {
         Ok(run) => assert!(run.status.success(), "{}", String::from_utf8_lossy(&[run.stdout, run.stderr].concat())),
         Err(error) => skips::missing(&format!("the tests of the alerts need promtool: {error}")),
     }

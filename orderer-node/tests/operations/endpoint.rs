@@ -7,11 +7,14 @@ use frontend_shim::process::status::TokenReport;
 use orderer_node::operations::http_server::HttpTls;
 use orderer_node::operations::{Observed, Operations, Snapshot};
 use tokio::sync::Notify;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::node::{operations, serve, well};
 use crate::http::authority::Authority;
 use crate::http::{ask, get};
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 #[tokio::test]
 async fn a_node_that_is_well_says_so_with_the_time() {
@@ -57,7 +60,7 @@ async fn a_report_that_hangs_holds_up_no_other_task() {
     impl Observed for Hanging {
         fn snapshot(&self) -> Snapshot {
             self.0.notify_one();
-            self.1.lock().unwrap().recv_timeout(Duration::from_secs(60)).expect("the test goes on meanwhile");
+            self.1.lock().unwrap().recv_timeout(DEADLINE).expect("the test goes on meanwhile");
             well()
         }
     }
@@ -68,7 +71,7 @@ async fn a_report_that_hangs_holds_up_no_other_task() {
     let serving = orderer_node::operations::serve("127.0.0.1:0", None, endpoint, CancellationToken::new());
     let address = serving.await.unwrap().address();
     let meanwhile = async {
-        hanging.0.notified().await;
+        timeout(DEADLINE, hanging.0.notified()).await.unwrap();
         assert_eq!(get("/version").send(address).await.status, 200);
         release.send(()).unwrap();
     };

@@ -1,15 +1,13 @@
 //! The `orderer` program from outside: its commands, what it says, how it ends.
 
-use std::fs::File;
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
-use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
-use nix::sys::stat::Mode;
-use nix::unistd::{Pid, mkfifo};
+use nix::unistd::Pid;
+
+use crate::deadline::{InTime as _, Watchdog};
 
 /// The program in a folder, with nothing in its environment but these variables.
 fn orderer(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Command {
@@ -25,7 +23,7 @@ fn told(output: &Output) -> (Option<i32>, String) {
 #[test]
 fn version_is_printed_in_the_shape_of_fabrics_programs() {
     let dir = tempfile::tempdir().unwrap();
-    let output = orderer(dir.path(), &["version"], &[]).output().unwrap();
+    let output = orderer(dir.path(), &["version"], &[]).output_in_time().unwrap();
     let text = String::from_utf8(output.stdout).unwrap();
     let version = env!("CARGO_PKG_VERSION");
     assert!(output.status.success());
@@ -38,38 +36,38 @@ fn what_keeps_it_from_starting_is_the_last_line() {
     let dir = tempfile::tempdir().unwrap();
     let named = dir.path().join("named");
     let cfg = ("FABRIC_CFG_PATH", named.to_str().unwrap());
-    let (code, text) = told(&orderer(dir.path(), &[], &[cfg]).output().unwrap());
+    let (code, text) = told(&orderer(dir.path(), &[], &[cfg]).output_in_time().unwrap());
     assert_eq!(code, Some(1));
     let looked = format!("orderer: no orderer.yaml: looked for {}", named.join("orderer.yaml").display());
     assert!(text.starts_with(&looked), "{text}");
 
     let file = dir.path().join("orderer.yaml");
     std::fs::write(&file, "General:\n  ListenPort: many\n").unwrap();
-    let (code, text) = told(&orderer(dir.path(), &["start"], &[]).output().unwrap());
+    let (code, text) = told(&orderer(dir.path(), &["start"], &[]).output_in_time().unwrap());
     let expected = format!("orderer: {}:2: General.ListenPort = \"many\" is not a port", file.display());
     assert_eq!((code, text.starts_with(&expected)), (Some(1), true), "{text}");
 
     std::fs::write(&file, "General: {TLS: {Enabled: true, Certificate: a, PrivateKey: b}}\n").unwrap();
-    let (code, text) = told(&orderer(dir.path(), &[], &[]).output().unwrap());
+    let (code, text) = told(&orderer(dir.path(), &[], &[]).output_in_time().unwrap());
     let last = text.lines().last().unwrap();
     let (file, msp) = (file.display(), dir.path().join("msp"));
     let expected = format!("orderer: {file}: General.LocalMSPDir is not set, and its default is {msp:?}, which cannot");
     assert_eq!((code, last.starts_with(&expected), last.matches("No such file").count()), (Some(1), true, 1), "{text}");
 
     let as_json = [("FABRIC_LOGGING_FORMAT", "json"), ("FABRIC_LOGGING_SPEC", "fatal")];
-    let (_, text) = told(&orderer(dir.path(), &[], &as_json).output().unwrap());
+    let (_, text) = told(&orderer(dir.path(), &[], &as_json).output_in_time().unwrap());
     let line: serde_json::Value = serde_json::from_str(text.lines().last().unwrap()).unwrap();
     assert_eq!((&line["level"], &line["msg"]), (&"error".into(), &last.into()));
 
-    assert_eq!(told(&orderer(dir.path(), &["stop"], &[]).output().unwrap()).0, Some(2));
+    assert_eq!(told(&orderer(dir.path(), &["stop"], &[]).output_in_time().unwrap()).0, Some(2));
 }
 
 /// A node that wants nothing but these settings, started without a terminal.
-fn start(dir: &Path) -> Child {
+fn start(dir: &Path) -> (Child, Watchdog) {
     start_on(dir, 0)
 }
 
-fn start_on(dir: &Path, port: u16) -> Child {
+fn start_on(dir: &Path, port: u16) -> (Child, Watchdog) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
     std::fs::write(dir.join("server.crt"), made.cert.pem()).unwrap();
     std::fs::write(dir.join("server.key"), made.signing_key.serialize_pem()).unwrap();
@@ -88,13 +86,19 @@ fn start_on(dir: &Path, port: u16) -> Child {
     ];
     let mut command = Command::new("setsid");
     command.arg(env!("CARGO_BIN_EXE_orderer")).current_dir(dir).env_clear().envs(variables);
-    command.stderr(Stdio::piped()).spawn().unwrap()
+    let node = command.stderr(Stdio::piped()).spawn().unwrap();
+    let watchdog = Watchdog::of(&node);
+    (node, watchdog)
+}
+
+fn told_at_its_end((node, _watchdog): (Child, Watchdog)) -> (Option<i32>, String) {
+    told(&node.wait_with_output().unwrap())
 }
 
 #[test]
 fn it_serves_from_file_and_environment_until_it_is_told_to_stop() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = start(dir.path());
+    let (mut node, _watchdog) = start(dir.path());
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     let mut seen = Vec::new();
     let began =
@@ -122,12 +126,12 @@ fn it_serves_from_file_and_environment_until_it_is_told_to_stop() {
 #[test]
 fn a_second_process_with_other_settings_leaves_the_record_of_the_journal_folder() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = start(dir.path());
+    let (mut node, _watchdog) = start(dir.path());
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("Beginning to serve requests")));
     let record = dir.path().join("data/journal-folder");
     std::fs::write(&record, "id\n/the/first/ones/volume").unwrap();
-    let (code, text) = told(&start(dir.path()).wait_with_output().unwrap());
+    let (code, text) = told_at_its_end(start(dir.path()));
     tell(&node, Signal::SIGTERM);
     node.wait().unwrap();
     assert!(code == Some(1) && text.contains("another process holds"), "{text}");
@@ -140,7 +144,7 @@ fn a_start_that_cannot_listen_leaves_the_record_of_the_journal_folder() {
     let (record, before) = (dir.path().join("data/journal-folder"), "id\n/a/volume/that/comes/late");
     std::fs::create_dir(dir.path().join("data")).unwrap();
     std::fs::write(&record, before).unwrap();
-    let (_, text) = told(&start_on(dir.path(), taken.local_addr().unwrap().port()).wait_with_output().unwrap());
+    let (_, text) = told_at_its_end(start_on(dir.path(), taken.local_addr().unwrap().port()));
     assert!(text.contains("cannot listen"), "{text}");
     assert_eq!(std::fs::read_to_string(record).unwrap(), before);
 }
@@ -148,7 +152,7 @@ fn a_start_that_cannot_listen_leaves_the_record_of_the_journal_folder() {
 #[test]
 fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = start(dir.path());
+    let (mut node, _watchdog) = start(dir.path());
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("verification: every envelope")), "it is about to open its first socket");
     tell(&node, Signal::SIGTERM);
@@ -162,55 +166,12 @@ fn a_node_that_is_told_to_stop_while_it_starts_stops_in_order() {
 #[test]
 fn a_node_whose_log_has_lost_its_reader_stops_in_order() {
     let dir = tempfile::tempdir().unwrap();
-    let mut node = start(dir.path());
+    let (mut node, _watchdog) = start(dir.path());
     let mut lines = BufReader::new(node.stderr.take().unwrap()).lines().map(Result::unwrap);
     assert!(lines.any(|line| line.contains("Beginning to serve requests")));
     drop(lines);
     tell(&node, Signal::SIGTERM);
     assert!(node.wait().unwrap().success());
-}
-
-#[test]
-#[ignore = "long tier: slow"]
-fn a_node_whose_start_hangs_stops_when_it_is_told_to_and_says_that_it_leaves_work() {
-    let dir = tempfile::tempdir().unwrap();
-    let fifo = dir.path().join("data/release.toml");
-    std::fs::create_dir(dir.path().join("data")).unwrap();
-    mkfifo(&fifo, Mode::S_IRWXU).unwrap();
-    let mut node = start(dir.path());
-    // It opens when the node opens the other end, and the node then waits for what is never written.
-    let writer = in_time(move || File::options().write(true).open(fifo).unwrap());
-    tell(&node, Signal::SIGTERM);
-    let log = node.stderr.take().unwrap();
-    let said = in_time(move || std::io::read_to_string(log).unwrap());
-    if said.is_err() {
-        node.kill().unwrap();
-    }
-    let status = node.wait().unwrap();
-    assert!(writer.is_ok() && status.success(), "{status}: {said:?}");
-    let said = said.unwrap();
-    assert!(said.contains("stopping signal=SIGTERM") && said.contains("the process ends without it"), "{said}");
-}
-
-#[test]
-#[ignore = "long tier: slow"]
-fn a_command_names_the_file_that_it_hangs_on() {
-    let dir = tempfile::tempdir().unwrap();
-    std::fs::create_dir_all(dir.path().join("data/joined")).unwrap();
-    // Opening it waits for a writer.
-    mkfifo(&dir.path().join("data/joined/lock"), Mode::S_IRWXU).unwrap();
-    let mut command = orderer(dir.path(), &["verify", "data"], &[]).stderr(Stdio::piped()).spawn().unwrap();
-    let log = BufReader::new(command.stderr.take().unwrap());
-    let said = in_time(move || log.lines().next().unwrap().unwrap());
-    command.kill().unwrap();
-    command.wait().unwrap();
-    assert!(said.as_ref().is_ok_and(|line| line.contains("so far to open data/joined/lock")), "{said:?}");
-}
-
-fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, RecvTimeoutError> {
-    let (sender, outcome) = mpsc::channel();
-    std::thread::spawn(move || drop(sender.send(work())));
-    outcome.recv_timeout(Duration::from_secs(60))
 }
 
 #[test]
@@ -230,7 +191,7 @@ fn a_consenter_with_two_addresses_gets_a_warning_in_both_forms_of_the_configurat
     std::fs::write(dir.path().join("pem"), "").unwrap();
     std::fs::create_dir(dir.path().join("keystore")).unwrap();
     for mut program in [of_toml, orderer(dir.path(), &[], &[])] {
-        let (_, text) = told(&program.output().unwrap());
+        let (_, text) = told(&program.output_in_time().unwrap());
         assert!(text.contains(r#""o2:7050" is repeated, so its address "127.0.0.1:1" is ignored"#), "{text}");
     }
 }
@@ -244,7 +205,7 @@ fn a_misspelt_level_in_the_toml_file_does_not_silence_the_log() {
         std::fs::write(dir.path().join("node.toml"), format!("log = '{spec}'\n{rest}")).unwrap();
         let mut program = Command::new(env!("CARGO_BIN_EXE_orderer-node"));
         program.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
-        let (_, text) = told(&program.output().unwrap());
+        let (_, text) = told(&program.output_in_time().unwrap());
         assert_eq!(text.contains("`log` may be misspelt"), is_doubtful, "{spec:?}: {text}");
     }
 }

@@ -11,6 +11,7 @@ use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
 use super::registrar::{FakeRegistrar, GENESIS, block, update_envelope};
+use crate::deadline::InTime as _;
 use crate::http::authority::Authority;
 
 /// `osnadmin` with the keys of an administrator.
@@ -25,7 +26,7 @@ impl Osnadmin {
         let mut process = Command::new(&self.program);
         process.args(["channel", command, "-o", &self.address]).args(arguments).current_dir(&self.folder);
         process.args(["--ca-file", "ca.pem", "--client-cert", "admin.pem", "--client-key", "admin.key"]);
-        let output = tokio::task::spawn_blocking(move || process.output().unwrap()).await.unwrap();
+        let output = tokio::task::spawn_blocking(move || process.output_in_time().unwrap()).await.unwrap();
         format!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr))
     }
 

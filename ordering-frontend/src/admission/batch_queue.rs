@@ -140,10 +140,14 @@ const BATCH_MAX: usize = 16;
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::time::Duration;
 
     use futures::future::join_all;
+    use tokio::time::timeout;
 
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     #[tokio::test]
     async fn every_item_is_processed_and_a_panic_loses_only_its_own_item() {
@@ -157,13 +161,13 @@ mod tests {
                 most.fetch_max(numbers.len(), Ordering::Relaxed);
                 numbers.into_iter().map(|number| if number == 500 { panic!("a bug") } else { number * 2 }).collect()
             };
-            results.push(queue.run(pool.acquire(1).await.unwrap(), number, work));
+            results.push(queue.run(timeout(DEADLINE, pool.acquire(1)).await.unwrap().unwrap(), number, work));
         }
         let expected = (0..1000).map(|number| (number != 500).then_some(number * 2));
-        assert_eq!(join_all(results).await, Vec::from_iter(expected));
+        assert_eq!(timeout(DEADLINE, join_all(results)).await.unwrap(), Vec::from_iter(expected));
         assert!(most.load(Ordering::Relaxed) <= BATCH_MAX);
         assert!(queue.lock().items.is_empty());
-        drop(pool.acquire(usize::MAX).await.unwrap());
+        drop(timeout(DEADLINE, pool.acquire(usize::MAX)).await.unwrap().unwrap());
     }
 
     #[test]

@@ -159,9 +159,14 @@ impl Router {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use bytes::Bytes;
+    use tokio::time::timeout;
 
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     struct Answering(Result<(), SubmitError>);
 
@@ -171,7 +176,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn each_channel_takes_its_own_route() {
         let (a, b) = (ChannelId::new("a").unwrap(), ChannelId::new("b").unwrap());
         let router = Router::new();
@@ -184,7 +189,7 @@ mod tests {
         assert_eq!(router.submit(&a, order()).await, Err(SubmitError::NotOpen));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn while_a_channel_moves_its_envelopes_wait_and_take_the_new_route() {
         let (a, router) = (ChannelId::new("a").unwrap(), Router::new());
         let order = || Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"e") };
@@ -196,10 +201,13 @@ mod tests {
         assert!(!moved.is_finished());
         router.add(a.clone(), Arc::new(Answering(Ok(()))));
         router.remove(&gone);
-        assert_eq!((moved.await.unwrap(), removed.await.unwrap()), (Ok(()), Err(SubmitError::NotOpen)));
+        assert_eq!(
+            (timeout(DEADLINE, moved).await.unwrap().unwrap(), timeout(DEADLINE, removed).await.unwrap().unwrap()),
+            (Ok(()), Err(SubmitError::NotOpen))
+        );
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_waits_for_a_moving_channel_is_bounded() {
         let (a, router) = (ChannelId::new("a").unwrap(), Router::new());
         router.hold(a.clone());
@@ -209,6 +217,6 @@ mod tests {
         let small = Order::Envelope { sequence: 0, envelope: Bytes::new() };
         assert_eq!(router.submit(&a, small).await, Err(SubmitError::Overloaded));
         router.remove(&a);
-        assert_eq!(waiting.await.unwrap(), Err(SubmitError::NotOpen));
+        assert_eq!(timeout(DEADLINE, waiting).await.unwrap().unwrap(), Err(SubmitError::NotOpen));
     }
 }

@@ -238,8 +238,11 @@ const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 mod tests {
     use blockcutter::command;
     use mod_smart::{FrontendId, InstanceId, ReplicaId};
+    use tokio::time::timeout;
 
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     const ENVELOPE: &[u8] = include_bytes!("../../../integration/tests/data/bft/endorser_tx_envelope.pb");
 
@@ -260,7 +263,7 @@ mod tests {
         ordering.configurations()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_names_a_later_configuration_waits_until_it_is_in_force() {
         let (in_force, validator) = BodyValidator::new(Verification::Full);
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
@@ -272,7 +275,7 @@ mod tests {
         });
         tokio::task::yield_now().await;
         in_force.set(configurations());
-        assert!(waiting.await.unwrap());
+        assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap());
         assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(command::decode(body(&channel)).unwrap()));
     }
 

@@ -249,6 +249,8 @@ mod tests {
     use super::*;
     use crate::channels::catch_up::tests::world::World;
 
+    const DEADLINE: Duration = Duration::from_secs(60);
+
     #[tokio::test]
     async fn a_key_occupies_few_threads_even_with_connections_that_have_ended_and_holds_up_no_other() {
         let world = World::new();
@@ -260,9 +262,10 @@ mod tests {
         };
         let reads: Vec<_> = (0..2 * READS_PER_KEY_MAX).map(begin_read).collect();
         assert_eq!(reads.iter().filter(|done| done.send(()).is_ok()).count(), READS_PER_KEY_MAX);
-        off_task(turns_of(&busy), || Ok(())).await.unwrap();
+        timeout(DEADLINE, off_task(turns_of(&busy), || Ok(()))).await.unwrap().unwrap();
 
-        let _all = turns_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32).await.unwrap();
-        off_task(turns_of(&other), || Ok(())).await.unwrap();
+        let _all =
+            timeout(DEADLINE, turns_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32)).await.unwrap().unwrap();
+        timeout(DEADLINE, off_task(turns_of(&other), || Ok(()))).await.unwrap().unwrap();
     }
 }

@@ -323,12 +323,15 @@ mod tests {
     use fabric_proto::common::IdentifierHeader;
     use futures::FutureExt as _;
     use replica_host::net::framing::FrameReader;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
     use crate::execution::signer::BlockSigner;
     use crate::keys::test_token::{failing_once, in_file};
     use crate::sessions::Caller;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
     /// signer.
@@ -345,7 +348,11 @@ mod tests {
     }
 
     async fn next_push(queue: &mut mpsc::Receiver<Bytes>) -> Push {
-        let frame = FrameReader::new(&queue.recv().await.unwrap()[..], 1 << 20).read_frame().await.unwrap().unwrap();
+        let frame = FrameReader::new(&timeout(DEADLINE, queue.recv()).await.unwrap().unwrap()[..], 1 << 20)
+            .read_frame()
+            .await
+            .unwrap()
+            .unwrap();
         let ToFrontend::Push(push) = ToFrontend::decode(frame).unwrap() else { panic!("a push") };
         push
     }

@@ -228,7 +228,7 @@ mod tests {
         FrameReader::new(bytes, FRAME_BYTES_MAX).read_frame().await.unwrap().unwrap()
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn every_frame_survives_its_bytes_and_is_consumed_whole() {
         let credential = Credential {
             frontend: FrontendId([1; 32]),
@@ -276,7 +276,7 @@ mod tests {
         assert_eq!(MeshFrame::decode(Frame { kind: 99, payload: Bytes::new() }), Err(MeshFrameError::Kind(99)));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_refusal_cannot_write_lines_of_its_own_into_our_log() {
         let refusal = MeshFrame::Refused(Refusal { version: 1, reason: "a\nERROR b\u{1b}[31m".to_owned() });
         let MeshFrame::Refused(read) = MeshFrame::decode(read_back(&refusal.encode()).await).unwrap() else { panic!() };

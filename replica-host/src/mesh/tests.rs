@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use mod_smart::{Keyring as _, Signer as _};
 use tokio::time::advance;
+use tokio::time::timeout;
 
 use self::world::{GROUP, World, pause, until};
 use super::frame::{MeshFrame, consensus};
@@ -20,6 +21,8 @@ use crate::keys::frontend::FrontendKey;
 use crate::net::framing::{FIRST_NOTICE, encode_frame};
 use crate::net::test_clock::HeldClock;
 use crate::test_keys::certificate;
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 fn numbered(number: u32, bytes: usize) -> Bytes {
     let mut message = vec![number as u8; bytes.max(4)];
@@ -528,14 +531,12 @@ async fn one_door_serves_the_meshes_of_several_groups() {
         node.mesh_acceptor.open(&mesh);
         others.push((mesh, events));
     }
-    while !others[0].0.counters()[0].connected {
-        pause().await;
-    }
+    until(|| others[0].0.counters()[0].connected).await;
     nodes[0].mesh.send(ReplicaId(1), b"here");
     others[0].0.send(ReplicaId(1), b"there");
     assert_eq!(&nodes[1].message().await.1[..], b"here");
     let there = loop {
-        if let MeshEvent::Frame { message, .. } = others[1].1.recv().await.unwrap() {
+        if let MeshEvent::Frame { message, .. } = timeout(DEADLINE, others[1].1.recv()).await.unwrap().unwrap() {
             break message;
         }
     };

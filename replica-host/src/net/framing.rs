@@ -271,9 +271,14 @@ pub const REASON_BYTES_MAX: usize = 1024;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use proptest::prelude::*;
+    use tokio::time::timeout;
 
     use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     async fn read_all(input: &[u8], frame_bytes_max: usize) -> (Vec<Frame>, Option<FrameError>) {
         let mut reader = FrameReader::new(input, frame_bytes_max);
@@ -287,7 +292,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn frames_of_any_size_arrive_in_order() {
         let sizes = [0, 1, 100, 40_000, 200_000, 3, 1 << 20, 0];
         let (near, far) = tokio::io::duplex(1000);
@@ -303,15 +308,15 @@ mod tests {
         });
         let mut reader = FrameReader::new(far, FRAME_BYTES_MAX);
         for (kind, size) in (1..).zip(sizes) {
-            let frame = reader.read_frame().await.unwrap().unwrap();
+            let frame = timeout(DEADLINE, reader.read_frame()).await.unwrap().unwrap().unwrap();
             assert_eq!((frame.kind, frame.payload.len()), (kind, size));
             assert!(frame.payload.iter().take(size / 2).all(|&byte| byte == kind));
         }
-        assert_eq!(reader.read_frame().await.unwrap(), None);
-        sending.await.unwrap();
+        assert_eq!(timeout(DEADLINE, reader.read_frame()).await.unwrap().unwrap(), None);
+        timeout(DEADLINE, sending).await.unwrap().unwrap();
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn no_payload_keeps_the_memory_of_another() {
         let sizes = [100, 1 << 20, 70_000, 20_000, 3 << 20, 100_000, 10];
         let sent = sizes.map(|size| encode_frame(1, &[&vec![7; size]])).concat();
@@ -324,7 +329,7 @@ mod tests {
         assert!(frames.iter().all(|frame| frame.payload.is_unique()));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn small_frames_leave_in_one_write() {
         let mut writer = FrameWriter::new(counting::Counting::default());
         for _ in 0..100 {
@@ -362,7 +367,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_announced_length_above_the_bound_is_refused_before_it_costs_memory() {
         let (frames, error) = read_all(&[0xff, 0xff, 0xff, 0xff, 1], FRAME_BYTES_MAX).await;
         assert!(frames.is_empty());
@@ -372,7 +377,7 @@ mod tests {
         assert!(reader.buffer.capacity() < 1 << 20);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_bound_grows_once_the_sender_is_known() {
         let frame = encode_frame(7, &[&[0; 100]]);
         let mut reader = FrameReader::new(&frame[..], 50);
@@ -381,7 +386,7 @@ mod tests {
         assert_eq!(reader.read_frame().await.unwrap().unwrap().payload.len(), 100);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_frame_that_is_cut_off_or_empty_is_an_error() {
         assert!(matches!(read_all(&[0, 0, 0, 0], 10).await.1, Some(FrameError::Empty)));
         assert!(matches!(read_all(&[0, 0, 0, 3, 1], 10).await.1, Some(FrameError::Io(_))));

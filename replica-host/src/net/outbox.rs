@@ -189,8 +189,14 @@ pub async fn drain<W: AsyncWrite + Unpin>(outbox: &Outbox, mut writer: FrameWrit
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
+    use tokio::time::timeout;
+
     use super::*;
     use crate::net::framing::{FRAME_BYTES_MAX, FrameReader, encode_frame};
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     fn frame(kind: u8, size: usize) -> Bytes {
         encode_frame(kind, &[&vec![0; size]])
@@ -215,7 +221,7 @@ mod tests {
         assert_eq!((outbox.bytes(), outbox.pop()), (0, None));
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_writer_drains_in_order_and_ends_when_closed() {
         let outbox = std::sync::Arc::new(Outbox::new(1 << 20, 1000));
         let (near, far) = tokio::io::duplex(64);
@@ -231,9 +237,9 @@ mod tests {
         assert_eq!(outbox.push(frame(0, 0)), Err(Full));
         let mut reader = FrameReader::new(far, FRAME_BYTES_MAX);
         for kind in 0..200 {
-            assert_eq!(reader.read_frame().await.unwrap().unwrap().kind, kind);
+            assert_eq!(timeout(DEADLINE, reader.read_frame()).await.unwrap().unwrap().unwrap().kind, kind);
         }
-        assert_eq!(reader.read_frame().await.unwrap(), None);
-        writing.await.unwrap().unwrap();
+        assert_eq!(timeout(DEADLINE, reader.read_frame()).await.unwrap().unwrap(), None);
+        timeout(DEADLINE, writing).await.unwrap().unwrap().unwrap();
     }
 }

@@ -296,10 +296,13 @@ mod tests {
 
     use mod_smart::certificate::{Vote, VoteKind};
     use mod_smart::{Digest, Epoch, GroupId, InstanceId};
+    use tokio::time::timeout;
 
     use super::*;
     use crate::disk::{Disk, DiskError, DiskFile, MemDisk};
     use crate::journal::JournalOptions;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     /// A disk that syncs only while its gate is open.
     #[derive(Clone, Debug, Default)]
@@ -431,7 +434,7 @@ mod tests {
         }
         drop(batches);
         assert_eq!(next(&mut durable).await, None);
-        thread.stopped().await.unwrap();
+        timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap();
         let figures = metrics.read();
         assert!(figures.syncs <= 3, "the first commit may have taken a part, the rest is one: {figures:?}");
         assert_eq!((figures.syncs, figures.commits), (disk.disk.syncs() - before, figures.syncs));
@@ -511,7 +514,7 @@ mod tests {
         batches.send(body(5)).await.unwrap();
         drop(batches);
         assert_eq!(next(&mut durable).await, Some(5), "and when nothing can come any more");
-        thread.stopped().await.unwrap();
+        timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap();
     }
 
     #[tokio::test]
@@ -525,7 +528,7 @@ mod tests {
         batches.send(batch(2)).await.unwrap();
         assert_eq!(next(&mut durable).await, None, "a batch was passed on that is not durable");
         assert!(batches.send(batch(3)).await.is_err(), "a batch was taken after the fault");
-        let fault = thread.stopped().await.unwrap_err();
+        let fault = timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap_err();
         let text = fault.to_string();
         assert!(
             text.starts_with("the journal could not be written, so this replica must stop: cannot sync journal-"),
@@ -547,7 +550,7 @@ mod tests {
             assert_eq!(next(&mut durable).await, Some(number));
         }
         assert_eq!(next(&mut durable).await, None);
-        thread.stopped().await.unwrap();
+        timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap();
         disk.crash();
         assert_eq!(journalled(&disk).len(), 100);
     }
@@ -560,7 +563,7 @@ mod tests {
         assert_eq!(next(&mut durable).await, Some(1));
         disk.remove("journal-000000.log").unwrap();
         drop(batches);
-        thread.stopped().await.unwrap();
+        timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap();
         assert_eq!(journalled(&disk), [vote(2), vote(2)]);
     }
 
@@ -581,7 +584,7 @@ mod tests {
         assert!(sent <= most, "more than both queues and a commit were taken: {sent}");
         assert_eq!(next(&mut durable).await, Some(0));
         drop(durable);
-        thread.stopped().await.unwrap();
+        timeout(DEADLINE, thread.stopped()).await.unwrap().unwrap();
         assert!(batches.send(batch(99)).await.is_err());
         assert_eq!((metrics.read().syncs, metrics.read().sync_last), (0, Duration::ZERO), "no durability, no sync");
     }

@@ -60,7 +60,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 mod tests {
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn each_decision_is_asked_for_once_and_only_by_a_replica_that_waits_in_a_group_that_has_begun() {
         let (sender, status) = watch::channel(ReplicaStatus::default());
         let mut progress = Progress::new(status);

@@ -344,12 +344,17 @@ pub fn status_of(replica: &Replica) -> ReplicaStatus {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use mod_smart::own_votes::{OwnVotes, Retreat};
     use mod_smart::{Client, Limits, Recipients, Record, RequestId, Sequence, SessionId, View};
+    use tokio::time::timeout;
 
     use super::*;
     use crate::keys::frontend::FrontendKey;
     use crate::replica::own_votes::LostVotesMarker;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     fn vote_guard(me: ReplicaId, view: View) -> VoteGuard<HostFault> {
         VoteGuard {
@@ -401,7 +406,10 @@ mod tests {
             Arc::default(),
         ));
 
-        let (_request, first) = (disk.recv().await.unwrap(), disk.recv().await.unwrap());
+        let (_request, first) = (
+            timeout(DEADLINE, disk.recv()).await.unwrap().unwrap(),
+            timeout(DEADLINE, disk.recv()).await.unwrap().unwrap(),
+        );
         assert!(first.records.contains(&Record::Stopped(Regency(1))) && sent.is_empty());
         assert!(first.then.iter().any(|action| matches!(action, Action::Send(_, Message::Propose(_)))));
         for action in first.then {
@@ -411,8 +419,10 @@ mod tests {
         }
         events.send(request(Sequence(2))).await.unwrap();
         drop(events);
-        task.await.unwrap();
-        assert!(matches!(sent.recv().await, Some(Message::Propose(propose)) if propose.instance == InstanceId(2)));
+        timeout(DEADLINE, task).await.unwrap().unwrap();
+        assert!(
+            matches!(timeout(DEADLINE, sent.recv()).await.unwrap(), Some(Message::Propose(propose)) if propose.instance == InstanceId(2))
+        );
     }
 
     /// Otherwise a replica under a flood of messages never notices that its leader has failed.
@@ -435,17 +445,17 @@ mod tests {
             no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard,
         };
-        run(
+        let running = run(
             (GroupId([0; 32]), MemberIds::default(), replica),
             (stuck_clock(), Distances::default()),
             Inbox { outside, own },
             outbox,
             status,
             Arc::default(),
-        )
-        .await;
+        );
+        timeout(DEADLINE, running).await.unwrap();
         let mut actions = Vec::new();
-        while let Some(batch) = done.recv().await {
+        while let Some(batch) = timeout(DEADLINE, done.recv()).await.unwrap() {
             actions.extend(batch.then);
         }
         let is_status = |action: &Action| matches!(action, Action::Send(Recipients::Others, Message::Status(_)));

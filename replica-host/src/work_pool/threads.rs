@@ -193,6 +193,8 @@ mod tests {
 
     use super::*;
 
+    const DEADLINE: Duration = Duration::from_secs(60);
+
     #[test]
     fn every_job_is_done_once_also_those_that_wait_when_the_threads_are_to_end() {
         let threads = WorkThreads::start("test", 2).unwrap();
@@ -202,7 +204,8 @@ mod tests {
             threads.spawn(move || done.send(number).unwrap());
         }
         drop((threads, done));
-        let mut all: Vec<i32> = results.iter().collect();
+        let mut all: Vec<i32> = std::iter::from_fn(|| results.recv_timeout(DEADLINE).ok()).collect();
+        assert_eq!(results.try_recv(), Err(std::sync::mpsc::TryRecvError::Disconnected));
         all.sort_unstable();
         assert_eq!(all, Vec::from_iter(0..1000));
     }
@@ -213,7 +216,7 @@ mod tests {
         let (done, results) = channel();
         threads.spawn(|| panic!("a job that must not end the process"));
         threads.spawn(move || done.send(7).unwrap());
-        assert_eq!(results.recv(), Ok(7));
+        assert_eq!(results.recv_timeout(DEADLINE), Ok(7));
     }
 
     #[test]
@@ -239,6 +242,6 @@ mod tests {
         // The first job ends when the second has begun.
         threads.spawn(move || answer.send(asked.recv().unwrap()).unwrap());
         threads.spawn(move || ask.send(7).unwrap());
-        assert_eq!(answered.recv(), Ok(7));
+        assert_eq!(answered.recv_timeout(DEADLINE), Ok(7));
     }
 }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::world::{until, until_truncated};
+use crate::world::{TIMEOUT, until, until_truncated};
 
 /// An operation `FIRST COUNT STEP` gives new values to so many keys, and is answered with the size of the state.
 #[derive(Default)]
@@ -174,7 +174,9 @@ async fn a_member_that_was_away_receives_a_fraction_of_the_state_also_across_a_c
     let group = Group::new(4).await;
     let (late, seen) = group.start_late().await;
     let bytes = group.write(0, 8192, 1).await;
+    let since = Instant::now();
     while seen.position.load(Ordering::Relaxed) == 0 {
+        assert!(since.elapsed() < TIMEOUT, "the member does not follow");
         group.pass_checkpoints(1, &[LATE], 0).await;
     }
     group.pass_checkpoints(2, &[LATE], 0).await;
@@ -239,7 +241,12 @@ async fn costs_of_a_large_state() {
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or("unknown").trim();
         println!("{what}: received {} bytes, peak memory {peak}", group.received.swap(0, Ordering::Relaxed));
         *group.behind_proxy.lock().unwrap() = None;
-        assert!(tokio::task::block_in_place(|| child.wait()).unwrap().success());
+        let since = Instant::now();
+        while child.try_wait().unwrap().is_none() {
+            assert!(since.elapsed() < TIMEOUT, "{what}: the member does not end");
+            tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(20)));
+        }
+        assert!(child.wait().unwrap().success());
     };
     let catch_up = async || {
         let newest = group.checkpoint(1, 0).0;

@@ -5,6 +5,7 @@ use std::io::{self, Cursor, Read};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
+use std::time::Instant;
 
 use replicated_service::testing::Trial;
 use replicated_service::{At, BadState, Bytes, Node, Service, State, Storage};
@@ -227,7 +228,9 @@ async fn fill_lost_disk(twist: Twist) {
     }
     let client = world.client().await;
     let decide_until = async |node: &Node, decisions: u64| {
+        let since = Instant::now();
         while node.status().decisions < decisions {
+            assert!(since.elapsed() < TIMEOUT, "the member does not follow");
             client.invoke(Vec::new()).await.unwrap();
         }
     };
@@ -304,7 +307,9 @@ async fn a_member_listens_while_the_replay_of_its_journal_waits_for_a_fill() {
     until("all are well", || world.nodes.values().all(|node| node.status().trouble().is_none())).await;
     // More decisions follow its checkpoint than may wait for a service.
     let decisions = (world.nodes[&4].status().decisions + 1).next_multiple_of(INTERVAL) + INTERVAL + 70;
+    let since = Instant::now();
     while world.nodes[&4].status().decisions < decisions {
+        assert!(since.elapsed() < TIMEOUT, "the member does not follow");
         client.invoke(Vec::new()).await.unwrap();
     }
     // One source is too few for a fill.

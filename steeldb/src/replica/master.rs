@@ -368,6 +368,8 @@ mod tests {
 
     use super::*;
 
+    const DEADLINE: Duration = Duration::from_secs(60);
+
     #[tokio::test]
     async fn a_master_gives_no_sign_of_life_while_its_postgresql_is_silent() {
         let is_silent = Arc::new(AtomicBool::new(true));
@@ -377,6 +379,6 @@ mod tests {
         let mut ping = std::pin::pin!(master.0.reply(Request::default(), &owner));
         assert!(ping.as_mut().now_or_never().is_none());
         is_silent.store(false, Ordering::Relaxed);
-        assert!(ping.await.is_ok_and(|reply| reply.status() == Status::Done));
+        assert!(matches!(timeout(DEADLINE, ping).await, Ok(Ok(reply)) if reply.status() == Status::Done));
     }
 }

@@ -21,6 +21,7 @@ fn a_proxy_without_a_quorum_tells_its_clients_why_and_can_be_stopped() {
     await_that("it listens", || UnixStream::connect(&socket).is_ok());
     let driver = Driver::connect(&socket, "");
     kill(Pid::from_raw(proxy.id() as i32), Signal::SIGTERM).unwrap();
+    await_that("it ends", || proxy.try_wait().unwrap().is_some());
     assert!(proxy.wait().unwrap().success() && !socket.exists());
     assert_eq!(driver.greeting, "57P03");
     assert!(driver.error.starts_with("SFATAL") && driver.error.contains("member 4 at"), "{}", driver.error);

@@ -1,9 +1,11 @@
 //! A connection that sends single messages of the extended protocol, in ways that `psql` does not.
 
 use std::collections::HashMap;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::os::unix::net::UnixStream;
 use std::path::Path;
+
+use crate::support::TIMEOUT;
 
 pub struct Driver {
     stream: UnixStream,
@@ -24,9 +26,9 @@ impl Driver {
             Self { stream, greeting: String::new(), key: Vec::new(), error: String::new(), last: HashMap::new() };
         let length = (settings.len() as u32 + 9).to_be_bytes();
         driver.stream.write_all(&[&length[..], b"\0\x03\0\0", settings.as_bytes(), b"\0"].concat()).unwrap();
-        driver.stream.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
+        driver.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
+        driver.stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         driver.greeting = driver.answers();
-        driver.stream.set_read_timeout(None).unwrap();
         driver
     }
 
@@ -44,7 +46,7 @@ impl Driver {
             self.cancel(socket);
             Some(self.answers()).filter(|answers| !answers.is_empty())
         });
-        self.stream.set_read_timeout(None).unwrap();
+        self.stream.set_read_timeout(Some(TIMEOUT)).unwrap();
         answers.unwrap_or_default()
     }
 
@@ -92,7 +94,13 @@ impl Driver {
 
     fn answers_until(&mut self, last: u8) -> String {
         let (mut answers, mut head) = (Vec::new(), [0; 5]);
-        while ![last, b'Z'].contains(&head[0]) && self.stream.read_exact(&mut head).is_ok() {
+        while ![last, b'Z'].contains(&head[0]) {
+            if let Err(error) = self.stream.read_exact(&mut head) {
+                // Silence must not pass for the end of the connection. Only a cancellation expects some.
+                let is_silent = error.kind() == ErrorKind::WouldBlock;
+                assert!(!is_silent || self.stream.read_timeout().unwrap() < Some(TIMEOUT), "no answer in time");
+                break;
+            }
             let [kind, length @ ..] = head;
             let mut body = vec![0; u32::from_be_bytes(length) as usize - 4];
             self.stream.read_exact(&mut body).unwrap();

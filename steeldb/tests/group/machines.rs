@@ -9,6 +9,7 @@ use nix::unistd::Pid;
 use replicated_service::Service as _;
 use steeldb::{Replica, Server};
 
+use crate::deadline::InTime as _;
 use crate::support::{Group, PROXY, PROXY_TO_ALL, STEELDB, await_that, work_folder};
 
 #[test]
@@ -170,7 +171,7 @@ fn the_initdb_of_a_killed_replica_keeps_the_folder_locked_until_it_ends() {
     let [group, postgres, initdb] = ["group", "postgres", "initdb"].map(|name| work.path().join(name));
     fs::write(postgres, "").unwrap();
     fs::write(&initdb, "#!/bin/sh\n: >$PGDATA.runs\nwhile [ -e $PGDATA.runs ]; do /bin/sleep 0.1; done\n").unwrap();
-    assert!(Command::new(STEELDB).arg("init").arg(&group).output().unwrap().status.success());
+    assert!(Command::new(STEELDB).arg("init").arg(&group).output_in_time().unwrap().status.success());
     fs::set_permissions(&initdb, Permissions::from_mode(0o755)).unwrap();
     let mut replica =
         Command::new(STEELDB).arg("replica").arg(&group).arg("1").env("PATH", work.path()).spawn().unwrap();

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use crate::deadline::InTime as _;
 use crate::former::{self, transact};
 use crate::support::{Group, STEELDB};
 
@@ -33,7 +34,7 @@ fn replicas_go_on_from_the_folder_of_a_release() {
 fn every_released_command_and_flag_stands() {
     for section in include_str!("../data/released/help.txt").split("== steeldb").skip(1) {
         let (command, released) = section.split_once('\n').unwrap();
-        let output = Command::new(STEELDB).args(command.split_whitespace()).arg("--help").output().unwrap();
+        let output = Command::new(STEELDB).args(command.split_whitespace()).arg("--help").output_in_time().unwrap();
         let today = String::from_utf8(output.stdout).unwrap();
         let today = flags(&today);
         assert!(today.contains(&"--help"), "steeldb{command} is gone");

@@ -16,12 +16,13 @@ use nix::unistd::Pid;
 use replicated_service::{Client, LocalGroup};
 use tempfile::TempDir;
 
+use crate::deadline::{InTime as _, Watchdog};
 use crate::driver::Driver;
 
 pub const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");
 
 /// Enough for a very busy machine.
-const TIMEOUT: Duration = Duration::from_secs(120);
+pub const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The proxies, by their numbers among the processes, which are their ports too.
 pub const PROXY: u32 = 5432;
@@ -81,9 +82,9 @@ impl Group {
         let (data, file) = (self.postgres(member).join("data"), self.work.path().join("input"));
         fs::write(&file, input).unwrap();
         let (owner, mut command) = (fs::metadata(&data).unwrap(), Command::new(self.programs.join(program)));
-        command.uid(owner.uid()).gid(owner.gid()).current_dir("/").stdin(File::open(file).unwrap());
-        let output =
-            command.args(arguments.iter().map(|it| it.replace("DATA", data.to_str().unwrap()))).output().unwrap();
+        command.uid(owner.uid()).gid(owner.gid()).current_dir("/");
+        command.args(arguments.iter().map(|it| it.replace("DATA", data.to_str().unwrap())));
+        let output = command.answer_in_time(File::open(file).unwrap().into()).unwrap();
         assert!(output.status.success(), "{output:?}");
     }
 
@@ -125,7 +126,7 @@ impl Group {
 
     /// Runs the program to its end, and gives its output or its complaint.
     pub fn command(&self, command: &str, arguments: &[&str]) -> Result<String, String> {
-        let output = Command::new(STEELDB).arg(command).arg(self.folder()).args(arguments).output().unwrap();
+        let output = Command::new(STEELDB).arg(command).arg(self.folder()).args(arguments).output_in_time().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
@@ -176,6 +177,7 @@ impl Group {
     pub fn end(&mut self, member: u32, signal: Signal) {
         let mut child = self.processes.remove(&member).unwrap();
         kill(Pid::from_raw(child.id() as i32), signal).unwrap();
+        let _watchdog = Watchdog::of(&child);
         child.wait().unwrap();
         self.await_that("PostgreSQL stops", || !self.postgres(member).join("data/postmaster.pid").exists());
     }
@@ -265,8 +267,11 @@ impl Group {
     pub fn tool(&self, program: &str, arguments: &[&str], input: &str) -> Result<String, String> {
         let file = self.work.path().join("input");
         fs::write(&file, input).unwrap();
-        let output =
-            self.client(program, self.work.path()).args(arguments).stdin(File::open(file).unwrap()).output().unwrap();
+        let output = self
+            .client(program, self.work.path())
+            .args(arguments)
+            .answer_in_time(File::open(file).unwrap().into())
+            .unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
@@ -274,13 +279,14 @@ impl Group {
     pub fn pgbench(&self, script: &str, arguments: &[&str]) {
         let file = self.work.path().join("script.sql");
         fs::write(&file, script).unwrap();
-        let output = self.client("pgbench", self.work.path()).arg("-nf").arg(file).args(arguments).output().unwrap();
+        let output =
+            self.client("pgbench", self.work.path()).arg("-nf").arg(file).args(arguments).output_in_time().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// Runs SQL in one member's PostgreSQL, as its operator could.
     pub fn behind_the_protocol(&self, member: u32, sql: &str) -> Option<String> {
-        let output = self.client("psql", &self.postgres(member)).args(["-XAtc", sql]).output().unwrap();
+        let output = self.client("psql", &self.postgres(member)).args(["-XAtc", sql]).output_in_time().unwrap();
         output.status.success().then(|| String::from_utf8(output.stdout).unwrap())
     }
 
@@ -318,7 +324,7 @@ pub fn work_folder() -> TempDir {
 pub fn programs() -> Option<PathBuf> {
     let programs =
         steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
-    let version = Command::new(programs.join("postgres")).arg("--version").output().ok()?.stdout;
+    let version = Command::new(programs.join("postgres")).arg("--version").output_in_time().ok()?.stdout;
     let version = String::from_utf8_lossy(&version);
     version
         .split(|it: char| !it.is_ascii_digit())
@@ -395,7 +401,7 @@ impl Psql {
     }
 
     pub fn receive(&mut self) -> (String, String, String) {
-        let mut rows = Vec::new();
+        let (mut rows, _watchdog) = (Vec::new(), Watchdog::of(&self.0));
         for line in BufReader::new(self.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap) {
             match line.strip_prefix('@') {
                 Some(end) => return (rows.join(" "), end[..5].to_owned(), end[5..].to_owned()),

@@ -19,9 +19,12 @@ use frontend_shim::api::client::AtomicBroadcastClient;
 use frontend_shim::channels::{Channel, Outage};
 use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message;
+use tokio::time::timeout;
 
 use crate::support::chain::{self, CHANNEL, grow, orderer, signed, writer};
 use crate::support::server::{self, Accepting, Reader, SILENCE, Said, Server, TIMEOUT, request_header, seek};
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 const FOREVER: &str = "18446744073709551615";
 
@@ -269,7 +272,7 @@ async fn an_expired_creator_is_refused_by_broadcast_unless_the_operator_takes_it
     let answer = async |server: &Server| {
         let envelopes = server::envelopes(vec![envelope.clone()]);
         let mut answers = server.tcp_client().await.broadcast(envelopes).await.unwrap();
-        let answer = answers.message().await.unwrap().unwrap();
+        let answer = timeout(DEADLINE, answers.message()).await.unwrap().unwrap().unwrap();
         let answer = frontend_shim::api::client::broadcast_response(answer).unwrap();
         (answer.status(), answer.info)
     };

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use fabric_channel::authoring::edit::{ConsenterEdit, ConsenterSelector, replace_consenter};
 use fabric_channel::{Bundle, ChannelConfig};
@@ -10,8 +11,11 @@ use replica_host::net::directory::{Contact, Directory};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_MESH, ClientAuth, Spki, server_config};
 use tokio::net::TcpListener;
+use tokio::time::timeout;
 
 use crate::support::network::Network;
+
+const DEADLINE: Duration = Duration::from_secs(60);
 
 /// Configurations that a test puts in force, and the directory that follows them.
 struct World {
@@ -152,7 +156,7 @@ async fn contacts_are_dialled_in_turn_until_one_shows_the_key_that_goes_with_it(
     let ours = &world.network.tls[0];
     let stream = world.directory.dial(SECOND, ours, ALPN_MESH).await.unwrap();
     assert_eq!(stream.get_ref().0.peer_addr().unwrap().port(), ports[1]);
-    assert_eq!(accepting.await.unwrap(), [false, true]);
+    assert_eq!(timeout(DEADLINE, accepting).await.unwrap().unwrap(), [false, true]);
 
     // Nobody listens any more.
     let failed = world.directory.dial(SECOND, ours, ALPN_MESH).await.unwrap_err().to_string();

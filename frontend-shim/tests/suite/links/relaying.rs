@@ -21,14 +21,16 @@ use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, Spki, peer_spki, server
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
+use tokio::time::timeout;
 
 use crate::support::clock::{with_clock_held, within_real_time};
-use crate::support::network::{FakeNode, Network, channel_id, eventually};
+use crate::support::network::{FakeNode, Network, TIMEOUT, channel_id, eventually};
 
 const FOUR: [u16; 4] = [7050, 7051, 7052, 7053];
 
 fn submit(frontend: &FrontendHandle, envelope: &'static [u8]) -> JoinHandle<Result<(), SubmitError>> {
-    tokio::spawn(frontend.submit(&channel_id(), order(Bytes::from_static(envelope))))
+    let submitting = timeout(2 * TIMEOUT, frontend.submit(&channel_id(), order(Bytes::from_static(envelope))));
+    tokio::spawn(async { submitting.await.expect("an answer in time") })
 }
 
 fn order(envelope: Bytes) -> Order {
@@ -119,7 +121,7 @@ async fn envelopes_that_wait_together_go_out_together_and_in_order() {
     assert!(received.iter().zip(0_u32..).all(|(envelope, i)| envelope[..] == i.to_be_bytes()));
     assert!(requests < 100, "{requests} requests");
     for submitted in waiting {
-        assert_eq!(submitted.await, Ok(()));
+        assert_eq!(timeout(TIMEOUT, submitted).await.unwrap(), Ok(()));
     }
 }
 
@@ -353,7 +355,8 @@ struct Listening {
 impl Listening {
     async fn accept(&self) -> (tokio_rustls::server::TlsStream<TcpStream>, Option<Spki>) {
         let config = server_config(&self.identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
-        let stream = tls::accept(self.listener.accept().await.unwrap().0, config).await.unwrap();
+        let stream =
+            tls::accept(timeout(TIMEOUT, self.listener.accept()).await.unwrap().unwrap().0, config).await.unwrap();
         let peer = peer_spki(stream.get_ref().1).unwrap();
         (stream, peer)
     }
@@ -428,7 +431,7 @@ async fn a_node_with_another_key_gets_no_session() {
     };
     let frontend = Frontend::start(setup).unwrap();
     let config = server_config(&network.tls[3], &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
-    assert!(tls::accept(listener.accept().await.unwrap().0, config).await.is_err());
+    assert!(tls::accept(timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap().0, config).await.is_err());
     assert_eq!(frontend.counters().nodes[0].sessions, 0);
 }
 

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use integration::client::serving::is_checked_at_every_step;
 use integration::material::ORDERERS;
+use integration::site::PATIENCE;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::admin::join;
 use crate::fabric::osnadmin::Osnadmin;
@@ -162,7 +164,7 @@ impl Scrape {
         let mut stream = TcpStream::connect(("127.0.0.1", orderers.operations(id))).await.unwrap();
         stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await.unwrap();
         let mut answer = String::new();
-        stream.read_to_string(&mut answer).await.unwrap();
+        timeout(PATIENCE, stream.read_to_string(&mut answer)).await.unwrap().unwrap();
         Self(answer.split_once("\r\n\r\n").unwrap().1.to_owned())
     }
 

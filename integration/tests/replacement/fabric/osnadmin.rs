@@ -8,6 +8,7 @@ use replica_host::tls::identity::load_certificates;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
+use crate::deadline::InTime as _;
 use crate::fabric::release::{Fabric, Release};
 use crate::orderers::{CHANNEL, Orderers};
 
@@ -32,7 +33,7 @@ impl<'a> Osnadmin<'a> {
             .arg("--ca-file")
             .arg(tls.join("ca.crt"));
         command.arg("--client-cert").arg(tls.join("server.crt")).arg("--client-key").arg(tls.join("server.key"));
-        let output = command.output().unwrap();
+        let output = command.output_in_time().unwrap();
         let said = String::from_utf8_lossy(&output.stdout).into_owned();
         assert!(output.status.success(), "{said}{}", String::from_utf8_lossy(&output.stderr));
         said

@@ -19,6 +19,7 @@ use nix::sys::signal::Signal;
 use prost::Message as _;
 
 use crate::admin::{delete, get, join};
+use crate::deadline::InTime as _;
 use crate::fabric::osnadmin::Osnadmin;
 use crate::fabric::release::Fabric;
 use crate::keys::reissue::{Kind, Maker};
@@ -291,7 +292,7 @@ fn shell(fabric: &Fabric, orderers: &Orderers, id: u16, command: &str) -> String
     let mut shell = Command::new("sh");
     shell.args(["-c", &command.replace("mychannel", CHANNEL)]).env("PATH", path);
     shell.env("admin", format!("-o {address} --ca-file {ca} --client-cert {certificate} --client-key {key}"));
-    let output = shell.output().unwrap();
+    let output = shell.output_in_time().unwrap();
     let said = String::from_utf8_lossy(&output.stdout).into_owned();
     assert!(output.status.success(), "{command}: {said}{}", String::from_utf8_lossy(&output.stderr));
     said

@@ -21,6 +21,7 @@ use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use prost::Message as _;
 
 use crate::admin::{get, join};
+use crate::deadline::InTime as _;
 use crate::faults::disks::metric;
 use crate::faults::operators::Recovery;
 use crate::orderers::{CHANNEL, Orderers};
@@ -394,7 +395,7 @@ async fn journal_is_damaged(orderers: &Orderers, id: u16) -> Option<bool> {
 /// What `orderer verify` prints under a node's configuration, by its exit code.
 fn verify(orderers: &Orderers, id: u16) -> Result<String, String> {
     let mut command = Command::new(binary::orderer().unwrap());
-    let output = command.arg("verify").env_clear().envs(orderers.environment(id)).output().unwrap();
+    let output = command.arg("verify").env_clear().envs(orderers.environment(id)).output_in_time().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     if output.status.success() { Ok(text) } else { Err(text) }
 }

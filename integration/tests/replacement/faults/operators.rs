@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use integration::binary::{programs, workspace};
 
+use crate::deadline::InTime as _;
 use crate::orderers::Orderers;
 
 /// One recovery, with the folder that its operators pass on.
@@ -50,7 +51,8 @@ impl Recovery {
     }
 
     fn attempt(&self, orderers: &Orderers, step: &str, id: u16, sources: &str) -> Result<String, String> {
-        let output = tokio::task::block_in_place(|| self.command(orderers, step, id, sources).output()).unwrap();
+        let output =
+            tokio::task::block_in_place(|| self.command(orderers, step, id, sources).output_in_time()).unwrap();
         let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
         if output.status.success() { Ok(said) } else { Err(said) }
     }

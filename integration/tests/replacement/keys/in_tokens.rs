@@ -17,6 +17,7 @@ use super::reissue::Kind::{Ed25519, P256, P384, Rsa};
 use super::reissue::Maker;
 use super::softhsm::{LABEL, PIN, SoftHsm, Usage};
 use crate::admin::{get, join};
+use crate::deadline::InTime as _;
 use crate::fabric::takeover::one_chain;
 use crate::orderers::Orderers;
 
@@ -161,7 +162,7 @@ async fn a_token_that_cannot_sign_ends_the_start_with_the_cause() {
         // systemd starts the node again after 1, and not after 2.
         let mut as_unit = Command::new(binary::orderer().unwrap());
         as_unit.env_clear().envs(orderers.environment(1)).env("BFT_ORDERER_PIN_STATUS", "2");
-        assert_eq!(as_unit.output().unwrap().status.code(), Some(if name.ends_with("PIN") { 2 } else { 1 }));
+        assert_eq!(as_unit.output_in_time().unwrap().status.code(), Some(if name.ends_with("PIN") { 2 } else { 1 }));
     }
 }
 

@@ -7,6 +7,8 @@ use std::process::Command;
 use integration::crypto_folder::CryptoFolder;
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 
+use crate::deadline::InTime as _;
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     P256,
@@ -60,7 +62,7 @@ impl Maker {
     }
 
     pub fn is_there(self) -> bool {
-        self == Self::Library || Command::new("openssl").arg("version").output().is_ok()
+        self == Self::Library || Command::new("openssl").arg("version").output_in_time().is_ok()
     }
 }
 
@@ -107,7 +109,7 @@ fn by_openssl(authority: &Pair, made: &Pair, name: &str, kind: Kind) {
 
 /// What a program prints; it must succeed.
 pub(super) fn run(command: &mut Command) -> String {
-    let output = command.output().unwrap();
+    let output = command.output_in_time().unwrap();
     assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

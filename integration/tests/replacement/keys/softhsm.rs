@@ -10,6 +10,7 @@ use sha2::{Digest as _, Sha256};
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
 
 use super::reissue::{Pair, run};
+use crate::deadline::InTime as _;
 use crate::orderers::Orderers;
 
 pub const LABEL: &str = "orderer";
@@ -39,7 +40,7 @@ impl SoftHsm {
     /// Without it, says that `what` is not tried.
     pub fn find(what: &str) -> Option<Self> {
         let has_tools =
-            ["softhsm2-util", "pkcs11-tool"].iter().all(|tool| Command::new(tool).arg("-h").output().is_ok());
+            ["softhsm2-util", "pkcs11-tool"].iter().all(|tool| Command::new(tool).arg("-h").output_in_time().is_ok());
         let library = LIBRARIES.into_iter().find(|library| has_tools && Path::new(library).exists());
         if library.is_none() {
             say_skipped(&format!("{what}: the packages softhsm2 and opensc are not installed"));

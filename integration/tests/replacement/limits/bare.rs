@@ -91,7 +91,7 @@ impl Bare {
         let mut head = [0; 9];
         timeout(PATIENCE, self.io.read_exact(&mut head)).await.expect("the server goes on").ok()?;
         let mut payload = vec![0; number(&head[..3]) as usize];
-        self.io.read_exact(&mut payload).await.ok()?;
+        timeout(PATIENCE, self.io.read_exact(&mut payload)).await.unwrap().ok()?;
         let stream = number(&head[5..]);
         match head[3] {
             HEADERS if payload.first() == Some(&STATUS_200) => self.answered += 1,

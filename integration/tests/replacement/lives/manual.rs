@@ -24,6 +24,7 @@ use tokio::time::timeout;
 use super::Life;
 use super::plan::Oddity;
 use crate::admin::{delete, get};
+use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 impl Life {
@@ -165,7 +166,7 @@ fn channel(words: &[&str]) {
 }
 
 fn shell(command: &str, variables: &BTreeMap<String, String>) -> String {
-    let output = Command::new("sh").args(["-uc", command]).envs(variables).output().unwrap();
+    let output = Command::new("sh").args(["-uc", command]).envs(variables).output_in_time().unwrap();
     assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).unwrap()
 }

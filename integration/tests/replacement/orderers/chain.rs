@@ -11,6 +11,7 @@ use integration::site::PATIENCE;
 use integration::verifier::{VerifiedBlock, Verifier};
 use orderer_node::client::{Content, DeliverClient, EnvelopeFactory, Position, Seek};
 use prost::Message as _;
+use tokio::time::timeout;
 
 use super::{Orderers, POLL};
 
@@ -77,7 +78,8 @@ impl Orderers {
     pub async fn blocks(&self, id: u16) -> Option<Vec<Vec<u8>>> {
         let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::Blocks };
         let connection = self.endpoint(id).connect().await.ok()?;
-        let newest = DeliverClient::open(&connection, &self.user, newest).await.ok()?.next().await.ok()??;
+        let asking = async { DeliverClient::open(&connection, &self.user, newest).await?.next().await };
+        let newest = timeout(PATIENCE, asking).await.expect("the node answers or closes").ok()??;
         blocks(&self.endpoint(id), &self.user, newest.header?.number + 1).await.ok()
     }
 }

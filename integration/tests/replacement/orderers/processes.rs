@@ -10,6 +10,7 @@ use integration::site::PATIENCE;
 use nix::sys::signal::Signal;
 
 use super::{Orderers, PLACES, POLL};
+use crate::deadline::InTime as _;
 use crate::faults::proxy::{FaultyProxy, Manner};
 
 impl Orderers {
@@ -31,7 +32,7 @@ impl Orderers {
     /// Runs a command of our `orderer` with the settings of a node. Gives what it has printed.
     pub fn command(&self, id: u16, arguments: &[&str]) -> Result<String, String> {
         let mut command = Command::new(binary::orderer().unwrap());
-        let output = command.args(arguments).env_clear().envs(self.environment(id)).output().unwrap();
+        let output = command.args(arguments).env_clear().envs(self.environment(id)).output_in_time().unwrap();
         let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
         if output.status.success() { Ok(said) } else { Err(said) }
     }

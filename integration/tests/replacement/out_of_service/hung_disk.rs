@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::serving::delay;
 use crate::admin::{delete, get, join, try_get};
+use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -99,7 +100,7 @@ async fn lone_node(variables: &[(&str, &str)]) -> Orderers {
 async fn refusal(orderers: &Orderers, arguments: &[&str]) -> String {
     let mut command = Command::new(integration::binary::orderer().unwrap());
     command.args(arguments).env_clear().envs(orderers.environment(1));
-    let running = spawn_blocking(move || command.output().unwrap());
+    let running = spawn_blocking(move || command.output_in_time().unwrap());
     let output = timeout(PATIENCE * 3, running).await.expect("the command hangs").unwrap();
     let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert!(!output.status.success(), "{said}");

@@ -6,8 +6,10 @@ use fabric_channel::config_tree::Group;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
+use integration::site::PATIENCE;
 use integration::site::wait_until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::time::timeout;
 
 use super::{UNAVAILABLE, end_of};
 use crate::admin::{delete, get, join};
@@ -127,7 +129,7 @@ async fn a_node_at_a_consenters_address_with_another_key_is_not_ready_and_a_plai
         let asked = tokio::time::timeout(Duration::from_secs(60), ingress.accept()).await;
         let (mut stream, _) = asked.expect("the address is asked").unwrap();
         stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
-        _ = stream.read_to_end(&mut Vec::new()).await;
+        _ = timeout(PATIENCE, stream.read_to_end(&mut Vec::new())).await.unwrap();
     }
     drop(ingress);
     orderers.start_and_join(&[1, 2]).await;

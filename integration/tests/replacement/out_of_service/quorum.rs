@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use integration::client::serving::is_checked_at_every_step;
+use integration::site::PATIENCE;
 use replica_host::tls::identity::load_certificates;
 use tokio::time::timeout;
 
@@ -35,12 +36,15 @@ async fn a_node_without_a_quorum_ends_strict_streams_and_refuses_envelopes_until
     orderers.assert_sends_away(2, "no quorum").await;
     let of_consenter = load_certificates(&orderers.keys.orderer(1).join("tls/server.crt")).unwrap();
     let mut consenter = orderers.read(2, &orderers.user.clone().bound_to(&of_consenter[0]), 0).await;
-    assert!(consenter.next().await.unwrap().is_some(), "a consenter that lacks blocks may be what the quorum needs");
+    assert!(
+        timeout(PATIENCE, consenter.next()).await.unwrap().unwrap().is_some(),
+        "a consenter that lacks blocks may be what the quorum needs"
+    );
 
     orderers.process(3).resume().unwrap();
     sent.extend(orderers.order(2, 5).await);
     orderers.check_chain_at(&[2, 3, 4], &sent).await;
-    assert_eq!(lenient.next().await.unwrap().unwrap().header.unwrap().number, height);
+    assert_eq!(timeout(PATIENCE, lenient.next()).await.unwrap().unwrap().unwrap().header.unwrap().number, height);
 }
 
 /// With one node gone, any other that stalls for the election timeout costs the quorum.

@@ -10,6 +10,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::process::Process;
+use integration::site::PATIENCE;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use integration::standalone::StandaloneFrontend;
@@ -18,6 +19,7 @@ use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use serde_json::Value;
+use tokio::time::timeout;
 
 use super::{UNAVAILABLE, end_of};
 use crate::admin::{delete, get, join};
@@ -232,7 +234,7 @@ async fn come_back_from_backups(first: Option<usize>) -> (Orderers, u64) {
     }
     let connection = orderers.endpoint(1).connect().await.unwrap();
     let mut peer = DeliverClient::open(&connection, &orderers.user, Seek::range(4, height - 1)).await.unwrap();
-    assert!(peer.next().await.unwrap().is_some(), "peers still get what there is");
+    assert!(timeout(PATIENCE, peer.next()).await.unwrap().unwrap().is_some(), "peers still get what there is");
     (orderers, height)
 }
 

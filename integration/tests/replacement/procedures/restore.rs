@@ -5,10 +5,12 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
 use integration::crypto_folder::PEER_MSP_ID;
+use integration::site::PATIENCE;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Seek};
+use tokio::time::timeout;
 
 use super::Running;
 use crate::admin::join;
@@ -250,7 +252,12 @@ async fn a_lone_consenter_that_has_begun_a_second_chain_warns_of_a_peer_that_is_
     // The warning would name one of the first two if it counted.
     let (of_client, of_one_block) = ((&orderers.user, Seek::from(900)), (&peer, Seek::range(800, 800)));
     for (reader, seek) in [of_client, of_one_block, (&peer, Seek::from(height))] {
-        assert!(DeliverClient::open(&connection, reader, seek).await.unwrap().next().await.is_err());
+        assert!(
+            timeout(PATIENCE, DeliverClient::open(&connection, reader, seek).await.unwrap().next())
+                .await
+                .unwrap()
+                .is_err()
+        );
     }
     let metric = format!("ordering_channel_peer_ahead{{channel=\"{CHANNEL}\"}} 1");
     orderers.wait_for_page(1, "/metrics", &metric).await;

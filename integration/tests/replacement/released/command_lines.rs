@@ -7,6 +7,7 @@ use clap::Parser as _;
 use integration::binary;
 
 use super::{assert_nothing_is_gone, sections, text};
+use crate::deadline::InTime as _;
 
 #[test]
 fn every_command_and_flag_stands() {
@@ -37,7 +38,8 @@ fn help(command: &str) -> String {
         "wan" => env!("CARGO_BIN_EXE_wan").into(),
         other => panic!("there is no program {other}"),
     };
-    String::from_utf8(Command::new(program).args(&words[1..]).env("NO_COLOR", "1").output().unwrap().stdout).unwrap()
+    String::from_utf8(Command::new(program).args(&words[1..]).env("NO_COLOR", "1").output_in_time().unwrap().stdout)
+        .unwrap()
 }
 
 /// What a help text lets one type, as `dev`, `--quick`, `--out <>`, `-o, --out <>` or `--payload <> real`.

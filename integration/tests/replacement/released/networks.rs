@@ -17,6 +17,7 @@ use serde_json::Value;
 use super::archive::{Archive, Network};
 use super::operations::shape;
 use super::{assert_nothing_is_gone, text};
+use crate::deadline::InTime as _;
 
 const PLAIN: Archive = Archive {
     folder: "",
@@ -88,7 +89,7 @@ async fn assert_status_stands(network: &Network) {
     let is_complete = async || {
         let mut command = Command::new(binary::orderer_node()?);
         command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
-        let today = shape("", &serde_json::from_slice(&command.output()?.stdout)?);
+        let today = shape("", &serde_json::from_slice(&command.output_in_time()?.stdout)?);
         let stands = |line: &&str| {
             let (path, kind) = line.rsplit_once(' ').unwrap();
             let kinds = match kind {

@@ -302,7 +302,7 @@ mod tests {
         read.collect().await
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn messages_come_out_as_they_went_in_however_the_body_is_cut() {
         let sizes = [0, 1, 90_000, 7, 100_000, 120_000, 30, 100_001, 0];
         let sent: Vec<Bytes> = (1..).zip(sizes).map(|(fill, size)| vec![fill; size].into()).collect();
@@ -314,7 +314,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn what_is_no_message_ends_the_stream() {
         let good = frame(b"good");
         let too_long = [&[0][..], &150_001_u32.to_be_bytes()].concat();

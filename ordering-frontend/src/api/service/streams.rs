@@ -71,7 +71,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn streams_that_are_cancelled_faster_than_they_end_do_not_pile_up() {
         let (mut streams, alive) = (Streams::default(), Arc::new(()));
         let (executor, mut polls) = (streams.executor(), 0..10);

@@ -250,9 +250,12 @@ const SEEN_KEPT: Duration = Duration::from_secs(60);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use futures::FutureExt as _;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
+
+    const DEADLINE: Duration = Duration::from_secs(60);
 
     struct Closed;
 
@@ -272,7 +275,7 @@ mod tests {
         let mut after = Box::pin(destinations.after(&id, GroupId([7; 32])));
         assert!(after.as_mut().now_or_never().is_none());
         joined.open.send_replace(true);
-        assert!(after.await.is_some());
+        assert!(timeout(DEADLINE, after).await.unwrap().is_some());
     }
 
     /// Never acknowledges, and counts the bytes that it is given.
@@ -295,7 +298,7 @@ mod tests {
         destinations.set(id.clone(), world.group.id(), Destination::new(Some(slow.clone()), joined));
         let envelope = Bytes::from(vec![0; SUBMITTED_BYTES_MAX / 64]);
         for former in 0..64 {
-            let submitter = destinations.after(&id, GroupId([former; 32])).await.unwrap();
+            let submitter = timeout(DEADLINE, destinations.after(&id, GroupId([former; 32]))).await.unwrap().unwrap();
             // The frontend keeps an envelope although nobody waits for it.
             drop(submitter.submit(&id, Order::Envelope { sequence: 0, envelope: envelope.clone() }));
         }

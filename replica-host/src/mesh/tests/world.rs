@@ -21,6 +21,8 @@ use crate::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, 
 use crate::test_keys::{TestKey, certificate, pinned};
 use crate::tls::{self, ALPN_MESH, ClientAuth, ServerTrust, Spki};
 
+const DEADLINE: Duration = Duration::from_secs(60);
+
 pub(crate) const GROUP: GroupId = GroupId([7; 32]);
 
 /// Everything that the group's configuration would say, and the private keys.
@@ -247,7 +249,7 @@ fn quick() -> MeshLimits {
 
 impl Node {
     pub(crate) async fn event(&mut self) -> MeshEvent {
-        timeout(Duration::from_secs(20), self.events.recv()).await.expect("an event in time").unwrap()
+        timeout(DEADLINE, self.events.recv()).await.expect("an event in time").unwrap()
     }
 
     /// Takes events until the links to these replicas are up.
@@ -327,7 +329,7 @@ impl Fake {
 
     /// The next frame; `None` when the connection is closed or broken.
     pub(crate) async fn receive(&mut self) -> Option<frame::MeshFrame> {
-        let frame = timeout(Duration::from_secs(20), self.reader.read_frame()).await.expect("a frame in time");
+        let frame = timeout(DEADLINE, self.reader.read_frame()).await.expect("a frame in time");
         frame.ok().flatten().map(|frame| frame::MeshFrame::decode(frame).unwrap())
     }
 
@@ -348,8 +350,8 @@ pub(crate) struct FakeListener {
 impl FakeListener {
     /// Accepts the next link: reads the Hello and answers it.
     pub(crate) async fn accept(&self) -> Fake {
-        let (stream, _) = self.tcp.accept().await.unwrap();
-        let stream = tls::accept(stream, Arc::clone(&self.tls)).await.unwrap();
+        let (stream, _) = timeout(DEADLINE, self.tcp.accept()).await.unwrap().unwrap();
+        let stream = timeout(DEADLINE, tls::accept(stream, Arc::clone(&self.tls))).await.unwrap().unwrap();
         let mut fake = Fake::over(FakeStream::Right(Box::new(stream)));
         assert!(matches!(fake.receive().await, Some(frame::MeshFrame::Hello(_))));
         fake.say(self.hello.clone()).await;

@@ -201,7 +201,7 @@ mod tests {
         (dialer, acceptor)
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn each_direction_sends_a_certificate_once() {
         let (mut dialer, mut acceptor) = agreed().await;
         let one = certificate(1, 800);
@@ -211,7 +211,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn an_end_that_does_not_pack_gets_plain_frames_and_at_most_the_offer() {
         let one = certificate(1, 800);
         for (role, control_bytes) in [(offer as Role, 5), (accept, 0)] {
@@ -223,7 +223,7 @@ mod tests {
         }
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn the_bound_holds_for_the_original_which_can_be_read_once_it_is_allowed() {
         let (mut dialer, mut acceptor) = agreed().await;
         let payload = certificate(1, 800).repeat(100);
@@ -240,7 +240,7 @@ mod tests {
         assert_eq!([1, 1000, usize::MAX].map(|bytes| Bucket(0).after_earning(bytes).0), [32, 32_000, 4 << 20]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_writer_stays_within_the_bound_on_expansion_whatever_it_sends() {
         let (mut dialer, mut acceptor) = agreed().await;
         let mut is_packed = Vec::new();
@@ -251,7 +251,7 @@ mod tests {
         assert_eq!(is_packed, [true, true, false, true, true, false]);
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_reader_refuses_frames_that_expand_too_much_whatever_came_before() {
         let (mut dialer, mut acceptor) = agreed().await;
         dialer.send(&mut acceptor, &vec![0; 1 << 20]).await;
@@ -263,7 +263,7 @@ mod tests {
         assert!(error.to_string().contains("expand too much"), "{error}");
     }
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_packed_frame_without_a_kind_or_with_an_undefined_number_is_an_error() {
         let read = async |packed: &[u8]| {
             let mut end = End::new(accept);

@@ -17,6 +17,8 @@ use crate::test_keys::certificate;
 use crate::tls::identity::TlsIdentity;
 use crate::tls::{ALPN_FRONTEND, ALPN_GRPC, ALPN_MESH, ClientAuth, ServerTrust, Spki, TlsError};
 
+const DEADLINE: Duration = Duration::from_secs(60);
+
 struct World {
     listener: ListenerHandle,
     server: TlsIdentity,
@@ -68,7 +70,7 @@ impl World {
 }
 
 async fn next(acceptor: &mut mpsc::Receiver<Accepted>) -> Accepted {
-    timeout(Duration::from_secs(60), acceptor.recv()).await.unwrap().unwrap()
+    timeout(DEADLINE, acceptor.recv()).await.unwrap().unwrap()
 }
 
 /// Both ends are the ends of the same connection.
@@ -76,11 +78,11 @@ async fn assert_joined(mut dialled: Dialled, mut accepted: Accepted) {
     dialled.write_all(b"ping").await.unwrap();
     dialled.flush().await.unwrap();
     let mut bytes = [0; 4];
-    accepted.socket.read_exact(&mut bytes).await.unwrap();
+    timeout(DEADLINE, accepted.socket.read_exact(&mut bytes)).await.unwrap().unwrap();
     assert_eq!(&bytes, b"ping");
     accepted.socket.write_all(b"pong").await.unwrap();
     accepted.socket.flush().await.unwrap();
-    dialled.read_exact(&mut bytes).await.unwrap();
+    timeout(DEADLINE, dialled.read_exact(&mut bytes)).await.unwrap().unwrap();
     assert_eq!(&bytes, b"pong");
     assert_eq!(accepted.peer, dialled.get_ref().0.local_addr().unwrap());
 }
@@ -115,7 +117,7 @@ async fn only_grpc_comes_in_without_a_certificate() {
     assert_joined(dialled, accepted).await;
     for alpn in [ALPN_MESH, ALPN_FRONTEND] {
         let mut dialled = world.dial(None, alpn).await.unwrap();
-        assert_eq!(dialled.read(&mut [0]).await.unwrap_or(0), 0, "closed");
+        assert_eq!(timeout(DEADLINE, dialled.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "closed");
     }
     world.wait_for(|counters| counters.without_certificate == 2).await;
     assert!(world.mesh.try_recv().is_err() && world.frontend.try_recv().is_err());
@@ -130,7 +132,7 @@ async fn a_plain_listener_serves_grpc_only() {
     dialled.write_all(b"PRI").await.unwrap();
     let mut accepted = next(&mut grpc).await;
     let mut bytes = [0; 3];
-    accepted.socket.read_exact(&mut bytes).await.unwrap();
+    timeout(DEADLINE, accepted.socket.read_exact(&mut bytes)).await.unwrap().unwrap();
     assert_eq!(&bytes, b"PRI");
     assert!(!accepted.socket.is_tls() && accepted.certificates.is_empty());
     assert!(mesh.try_recv().is_err());
@@ -146,7 +148,7 @@ async fn a_protocol_without_a_door_is_not_served() {
     let (_, [grpc, unused, frontend]) = self::acceptors(1);
     let world = World { listener, server, client, grpc, mesh: unused, frontend };
     let mut dialled = world.dial(Some(&world.client), ALPN_GRPC).await.unwrap();
-    assert_eq!(dialled.read(&mut [0]).await.unwrap_or(0), 0, "closed");
+    assert_eq!(timeout(DEADLINE, dialled.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "closed");
     world.wait_for(|counters| counters.not_served == 1).await;
     let dialled = world.dial(Some(&world.client), ALPN_MESH).await.unwrap();
     assert_joined(dialled, next(&mut mesh).await).await;
@@ -186,7 +188,9 @@ async fn silent_visitors_hold_nobody_up() {
     let dialling = async { world.dial(Some(&world.client), ALPN_MESH).await.unwrap() };
     // Time passes only until the last visitor has its turn, so that its own fair time cannot run out.
     let waiting = async {
+        let since = std::time::Instant::now();
         while world.listener.counters().handshakes_displaced < 10 {
+            assert!(since.elapsed() < DEADLINE, "{:?}", world.listener.counters());
             tokio::time::advance(Duration::from_millis(10)).await;
         }
     };
@@ -201,7 +205,7 @@ async fn a_handshake_ends_in_time_and_garbage_at_once() {
     let limits = ListenerLimits { handshake_time_max: Duration::from_millis(50), ..ListenerLimits::default() };
     let world = world(limits, 10).await;
     let mut silent = TcpStream::connect(world.listener.address()).await.unwrap();
-    assert_eq!(silent.read(&mut [0]).await.unwrap_or(0), 0, "closed");
+    assert_eq!(timeout(DEADLINE, silent.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "closed");
     world.wait_for(|counters| counters.handshakes_timed_out == 1).await;
     // With the short limit, the garbage might come too late.
     let world = self::world(ListenerLimits::default(), 10).await;
@@ -219,7 +223,7 @@ async fn connections_of_a_door_are_bounded_and_those_of_others_not_touched() {
         open.push((dialled, next(&mut world.grpc).await));
     }
     let mut third = world.dial(None, ALPN_GRPC).await.unwrap();
-    assert_eq!(third.read(&mut [0]).await.unwrap_or(0), 0, "closed");
+    assert_eq!(timeout(DEADLINE, third.read(&mut [0])).await.unwrap().unwrap_or(0), 0, "closed");
     world.wait_for(|counters| counters.overloaded == 1).await;
     let dialled = world.dial(Some(&world.client), ALPN_MESH).await.unwrap();
     assert_joined(dialled, next(&mut world.mesh).await).await;
@@ -309,10 +313,13 @@ async fn idle_connections_from_one_address_keep_nobody_out_who_comes_from_anothe
     client.write_all(b"PRI").await.unwrap();
     let mut accepted = next(&mut grpc).await;
     let mut bytes = [0; 3];
-    accepted.socket.read_exact(&mut bytes).await.unwrap();
+    timeout(DEADLINE, accepted.socket.read_exact(&mut bytes)).await.unwrap().unwrap();
     // The oldest of them is evicted, and its server notices at once.
     let (_, served) = &mut idle[0];
-    assert_eq!(served.socket.read(&mut bytes).await.unwrap_err().kind(), io::ErrorKind::ConnectionAborted);
+    assert_eq!(
+        timeout(DEADLINE, served.socket.read(&mut bytes)).await.unwrap().unwrap_err().kind(),
+        io::ErrorKind::ConnectionAborted
+    );
     assert!(timeout(Duration::from_millis(50), idle[1].1.socket.read(&mut bytes)).await.is_err(), "the others stay");
     assert_eq!(listener.counters().connections_displaced, 1);
 }

@@ -76,12 +76,17 @@ impl<T> BatchReceiver<T> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::time::Duration;
+
     use futures::FutureExt as _;
     use mod_smart::Record;
+    use tokio::time::timeout;
 
     use super::*;
 
-    #[tokio::test]
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    #[tokio::test(start_paused = true)]
     async fn a_batch_without_records_passes_the_disk_thread_but_no_earlier_batch() {
         let ((disk, mut at_disk), (released, durable)) = (mpsc::channel(8), mpsc::channel(8));
         let (mut sender, mut receiver) = batch_queue(disk, (released.downgrade(), durable));
@@ -93,11 +98,14 @@ mod tests {
             sender.send(batch(Vec::new(), number + 2)).await.unwrap();
             assert_eq!(receiver.recv().now_or_never(), None);
             for later in 1..=2 {
-                released.send(at_disk.recv().await.unwrap().then).await.unwrap();
-                assert_eq!(receiver.recv().await, Some(number + later));
+                released.send(timeout(DEADLINE, at_disk.recv()).await.unwrap().unwrap().then).await.unwrap();
+                assert_eq!(timeout(DEADLINE, receiver.recv()).await.unwrap(), Some(number + later));
             }
         }
         drop(released);
-        assert!(sender.send(batch(Vec::new(), 0)).await.is_err() && receiver.recv().await.is_none());
+        assert!(
+            sender.send(batch(Vec::new(), 0)).await.is_err()
+                && timeout(DEADLINE, receiver.recv()).await.unwrap().is_none()
+        );
     }
 }

@@ -1,12 +1,20 @@
 //! Whom a fill waits for, and for how long.
 #![allow(clippy::unwrap_used)]
 
+use std::time::Duration;
+
 use mod_smart::GroupId;
 use mod_smart::checkpoint::{Chunking, Snapshot};
 use replica_host::checkpoint::SharedCheckpoint;
 use replica_host::disk::MemDisk;
+use tokio::time::timeout;
 
 use super::*;
+
+const DEADLINE: Duration = Duration::from_secs(60);
+
+/// Longer than the slowest download here.
+const PAUSED_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
 type Answering = mpsc::Sender<(PublicKey, Question, Option<Bytes>)>;
 
@@ -62,7 +70,7 @@ const WANTED: Wanted = Wanted { from: 0, needed: 0, position: (0, InstanceId(0))
 
 /// Whether the copy is one that both [`AHEAD`] and [`busy`] have opened.
 async fn is_copy_shared(others: [Conduct; 3]) -> bool {
-    matches!(sources_of(others).open(WANTED).await, Some((_, Export::Copy { at, .. }, version)) if at == version)
+    matches!(timeout(PAUSED_DEADLINE, sources_of(others).open(WANTED)).await.unwrap(), Some((_, Export::Copy { at, .. }, version)) if at == version)
 }
 
 #[tokio::test(start_paused = true)]
@@ -96,7 +104,7 @@ fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
 async fn is_downloaded(stalls: u32, needed: Conduct) -> bool {
     let mut sources = sources_of([|question, _| taking(0, question), |_, _| (0, None), needed]);
     let (parts, _unread) = mpsc::channel(32);
-    sources.download(Wanted { stalls, ..WANTED }, &parts).await.is_some()
+    timeout(PAUSED_DEADLINE, sources.download(Wanted { stalls, ..WANTED }, &parts)).await.unwrap().is_some()
 }
 
 #[tokio::test(start_paused = true)]
@@ -119,7 +127,7 @@ async fn time_to_give_up(given: &[Option<Bytes>]) -> Duration {
     for (key, answer) in sources.keys.iter().zip(given) {
         sender.try_send((*key, Question::Chunk(1, 0), answer.clone())).unwrap();
     }
-    assert_eq!(sources.chunk((1, 7), 0, CHUNK_TIMEOUT).await, None);
+    assert_eq!(timeout(PAUSED_DEADLINE, sources.chunk((1, 7), 0, CHUNK_TIMEOUT)).await.unwrap(), None);
     start.elapsed()
 }
 
@@ -142,10 +150,10 @@ async fn a_failed_dial_does_not_decline_a_chunk() {
     let membership = Membership::builder("test").member(1, address, key).build().unwrap();
     let mut sources = Sources::new(vec![membership], &SecretKey::generate().unwrap());
     sources.question.send_replace(Question::Chunk(1, 0));
-    drop(listener.accept().await.unwrap());
+    drop(timeout(DEADLINE, listener.accept()).await.unwrap().unwrap());
     let dials_again = tokio::select! {
         biased;
-        dialled = listener.accept() => dialled.is_ok(),
+        dialled = timeout(DEADLINE, listener.accept()) => dialled.unwrap().is_ok(),
         _ = sources.answers.recv() => false,
     };
     assert!(dials_again);

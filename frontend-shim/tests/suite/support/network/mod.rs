@@ -5,7 +5,7 @@ mod etcdraft;
 pub mod world;
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::Ledger;
@@ -284,7 +284,8 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
     pub async fn answer_hello(io: IO, answer: ToFrontend) -> Self {
         let (reading, writing) = tokio::io::split(io);
         let mut reader = FrameReader::new(reading, FRAME_BYTES_MAX);
-        let first = ToNode::decode(reader.read_frame().await.unwrap().unwrap()).unwrap();
+        let first = tokio::time::timeout(TIMEOUT, reader.read_frame()).await.expect("a hello should come");
+        let first = ToNode::decode(first.unwrap().unwrap()).unwrap();
         let ToNode::Hello(hello) = first else { panic!("{first:?} before Hello") };
         let mut node = Self { hello, reader, writer: FrameWriter::new(writing) };
         node.send(answer).await;
@@ -309,7 +310,9 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
 
     /// The next request, whatever else comes before it.
     pub async fn next_request(&mut self) -> Sealed<Request> {
+        let since = Instant::now();
         loop {
+            assert!(since.elapsed() < TIMEOUT, "a request should come");
             if let ToNode::Submit(bytes) = self.next().await {
                 return Sealed::<Request>::trusted(bytes).unwrap();
             }
@@ -318,7 +321,9 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
 
     /// The next fetch of a body, whatever else comes before it.
     pub async fn next_fetch(&mut self) -> u64 {
+        let since = Instant::now();
         loop {
+            assert!(since.elapsed() < TIMEOUT, "a fetch should come");
             if let ToNode::FetchBlock { number, .. } = self.next().await {
                 return number;
             }

@@ -10,6 +10,7 @@ use integration::binary::{programs, workspace};
 use integration::client::answer;
 use integration::site::wait_until;
 
+use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 impl Orderers {
@@ -75,7 +76,7 @@ impl Orderers {
         let mut shell = Command::new("/bin/sh");
         shell.args(["-uc", line]).current_dir(self.file("")).env("PATH", programs().unwrap());
         let output =
-            shell.env("socket", socket).env("admin_msp", self.keys.orderer_administrator().0).output().unwrap();
+            shell.env("socket", socket).env("admin_msp", self.keys.orderer_administrator().0).output_in_time().unwrap();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }

@@ -71,7 +71,7 @@ async fn frame(bytes: Bytes) -> Frame {
     FrameReader::new(&bytes[..], 1 << 20).read_frame().await.unwrap().unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn every_message_survives_its_frame() {
     for message in to_node() {
         assert_eq!(ToNode::decode(frame(message.encode()).await), Ok(message));
@@ -81,7 +81,7 @@ async fn every_message_survives_its_frame() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_cut_off_or_goes_on_is_refused() {
     for message in to_frontend() {
         let whole = frame(message.encode()).await;
@@ -97,7 +97,7 @@ async fn what_is_cut_off_or_goes_on_is_refused() {
 }
 
 /// A node may push a large body that is refused, for every block of the window.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_kept_of_a_push_does_not_keep_its_body() {
     let body = Some(vec![7; 1 << 19].into());
     let push = to_frontend().into_iter().find_map(|message| match message {
@@ -109,7 +109,7 @@ async fn what_is_kept_of_a_push_does_not_keep_its_body() {
     assert!(push.body.unwrap().is_unique());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn names_that_are_no_channels_are_refused() {
     for name in ["", "Ch1", "../etc", &"a".repeat(250)] {
         let mut writer = Writer::default();
