@@ -29,7 +29,7 @@ impl InTime for Command {
     }
 }
 
-/// Kills a process unless it is dropped in time, and then fails the test. That ends the waits for the process and its pipes.
+/// Kills a process unless it is dropped in time, and then fails the test. That ends all waits for the process.
 pub struct Watchdog(Option<(Sender<()>, JoinHandle<bool>)>);
 
 impl Watchdog {

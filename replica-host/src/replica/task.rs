@@ -420,9 +420,8 @@ mod tests {
         events.send(request(Sequence(2))).await.unwrap();
         drop(events);
         timeout(DEADLINE, task).await.unwrap().unwrap();
-        assert!(
-            matches!(timeout(DEADLINE, sent.recv()).await.unwrap(), Some(Message::Propose(propose)) if propose.instance == InstanceId(2))
-        );
+        let proposed = timeout(DEADLINE, sent.recv()).await.unwrap();
+        assert!(matches!(proposed, Some(Message::Propose(propose)) if propose.instance == InstanceId(2)));
     }
 
     /// Otherwise a replica under a flood of messages never notices that its leader has failed.

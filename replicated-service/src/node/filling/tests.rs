@@ -70,7 +70,8 @@ const WANTED: Wanted = Wanted { from: 0, needed: 0, position: (0, InstanceId(0))
 
 /// Whether the copy is one that both [`AHEAD`] and [`busy`] have opened.
 async fn is_copy_shared(others: [Conduct; 3]) -> bool {
-    matches!(timeout(PAUSED_DEADLINE, sources_of(others).open(WANTED)).await.unwrap(), Some((_, Export::Copy { at, .. }, version)) if at == version)
+    let opened = timeout(PAUSED_DEADLINE, sources_of(others).open(WANTED)).await.unwrap();
+    matches!(opened, Some((_, Export::Copy { at, .. }, version)) if at == version)
 }
 
 #[tokio::test(start_paused = true)]
