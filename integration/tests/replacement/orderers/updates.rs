@@ -74,7 +74,7 @@ impl Orderers {
         wait_until(&format!("orderer {id} serves the config block"), has_it).await.unwrap();
     }
 
-    /// Waits while the node does not serve the channel yet. It submits nothing then.
+    /// Waits while the node does not serve the channel yet, or its new group still rises. It submits nothing then.
     async fn send_update(&self, at: u16, update: Bytes) {
         let since = Instant::now();
         while let Err(error) = broadcast(&self.endpoint(at), [update.clone()]).await {
@@ -83,9 +83,10 @@ impl Orderers {
             if why.contains("did not confirm") {
                 return;
             }
-            let is_early = ["cannot serve channel", "not connected to enough nodes", "has not learnt yet"]
-                .iter()
-                .any(|it| why.contains(it));
+            let is_early =
+                ["cannot serve channel", "not connected to enough nodes", "has not learnt yet", "it has moved"]
+                    .iter()
+                    .any(|it| why.contains(it));
             assert!(is_early && since.elapsed() < PATIENCE, "{why}");
             tokio::time::sleep(POLL).await;
         }
