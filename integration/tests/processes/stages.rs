@@ -28,9 +28,11 @@ async fn each_stage_has_its_share_of_what_a_node_under_load_uses_and_no_more_tha
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: idle-machine"]
 async fn the_stages_explain_more_than_a_third_of_what_a_node_under_load_uses() {
-    for (id, _, now) in around_a_load().await {
-        let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();
-        assert!(claimed > now.process_ns / 3, "node {id}: the stages explain little of {now:?}");
+    for (id, before, now) in around_a_load().await {
+        // No stage claims the start.
+        let since = now.since(&before);
+        let claimed: u64 = since.stages.iter().map(|stage| stage.processor_ns).sum();
+        assert!(claimed > since.process_ns / 3, "node {id}: the stages explain little of {since:?}");
     }
 }
 
