@@ -6,6 +6,7 @@
 use std::fmt::Display;
 use std::io::Write as _;
 use std::panic::{set_hook, take_hook};
+use std::sync::Once;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
@@ -44,17 +45,24 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
 
 /// A task that has given up its worker to wait for a disk or a lock can outlive the runtime's timers. Tokio panics when
 /// it next waits for one. That only ends the task, as the shutdown is meant to, so it must not be logged as a bug.
+/// Awaiting such tasks instead would tie the stop to a disk that may hang.
 fn hush_late_timers() {
-    let report = take_hook();
-    set_hook(Box::new(move |panic| {
-        if !panic.to_string().contains("A Tokio 1.x context was found, but it is being shutdown") {
-            report(panic);
-        }
-    }));
+    const LATE: &str = "A Tokio 1.x context was found, but it is being shutdown";
+    static ONCE: Once = Once::new();
+    ONCE.call_once(|| {
+        let report = take_hook();
+        set_hook(Box::new(move |panic| {
+            if tokio::task::try_id().is_none() || !panic.to_string().contains(LATE) {
+                report(panic);
+            }
+        }));
+    });
 }
 
 /// Runs a start, and logs its step for as long as it lasts too long. Dropping this gives the start up.
 pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T> + Send + 'static) -> T {
+    // A program that embeds a node ends the runtime itself.
+    hush_late_timers();
     let began = Instant::now();
     let (sender, step) = watch::channel(("looking at the data folder".to_owned(), began));
     // A program that embeds several nodes tells their lines apart by its span or its subscriber.
@@ -125,46 +133,88 @@ const START_LOG_INTERVAL: Duration = Duration::from_secs(20);
 const COMMAND_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
+#[allow(clippy::unwrap_used)]
 mod tests {
-    use std::cell::Cell;
-    use std::sync::atomic::{AtomicBool, Ordering};
+    use std::process::Command;
 
     use futures::FutureExt as _;
+    use tokio::runtime::Runtime;
+    use tokio::sync::oneshot;
     use tracing::instrument::{Instrument, WithSubscriber};
 
-    use super::{Duration, RecvTimeoutError, aside, block_on, mpsc, set_hook, spawn, take_hook};
+    use super::{Duration, RecvTimeoutError, aside, block_on, mpsc, spawn, watch_start};
+
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    /// Waits for a disk until the runtime's timers have gone, and then for one of them.
+    async fn outlive_the_timers(began: oneshot::Sender<()>, _alive: mpsc::Sender<()>) {
+        began.send(()).unwrap();
+        while tokio::time::sleep(Duration::from_secs(600)).now_or_never().is_none() {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+    }
+
+    /// The stderr of `program`, which runs in a process of its own because all tests share the panic hook.
+    fn stderr_of(program: fn()) -> String {
+        const IS_CHILD: &str = "TEST_IS_CHILD";
+        if std::env::var_os(IS_CHILD).is_some() {
+            program();
+            std::process::exit(0);
+        }
+        let test = std::thread::current().name().unwrap().to_owned();
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let output = child.args([&test, "--exact", "--nocapture"]).env(IS_CHILD, "1").output().unwrap();
+        let (stdout, stderr) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+        assert!(output.status.success() && stdout.contains("running 1 test"), "{stdout}{stderr}");
+        stderr
+    }
 
     #[test]
     fn a_task_that_waits_for_a_disk_while_the_program_ends_is_reported_as_no_panic() {
-        static IS_REPORTED: AtomicBool = AtomicBool::new(false);
-        // Other tests share the hook.
-        thread_local!(static IS_LATE: Cell<bool> = const { Cell::new(false) });
-        let report = take_hook();
-        set_hook(Box::new(move |panic| {
-            IS_REPORTED.fetch_or(IS_LATE.get(), Ordering::SeqCst);
-            report(panic);
-        }));
-        let ((began, has_begun), (alive, has_ended)) = (tokio::sync::oneshot::channel(), mpsc::channel::<()>());
-        let late = async move {
-            let _alive = alive;
-            IS_LATE.set(began.send(()).is_ok());
-            while tokio::time::sleep(Duration::from_secs(600)).now_or_never().is_none() {
-                std::thread::sleep(Duration::from_millis(1));
-            }
-        };
-        let ended = block_on(async {
-            drop(spawn(aside(late)));
-            Ok(has_begun.await?)
+        let stderr = stderr_of(|| {
+            let ((began, has_begun), (alive, has_ended)) = (oneshot::channel(), mpsc::channel());
+            let program = async {
+                drop(spawn(aside(outlive_the_timers(began, alive))));
+                Ok(has_begun.await?)
+            };
+            block_on(program).unwrap();
+            assert_eq!(has_ended.recv_timeout(DEADLINE), Err(RecvTimeoutError::Disconnected));
         });
-        assert!(ended.is_ok());
-        assert_eq!(has_ended.recv_timeout(Duration::from_secs(60)), Err(RecvTimeoutError::Disconnected));
-        assert!(!IS_REPORTED.load(Ordering::SeqCst));
+        assert_eq!(stderr, "");
+    }
+
+    #[test]
+    fn a_task_that_waits_for_a_disk_while_an_embedding_runtime_ends_is_reported_as_no_panic() {
+        let stderr = stderr_of(|| {
+            let ((began, has_begun), (alive, has_ended)) = (oneshot::channel(), mpsc::channel());
+            let runtime = Runtime::new().unwrap();
+            runtime.block_on(async {
+                watch_start(async { drop(spawn(aside(outlive_the_timers(began, alive)))) }).await;
+                has_begun.await.unwrap();
+            });
+            runtime.shutdown_timeout(DEADLINE);
+            assert_eq!(has_ended.recv_timeout(DEADLINE), Err(RecvTimeoutError::Disconnected));
+        });
+        assert_eq!(stderr, "");
+    }
+
+    #[test]
+    fn a_timer_of_an_ended_runtime_is_still_reported_outside_any_task() {
+        let stderr = stderr_of(|| {
+            let runtime = Runtime::new().unwrap();
+            runtime.block_on(watch_start(async {}));
+            let handle = runtime.handle().clone();
+            drop(runtime);
+            let mistake = move || handle.block_on(async { tokio::time::sleep(DEADLINE).await });
+            assert!(std::thread::spawn(mistake).join().is_err());
+        });
+        assert!(stderr.contains("it is being shutdown"), "{stderr}");
     }
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_start_logs_to_the_subscriber_and_in_the_span_of_its_caller() {
         let caller = async {
-            let start = super::watch_start(async { tracing::Span::current().metadata().map(tracing::Metadata::name) });
+            let start = watch_start(async { tracing::Span::current().metadata().map(tracing::Metadata::name) });
             Instrument::instrument(start, tracing::info_span!("embedded")).await
         };
         assert_eq!(WithSubscriber::with_subscriber(caller, tracing_subscriber::registry()).await, Some("embedded"));

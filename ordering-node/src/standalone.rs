@@ -59,7 +59,7 @@ pub struct Standalone {
     disks: Disks,
 }
 
-/// A standalone frontend before it starts.
+/// A standalone frontend before it starts. Its start wraps the panic hook, as a [node's](crate::node::NodeBuilder) does.
 #[must_use]
 pub struct StandaloneBuilder {
     settings: Settings,

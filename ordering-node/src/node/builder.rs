@@ -26,6 +26,9 @@ use crate::stop_signals::{StopSignals, Terminal, ignore_other_signals};
 use crate::tasks::spawn_blocking;
 
 /// A node before it starts: `NodeBuilder::from_toml(path)?.run().await` is the whole of a program.
+///
+/// The first start wraps the panic hook, so set your own before. The wrapper drops one report: tokio's, of a task that
+/// finds the timers gone because it waited for a disk while the runtime ended.
 #[must_use]
 pub struct NodeBuilder {
     config: Resolved,

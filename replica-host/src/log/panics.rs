@@ -1,7 +1,7 @@
 //! Counts the panics of the process, most of which it survives.
 //!
 //! They are caught in many places, and the runtime swallows those of detached tasks, so only a hook sees them all. The
-//! hook belongs to the whole process: a program calls [`count`], and a library never does.
+//! hook belongs to the whole process: a program calls [`count`], and a library never replaces it.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
