@@ -44,6 +44,10 @@ impl DevRun {
         let mut run = Self { file: NetworkFile::read(&path)?, processes: vec![dev], folder };
         let sockets = run.file.processes().map(|process| process.status_socket.to_owned()).collect();
         run.wait_until_open(sockets).await?;
+        // Until `dev` has seen that too, it takes a node that is killed for a failed start, and stops the others.
+        let (log, deadline) = (run.folder.path().join(LOG), Instant::now() + OPEN_TIMEOUT);
+        let has_begun = || ready(read_log(&log).contains(INTRODUCTION));
+        ensure!(wait_until_ready(&mut run.processes, deadline, has_begun).await?, "dev does not begin\n{}", run.log());
         Ok(run)
     }
 
@@ -115,6 +119,8 @@ async fn has_opened(socket: &Path, channels: usize) -> bool {
 
 const NETWORK_FILE: &str = "data/network.json";
 const LOG: &str = "dev.log";
+/// In the lines that `dev` prints when its start is over.
+const INTRODUCTION: &str = "TLS authority";
 /// Many channels or nodes take long on few processors.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// In addition, for each channel.
