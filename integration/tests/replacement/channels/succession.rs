@@ -134,6 +134,7 @@ async fn a_removed_consenter_that_deleted_the_channel_too_early_joins_again_and_
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_reaches_no_endpoint_for_clients_follows_and_becomes_a_consenter() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.keep_quiet_between_steps();
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1, 2]).await;
     let config = orderers.name_endpoint(5).await;

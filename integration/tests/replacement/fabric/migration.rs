@@ -535,6 +535,7 @@ pub async fn exported_after(blocks: usize) -> (Orderers, String) {
 /// The same for node 1 of these consenters.
 async fn exported_among(consenters: &[u16], blocks: usize) -> (Orderers, String) {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
     orderers.genesis = orderers.bft_genesis(consenters);
     orderers.start_and_join(consenters).await;
     orderers.wait_until_ready(1).await;

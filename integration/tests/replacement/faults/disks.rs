@@ -90,6 +90,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_more() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
+    orderers.keep_quiet_between_steps();
     orderers.genesis = orderers.bft_genesis(&[1]);
     orderers.start_and_join(&[1, 2]).await;
     orderers.stop(2, Signal::SIGTERM).await;

@@ -194,7 +194,8 @@ async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_join_block_of_another_chain_costs_no_stored_block() {
-    let orderers = four_nodes().await;
+    let mut orderers = four_nodes().await;
+    orderers.keep_quiet_between_steps();
     let of_other_chain = async |bytes| {
         let mut block =
             Block::decode(&orderers.change(1, &["batch-size", "--preferred-bytes", bytes]).await[..]).unwrap();
@@ -219,7 +220,8 @@ async fn a_join_block_of_another_chain_costs_no_stored_block() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_configured_block_of_another_chain_is_undone_by_the_right_one() {
-    let orderers = four_nodes().await;
+    let mut orderers = four_nodes().await;
+    orderers.keep_quiet_between_steps();
     let mut frontend = frontend_of(&orderers, &orderers.genesis);
     order_through(&frontend, &orderers).await;
     frontend.kill().unwrap();

@@ -64,6 +64,7 @@ async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_an
 #[ignore = "long tier: slow"]
 async fn a_follower_says_that_it_is_on_another_chain_although_the_channel_has_one_endpoint() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let config = orderers.name_endpoint(1).await;
     orderers.start_again(5).await;
@@ -180,7 +181,10 @@ async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_aga
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
-    let (mut orderers, height) = come_back_from_backups(None).await;
+    let (mut orderers, least) = come_back_from_backups(None).await;
+    // The checks before its steps may have added blocks.
+    let height = orderers.info(1).await["height"].as_u64().unwrap();
+    assert!(height >= least);
     assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
     assert!(!orderers.data(1).join("ledger").join(CHANNEL).exists());
     orderers.kill(1);
@@ -192,6 +196,7 @@ async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_channel_that_is_removed_without_a_quorum_leaves_its_blocks_and_a_warning_until_they_are_deleted() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
     let height = orderers.check_chain(&orderers.order(1, 1).await).await;
     (2..=4).for_each(|id| orderers.kill(id));
