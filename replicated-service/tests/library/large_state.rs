@@ -241,6 +241,7 @@ async fn costs_of_a_large_state() {
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap_or("unknown").trim();
         println!("{what}: received {} bytes, peak memory {peak}", group.received.swap(0, Ordering::Relaxed));
         *group.behind_proxy.lock().unwrap() = None;
+        drop(child.stdin.take());
         let since = Instant::now();
         while child.try_wait().unwrap().is_none() {
             assert!(since.elapsed() < TIMEOUT, "{what}: the member does not end");
