@@ -120,7 +120,11 @@ async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_t
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_one_that_lost_its_disk() {
-    let mut network = Network::start(&Cutting::default()).await.unwrap();
+    let mut network = Network::prepare(&Cutting::default()).await.unwrap();
+    // A state transfer could skip all proofs that hold the forgotten votes.
+    network.set("ordering", toml::toml! { checkpoint_interval = 1000 }).unwrap();
+    network.start_all().unwrap();
+    network.wait_until_open().await.unwrap();
     let ids = network.ids();
     let load = Load::start(&network, &ids, LOAD).unwrap();
     network.wait_for_height(RESTORED, 10).await.unwrap();
@@ -133,10 +137,11 @@ async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_
     let height = network.height(1).await.unwrap();
     network.wait_for_height(RESTORED, height + 10).await.unwrap();
     // It may have come so far without a vote. Without node 3 every proof holds one of it.
-    network.node(3).unwrap().pause().unwrap();
+    let third = network.node(3).unwrap();
+    third.pause().unwrap();
     let delivered = network.ordering(1).await.unwrap().delivered;
     wait_until("it has voted", async || Ok(network.ordering(1).await?.delivered > delivered + 5)).await.unwrap();
-    network.node(3).unwrap().resume().unwrap();
+    third.resume().unwrap();
 
     network.kill(RESTORED).unwrap();
     network.wipe(RESTORED).unwrap();

@@ -88,7 +88,7 @@ async fn return_with_endpoint(endpoint: u16, missed: usize) -> u64 {
     orderers.start_again(4).await;
     // It waits a minute for a silent endpoint.
     for _ in 0..3 {
-        let has_caught_up = async || Ok(orderers.info(4).await["height"] == height);
+        let has_caught_up = async || Ok(orderers.info(4).await["height"].as_u64() >= Some(height));
         wait_until("it has caught up", has_caught_up).await.ok();
     }
     orderers.wait_until_ready(4).await;

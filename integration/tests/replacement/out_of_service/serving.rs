@@ -30,6 +30,7 @@ use crate::orderers::{CHANNEL, Orderers};
 #[ignore = "long tier: slow"]
 async fn a_consenter_and_a_follower_say_so_when_wiped_nodes_have_gone_on_with_another_chain() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4, 5]).await;
     let sent = orderers.order(1, 1).await;
     orderers.check_chain_at(&[1, 2, 3, 4], &sent).await;
