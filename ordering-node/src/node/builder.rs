@@ -28,7 +28,7 @@ use crate::tasks::spawn_blocking;
 /// A node before it starts: `NodeBuilder::from_toml(path)?.run().await` is the whole of a program.
 ///
 /// The first start wraps the panic hook, so set your own before. The wrapper drops one report: tokio's, of a task that
-/// finds the timers gone because it waited for a disk while the runtime ended.
+/// finds its runtime's timers gone, as after a wait for a disk. It does so for the program's own tasks too.
 #[must_use]
 pub struct NodeBuilder {
     config: Resolved,

@@ -9,6 +9,7 @@ use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use integration::client::answer;
+use integration::client::serving::is_checked_at_every_step;
 use integration::process::Process;
 use integration::site::PATIENCE;
 use integration::site::wait_until;
@@ -183,9 +184,8 @@ async fn nodes_that_all_come_back_with_pruned_ledgers_do_not_begin_the_chain_aga
 #[ignore = "long tier: slow"]
 async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
     let (mut orderers, least) = come_back_from_backups(None).await;
-    // The checks before its steps may have added blocks.
     let height = orderers.info(1).await["height"].as_u64().unwrap();
-    assert!(height >= least);
+    assert!(height == least || (height > least && is_checked_at_every_step()), "{height} after {least}");
     assert_eq!(delete(orderers.admin(1), CHANNEL).await.status, 204);
     assert!(!orderers.data(1).join("ledger").join(CHANNEL).exists());
     orderers.kill(1);
