@@ -19,4 +19,5 @@ jobs:
         with:
           persist-credentials: false
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends softhsm2 opensc
+      - run: go install github.com/rhysd/actionlint/cmd/actionlint@v1.7.12 && echo "$(go env GOPATH)/bin" >>"$GITHUB_PATH"
       - run: .ci/run

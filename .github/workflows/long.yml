@@ -49,16 +49,13 @@ jobs:
           download 3.1.5 ""
           download 2.5.16 _25
 
-      - name: Install the tools for packages
-        if: matrix.part == 'packages'
-        run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring
+      - if: contains(fromJSON('["packages", "image", "arm64"]'), matrix.part)
+        uses: ./.github/actions/image-tools
 
-      - name: Install the tools for images and for arm64
+      - name: Install the tools for arm64, and let tests run as root
         if: contains(fromJSON('["image", "arm64"]'), matrix.part)
         run: |
-          sudo apt-get update
-          sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring \
-            qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          sudo apt-get install --yes --no-install-recommends qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
           rustup target add aarch64-unknown-linux-gnu
           # Only root can become the image's user.
           echo "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER=sudo --preserve-env env PATH=$PATH" >>"$GITHUB_ENV"
@@ -78,7 +75,7 @@ jobs:
         if: matrix.part == 'advisories'
         run: cargo install --locked cargo-deny --version 0.19.0 && cargo deny fetch db
 
-      # Each run tries seeds that no earlier one has.
+      # Each scheduled run tries seeds that no earlier one has.
       - name: Run the part
         run: FIRST_SEED=$((GITHUB_RUN_NUMBER * 10000)) .ci/long "$PART"
 

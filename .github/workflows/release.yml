@@ -41,7 +41,7 @@ jobs:
       - uses: actions/checkout@v4
         with:
           persist-credentials: false
-      - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends mmdebstrap umoci debian-archive-keyring
+      - uses: ./.github/actions/image-tools
       - run: cargo run --locked -p packaging
       - uses: actions/upload-artifact@v4
         with:
