@@ -169,7 +169,12 @@ impl Network {
         self.start_node_by(&orderer_node()?, id)
     }
 
-    pub(crate) fn start_node_by(&mut self, program: &Path, id: NodeId) -> anyhow::Result<()> {
+    /// The same with another `orderer-node`.
+    ///
+    /// # Errors
+    /// As [`Network::start_node`].
+    #[doc(hidden)]
+    pub fn start_node_by(&mut self, program: &Path, id: NodeId) -> anyhow::Result<()> {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");
         }

@@ -1,14 +1,16 @@
 //! The procedures of docs/pruning.md, with real processes while clients send.
 //!
-//! It is one test, because a ledger can be pruned only with 65,536 envelopes, and by its bound only with 128 MiB.
+//! They share one test, because a ledger can be pruned only with 65,536 envelopes, and by its bound only with 128 MiB.
 
 use std::fs;
 use std::path::Path;
+use std::process::Command;
 
 use bytes::Bytes;
 use fabric_channel::Certificate;
 use fabric_proto::common::Block;
 use integration::administration::{channel, ready};
+use integration::binary::orderer_node;
 use integration::client::{Load, LoadPlan, broadcast};
 use integration::folder;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
@@ -19,12 +21,14 @@ use orderer_node::client::{ClientError, Content, DeliverClient, Position, Seek};
 use prost::Message as _;
 use tokio::time::timeout;
 
+use crate::upgrades::earlier_release::earlier_programs;
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_disk_begins_at_the_lowest_start() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     network.set("ordering", toml::toml! { checkpoint_interval = 20 }).unwrap();
-    let (config, height) = fill(&mut network).await;
+    let (config, height) = fill(&mut network, &orderer_node().unwrap()).await;
     let load = Load::start(&network, &[2, 3], LoadPlan { rate_per_s: 4, data_bytes: 100 }).unwrap();
 
     // Node 1 prunes by its bound, and then by command, so that a fast-forward has few large blocks to fetch.
@@ -94,6 +98,35 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     a_follower_at_an_endpoint_does_not_wait_for_itself(&mut network, end + 1).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: upgrade"]
+async fn ledgers_that_the_last_release_has_pruned_open_fill_a_node_that_was_away_and_are_pruned_further() {
+    let Some(earlier) = earlier_programs().map(|programs| programs.join("orderer-node")) else { return };
+    let mut network = Network::prepare(&Cutting::default()).await.unwrap();
+    network.set("ordering", toml::toml! { checkpoint_interval = 20 level = 4 }).unwrap();
+    let (config, height) = fill(&mut network, &earlier).await;
+    let (first, archives) = (height - STAYING.blocks - 10, tempfile::tempdir().unwrap());
+    for id in 1..=3 {
+        let (before, archive) = (network.ledger_bytes(id), archives.path().join(id.to_string()));
+        let mut prune = Command::new(&earlier);
+        prune.args(network.prune_command(id, first, Some(&archive)).unwrap().get_args());
+        let report = verify_archive(&output_of(prune).unwrap()).unwrap();
+        assert!(report.contains(&format!("blocks         {first} good")), "{report}");
+        wait_until("a block file is freed", async || Ok(network.ledger_bytes(id) < before - (60 << 20))).await.unwrap();
+    }
+    network.kill_all().unwrap();
+
+    (1..=3).for_each(|id| network.start_node(id).unwrap());
+    network.wait_until_open().await.unwrap();
+    check_deliver(&network, &config, first).await;
+    let load = Load::start(&network, &[2, 3], LoadPlan { rate_per_s: 4, data_bytes: 100 }).unwrap();
+    fast_forwards(&mut network, first).await;
+    network.prune(2, first + 5, None).unwrap();
+    check_deliver(&network, &config, first + 5).await;
+    let outcome = load.stop().await.unwrap();
+    network.check_ordered_since(height, &network.ids(), &outcome).await.unwrap();
+}
+
 /// Block `number` has removed node 4.
 async fn a_follower_at_an_endpoint_does_not_wait_for_itself(network: &mut Network, number: u64) {
     let config = deliver(network, 2, Seek::range(number, number)).await.0.remove(0);
@@ -151,8 +184,11 @@ fn update(config_block: &[u8], wish: &[&str]) -> Bytes {
 
 /// Orders two blocks and a config update, and puts the prepared blocks behind them. Node 4 ends up stopped, with the
 /// ledger that it had after the update. Returns the config block and the height.
-async fn fill(network: &mut Network) -> (Block, u64) {
-    network.start_all().unwrap();
+async fn fill(network: &mut Network, program: &Path) -> (Block, u64) {
+    let start_all = |network: &mut Network| {
+        network.ids().into_iter().for_each(|id| network.start_node_by(program, id).unwrap());
+    };
+    start_all(network);
     network.wait_until_open().await.unwrap();
     let endpoint = network.endpoint(2).unwrap();
     for height in [2, 3] {
@@ -169,7 +205,7 @@ async fn fill(network: &mut Network) -> (Block, u64) {
     let short = network.file(4, "short");
     folder::copy(&network.ledger_dir(4), &short).unwrap();
     let height = network.lengthen_chain(&[LARGE, STAYING]).unwrap();
-    network.start_all().unwrap();
+    start_all(network);
     network.wait_until_open().await.unwrap();
     network.kill(4).unwrap();
     fs::remove_dir_all(network.ledger_dir(4)).unwrap();

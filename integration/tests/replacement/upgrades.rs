@@ -1,6 +1,6 @@
 //! Tests of moving between releases.
 
-mod earlier_release;
+pub mod earlier_release;
 mod later_release;
 pub mod levels;
 mod upgrading;

@@ -1,10 +1,10 @@
 //! Groups with nodes of the last release: channels move, its data opens, and an upgrade leaves the way back open.
 //!
-//! `EARLIER_BIN` names the folder with that release's `orderer`. `.ci/long upgrade` builds it.
+//! `EARLIER_BIN` names the folder with that release's programs. `.ci/long upgrade` builds them.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::PathBuf;
 use std::process::Command;
 
 use nix::sys::signal::Signal;
@@ -83,22 +83,28 @@ async fn founded_with_earlier(earlier: &[u16]) -> Option<Orderers> {
 }
 
 async fn joined_with_earlier(earlier: &[u16], level: Option<&str>) -> Option<Orderers> {
-    let Some(programs) = std::env::var_os("EARLIER_BIN") else {
-        skips::missing("EARLIER_BIN names no folder with the programs of the last release");
-        return None;
-    };
+    let programs = earlier_programs()?;
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     if let Some(level) = level {
         orderers.set(1..=4, LEVEL, level);
     }
     for id in 1..=4 {
         match earlier.contains(&id) {
-            true => orderers.start_by(id, Command::new(Path::new(&programs).join("orderer"))).await,
+            true => orderers.start_by(id, Command::new(programs.join("orderer"))).await,
             false => orderers.start_again(id).await,
         }
         assert_eq!(join(orderers.admin(id), &orderers.genesis).await.status, 201);
     }
     Some(orderers)
+}
+
+/// The folder of the last release's programs. Without one, the test is skipped.
+pub fn earlier_programs() -> Option<PathBuf> {
+    let programs = std::env::var_os("EARLIER_BIN");
+    if programs.is_none() {
+        skips::missing("EARLIER_BIN names no folder with the programs of the last release");
+    }
+    programs.map(PathBuf::from)
 }
 
 fn groups(orderers: &Orderers, id: u16) -> BTreeSet<OsString> {
