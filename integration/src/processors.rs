@@ -110,7 +110,7 @@ mod tests {
         });
         let seen_there = || {
             go.send(()).unwrap();
-            heard.recv().unwrap()
+            heard.recv_timeout(std::time::Duration::from_secs(60)).unwrap()
         };
         let all = Processors::own().unwrap();
         let Ok((one, others)) = all.clone().one_and_others() else {

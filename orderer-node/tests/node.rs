@@ -2,7 +2,6 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
-mod deadline;
 mod deployment;
 mod http;
 mod operations;

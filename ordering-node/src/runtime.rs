@@ -138,6 +138,7 @@ mod tests {
     use std::process::Command;
 
     use futures::FutureExt as _;
+    use skips::deadline::InTime as _;
     use tokio::runtime::Runtime;
     use tokio::sync::oneshot;
     use tracing::instrument::{Instrument, WithSubscriber};
@@ -163,7 +164,7 @@ mod tests {
         }
         let test = std::thread::current().name().unwrap().to_owned();
         let mut child = Command::new(std::env::current_exe().unwrap());
-        let output = child.args([&test, "--exact", "--nocapture"]).env(IS_CHILD, "1").output().unwrap();
+        let output = child.args([&test, "--exact", "--nocapture"]).env(IS_CHILD, "1").output_in_time().unwrap();
         let (stdout, stderr) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
         assert!(output.status.success() && stdout.contains("running 1 test"), "{stdout}{stderr}");
         stderr

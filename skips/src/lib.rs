@@ -1,8 +1,9 @@
 //! How a test says that it cannot run here: with a line that begins with `skipped:`, which the gate counts.
 //!
-//! This is the one crate that the tests of all others can share, so it also has [`mod@reference`].
+//! This is the one crate that the tests of all others can share, so it also has [`deadline`] and [`mod@reference`].
 #![forbid(unsafe_code)]
 
+pub mod deadline;
 pub mod reference;
 
 use std::io::Write as _;

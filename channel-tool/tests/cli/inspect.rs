@@ -118,7 +118,13 @@ fn policies_that_are_cut_short_differ_in_words_if_they_differ_behind_the_cut() {
 fn output_that_cannot_be_written_is_an_error() {
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_channel"));
     command.args(["inspect", "--json"]).arg(data("raft/config_after.block"));
-    let output = command.stdout(std::fs::File::create("/dev/full").unwrap()).output().unwrap();
+    let child = command
+        .stdout(std::fs::File::create("/dev/full").unwrap())
+        .stderr(std::process::Stdio::piped())
+        .spawn()
+        .unwrap();
+    let _watchdog = skips::deadline::Watchdog::of(&child);
+    let output = child.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(1));
     assert!(String::from_utf8_lossy(&output.stderr).contains("the standard output cannot be written"));
 }

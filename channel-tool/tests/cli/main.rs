@@ -12,6 +12,8 @@ mod verify;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use skips::deadline::InTime as _;
+
 /// How a call ended.
 struct Ended {
     code: i32,
@@ -27,7 +29,7 @@ fn channel(arguments: &str, temporary: &Path) -> Ended {
         let argument = argument.replace("{d}", data("").to_str().unwrap()).replace("{b}", &blocks);
         argument.replace("{s}", " ").replace("{t}", temporary.to_str().unwrap())
     });
-    let output = Command::new(env!("CARGO_BIN_EXE_channel")).args(arguments).output().unwrap();
+    let output = Command::new(env!("CARGO_BIN_EXE_channel")).args(arguments).output_in_time().unwrap();
     Ended {
         code: output.status.code().unwrap(),
         report: String::from_utf8(output.stdout).unwrap(),

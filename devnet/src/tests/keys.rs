@@ -217,7 +217,7 @@ async fn shake_hands(root: &Path, name: &str, trust: &str) -> bool {
     serving.await.unwrap().is_ok() && dialled.is_ok()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_is_trusted_at_its_names_under_its_authority_only() {
     let (_dir, root) = made(1);
     let authority = format!("{ORDERERS}/orderers/o1.orderer.example.com/tls/ca.crt");

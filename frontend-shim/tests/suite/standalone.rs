@@ -26,6 +26,7 @@ use prost::Message as _;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust, client_config, server_config};
+use skips::deadline::InTime as _;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
@@ -550,7 +551,7 @@ fn a_misspelt_level_does_not_silence_the_log() {
     for (spec, is_doubtful) in [("inof", true), ("frontend_shim=inof", true), ("", false), ("warn", false)] {
         let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_frontend-shim"));
         program.env("RUST_LOG", spec).arg("--config").arg(folder.path().join("missing.toml"));
-        let log = String::from_utf8(program.output().unwrap().stderr).unwrap();
+        let log = String::from_utf8(program.output_in_time().unwrap().stderr).unwrap();
         assert_eq!(log.contains("RUST_LOG may be misspelt"), is_doubtful, "{spec:?}: {log}");
     }
 }

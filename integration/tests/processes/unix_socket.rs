@@ -8,9 +8,9 @@ use integration::material::Cutting;
 use integration::network::{CHANNEL, Network};
 use integration::verifier::VerifiedBlock;
 use serde_json::Value;
+use skips::deadline::InTime as _;
 
 use super::chains::chain_with;
-use crate::deadline::InTime as _;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_program_on_the_same_machine_needs_no_tcp_and_no_tls() {

@@ -30,8 +30,6 @@ mod upgrades;
 
 #[path = "../byzantine/mod.rs"]
 mod byzantine;
-#[path = "../../../orderer-node/tests/deadline/mod.rs"]
-mod deadline;
 #[path = "../channels/mod.rs"]
 mod in_process;
 #[path = "../processes/mod.rs"]

@@ -15,9 +15,9 @@ use integration::site::wait_until;
 use integration::skip::say_skipped;
 use prost::Message as _;
 use serde_json::{Value, json};
+use skips::deadline::InTime as _;
 
 use crate::admin::join;
-use crate::deadline::InTime as _;
 use crate::fabric::release::Fabric;
 use crate::fabric::stage::Stage;
 use crate::orderers::{CHANNEL, Orderers};

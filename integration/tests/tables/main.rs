@@ -17,6 +17,7 @@ use orderer_node::config::Config;
 use prost::Message as _;
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::keys::{MemberKey, VoteBinding, VoteKey, VoteKeys};
+use skips::deadline::InTime as _;
 
 #[test]
 fn clients_earn_tables() {
@@ -93,7 +94,8 @@ fn alone(test: impl FnOnce()) {
         return test();
     }
     let mut command = Command::new(std::env::current_exe().unwrap());
-    let output = command.args(["--exact", std::thread::current().name().unwrap()]).env(ALONE, "1").output().unwrap();
+    let output =
+        command.args(["--exact", std::thread::current().name().unwrap()]).env(ALONE, "1").output_in_time().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains(" 1 passed"), "{said}");
 }

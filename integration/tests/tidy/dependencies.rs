@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use serde::Deserialize;
+use skips::deadline::InTime as _;
 use spdx::{Expression, Licensee, ParseMode};
 
 #[test]
@@ -56,7 +57,7 @@ fn objection(package: &Package, rules: &Rules, allowed: &[Licensee]) -> Option<S
 fn packages() -> Vec<Package> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
     let line = ["tree", "--workspace", "--locked", "--offline", "--prefix", "none", "--format", "{p}|{l}"];
-    let output = Command::new(env!("CARGO")).args(line).current_dir(root).output().unwrap();
+    let output = Command::new(env!("CARGO")).args(line).current_dir(root).output_in_time().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let lines: BTreeSet<&str> =
         std::str::from_utf8(&output.stdout).unwrap().lines().filter(|line| !line.is_empty()).collect();

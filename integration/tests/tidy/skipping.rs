@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use integration::binary::workspace;
+use skips::deadline::InTime as _;
 
 use crate::{complain, files};
 
@@ -21,7 +22,7 @@ fn a_skip_is_a_line_of_its_own_and_fails_where_skips_are_forbidden() {
     {
         let mut shell = Command::new("sh");
         shell.args(["-c", "\"$0\" --test-threads=1 --exact $1 2>&1"]).arg(std::env::current_exe().unwrap()).arg(name);
-        let output = shell.env("SKIP_AS", kind).env("NO_SKIPS", no_skips).output().unwrap();
+        let output = shell.env("SKIP_AS", kind).env("NO_SKIPS", no_skips).output_in_time().unwrap();
         let said = String::from_utf8_lossy(&output.stdout);
         let is_seen = said.lines().any(|line| line == "skipped: two lines");
         assert_eq!((output.status.success(), is_seen), (passes, passes), "{kind}, {no_skips:?}: {said}");

@@ -7,6 +7,7 @@ use std::process::Command;
 
 use integration::binary::workspace;
 use serde::Deserialize;
+use skips::deadline::InTime as _;
 
 use crate::{complain, files, walk};
 
@@ -86,7 +87,7 @@ fn has_example(source: &Path) -> bool {
 fn targets() -> Vec<Target> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(workspace());
-    let output = cargo.output().unwrap();
+    let output = cargo.output_in_time().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Metadata = serde_json::from_slice(&output.stdout).unwrap();
     metadata.packages.into_iter().flat_map(|package| package.targets).collect()

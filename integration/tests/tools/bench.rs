@@ -7,8 +7,7 @@ use std::time::Instant;
 use integration::bench::{TargetsTable, Unit};
 use integration::binary;
 use integration::network::alone;
-
-use crate::deadline::InTime as _;
+use skips::deadline::InTime as _;
 
 #[test]
 #[ignore = "long tier: slow"]
@@ -87,6 +86,6 @@ fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
         drop(reader);
         let mut command = Command::new(env!("CARGO_BIN_EXE_bench"));
         command.args(arguments.split(' ')).stdout(writer.try_clone().unwrap()).stderr(writer);
-        assert_eq!(command.status().unwrap().code(), Some(code), "{arguments}");
+        assert_eq!(command.status_in_time().unwrap().code(), Some(code), "{arguments}");
     }
 }

@@ -11,6 +11,7 @@ use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use orderer_node::dev::{ClientEntry, NodeEntry};
 use serde_json::json;
+use skips::deadline::InTime as _;
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
@@ -104,7 +105,7 @@ fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
         command.args(["sign", "-n", "1", "--channel", CHANNEL, "--msp-id", material::PEER_MSP_ID]);
         command.arg("--msp-dir").arg(&msp).arg("--out").arg(folder.path().join("signed"));
         command.stdout(writer.try_clone().unwrap()).stderr(writer);
-        assert_eq!(command.status().unwrap().code(), Some(code), "{}", msp.display());
+        assert_eq!(command.status_in_time().unwrap().code(), Some(code), "{}", msp.display());
     }
 }
 

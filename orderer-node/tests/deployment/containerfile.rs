@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::Command;
 
+use skips::deadline::InTime as _;
+
 use super::images::{Stage, stages, words};
 use super::{config, tree, understood};
-use crate::deadline::InTime as _;
 
 /// The recipe's stages by name.
 fn recipe() -> BTreeMap<String, Stage> {
@@ -69,7 +70,7 @@ fn programs_of_what_is_copied(build: &Stage) -> BTreeSet<String> {
     }
     let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     cargo.args(["metadata", "--no-deps", "--offline", "--format-version", "1"]).current_dir(dir.path());
-    let output = cargo.output().unwrap();
+    let output = cargo.output_in_time().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap();
     let packages = metadata["packages"].as_array().unwrap().iter();
@@ -145,7 +146,7 @@ fn asked(variables: &[(&str, &str)]) -> String {
     let curl = dir.path().join("curl");
     // A file that is open for writing cannot be run, and a child of another test would inherit it from this process.
     let write = ["-c", r#"printf %s "$0" > "$1""#, "#!/bin/sh\necho \"$*\"\n"];
-    assert!(Command::new("/bin/sh").args(write).arg(&curl).status().unwrap().success());
+    assert!(Command::new("/bin/sh").args(write).arg(&curl).status_in_time().unwrap().success());
     std::fs::set_permissions(&curl, std::fs::Permissions::from_mode(0o755)).unwrap();
     let mut shell = Command::new("/bin/sh");
     shell.args(["-c", &check]).env_clear().env("PATH", dir.path()).envs(variables.iter().copied());

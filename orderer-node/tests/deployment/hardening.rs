@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use crate::deadline::InTime as _;
+use skips::deadline::InTime as _;
 
 /// Full RELRO is a segment that is made read-only, and the binding of all symbols before that.
 #[test]

@@ -1,9 +1,9 @@
 //! Reads the Kubernetes manifests as objects.
 
 use serde_json::Value;
+use skips::deadline::InTime as _;
 
 use super::{Variables, config, tree, yaml};
-use crate::deadline::InTime as _;
 
 /// Everything that is applied for one organisation.
 #[derive(Debug)]

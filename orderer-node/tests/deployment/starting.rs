@@ -12,11 +12,11 @@ use std::process::{Child, ChildStderr, Command, Stdio};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use serde_json::Value;
+use skips::deadline::{InTime as _, Watchdog};
 
 use super::images::stages;
 use super::manifests::{Manifests, list, text};
 use super::{Variables, config, tree};
-use crate::deadline::{InTime as _, Watchdog};
 use crate::http::authority::Authority;
 use crate::http::get;
 

@@ -3,9 +3,10 @@
 use std::path::Path;
 use std::process::Command;
 
+use skips::deadline::InTime as _;
+
 use super::understood;
 use super::unit::Unit;
-use crate::deadline::InTime as _;
 
 #[test]
 fn it_calls_a_command_that_the_program_has() {

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use orderer_node::operations::render;
+use skips::deadline::InTime as _;
 
 use super::exposition::Exposition;
 use super::node::well;
-use crate::deadline::InTime as _;
 
 fn config(name: &str) -> String {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs").join(name);

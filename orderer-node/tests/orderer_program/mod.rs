@@ -6,8 +6,7 @@ use std::process::{Child, Command, Output, Stdio};
 
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-
-use crate::deadline::{InTime as _, Watchdog};
+use skips::deadline::{InTime as _, Watchdog};
 
 /// The program in a folder, with nothing in its environment but these variables.
 fn orderer(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Command {

@@ -8,10 +8,10 @@ use std::time::Duration;
 use fabric_proto::common::HeaderType;
 use orderer_node::channels::participation::{self, ParticipationSettings};
 use orderer_node::operations::http_server::HttpTls;
+use skips::deadline::InTime as _;
 use tokio_util::sync::CancellationToken;
 
 use super::registrar::{FakeRegistrar, GENESIS, block, update_envelope};
-use crate::deadline::InTime as _;
 use crate::http::authority::Authority;
 
 /// `osnadmin` with the keys of an administrator.

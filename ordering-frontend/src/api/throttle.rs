@@ -238,7 +238,9 @@ mod tests {
         let greedy = Arc::clone(&shares);
         let greedy = tokio::spawn(async move { pass(&greedy, ALICE, 20).await });
         let mut longest = Duration::ZERO;
+        let began = tokio::time::Instant::now();
         while !greedy.is_finished() {
+            assert!(began.elapsed() < PERIOD * 100, "the greedy one never passes");
             longest = longest.max(pass(&shares, BOB, 1).await);
             tokio::time::sleep(PERIOD / 2).await;
         }

@@ -237,7 +237,7 @@ mod tests {
 
     use super::*;
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_refusal_with_unreadable_details_is_a_failure_like_any_other() {
         let (collector, (ours, theirs)) = (grpc_collector(), duplex(1 << 16));
         let refuse = service_fn(|_| async {

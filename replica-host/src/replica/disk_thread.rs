@@ -455,7 +455,9 @@ mod tests {
         let (_thread, batches) = DiskThread::start(journal, 1, output, clock.clone()).unwrap();
         disk.is_shut.store(true, Ordering::SeqCst);
         batches.send(batch(1)).await.unwrap();
+        let began = std::time::Instant::now();
         while disk.disk.content("journal-000001.log").is_none() {
+            assert!(began.elapsed() < DEADLINE, "no segment is begun");
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         // Longer than a usual commit.

@@ -374,7 +374,7 @@ mod tests {
     }
 
     /// The test stands in for a disk that completes the first commit and no other.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn only_the_first_proposal_waits_for_the_disk() {
         let (me, group, key) = (ReplicaId(0), GroupId([0; 32]), FrontendKey::generate().unwrap());
         let view = View::flat(group, 4).unwrap();
@@ -425,7 +425,7 @@ mod tests {
     }
 
     /// Otherwise a replica under a flood of messages never notices that its leader has failed.
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn timers_run_though_the_inbox_is_never_empty() {
         let view = View::flat(GroupId([0; 32]), 4).unwrap();
         let replica = Replica::new(ReplicaId(1), view.clone(), Limits::default());

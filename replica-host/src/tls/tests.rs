@@ -55,7 +55,7 @@ async fn handshake(server: Arc<ServerConfig>, client: Arc<ClientConfig>) -> (Res
 
 const ALL: [&[u8]; 3] = [ALPN_GRPC, ALPN_MESH, ALPN_FRONTEND];
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_pinned_server_is_taken_and_the_peers_key_is_known() {
     let (server, client) = (made(), made());
     let listening = server_config(&server.identity, &ALL, ClientAuth::Requested).unwrap();
@@ -72,7 +72,7 @@ async fn a_pinned_server_is_taken_and_the_peers_key_is_known() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn another_key_than_the_pinned_one_is_refused_by_name() {
     let (server, other) = (made(), made());
     let listening = server_config(&server.identity, &ALL, ClientAuth::Requested).unwrap();
@@ -82,7 +82,7 @@ async fn another_key_than_the_pinned_one_is_refused_by_name() {
     assert!(error.contains(&server.identity.spki().unwrap().to_string()), "{error}");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_grpc_client_without_a_certificate_is_served() {
     let server = made();
     let listening = server_config(&server.identity, &ALL, ClientAuth::Requested).unwrap();
@@ -94,7 +94,7 @@ async fn a_grpc_client_without_a_certificate_is_served() {
     assert_eq!(peer_spki(accepted.get_ref().1).unwrap(), None, "what a private protocol refuses");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_foreign_authority_and_an_unknown_protocol_are_refused() {
     let server = made();
     let listening = server_config(&server.identity, &[ALPN_GRPC], ClientAuth::Requested).unwrap();
@@ -106,7 +106,7 @@ async fn a_foreign_authority_and_an_unknown_protocol_are_refused() {
     assert!(accepted.is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn required_certificates_come_from_an_authority_or_a_pin() {
     let (server, chained, pinned, stranger) = (made(), made(), made(), made());
     let trusted = TrustedClients::new(&[chained.authority], vec![pinned.identity.spki().unwrap()]).unwrap();
@@ -123,7 +123,7 @@ async fn required_certificates_come_from_an_authority_or_a_pin() {
 }
 
 /// Which is why `General.Cluster.TLSHandshakeTimeShift` has nothing to shift here.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_node_is_known_by_its_key_after_its_certificate_has_ended() {
     let ended = made_until(2020);
     let listening = server_config(&ended.identity, &ALL, ClientAuth::Requested).unwrap();
@@ -134,7 +134,7 @@ async fn a_node_is_known_by_its_key_after_its_certificate_has_ended() {
     assert_eq!(peer_spki(accepted.unwrap().get_ref().1).unwrap(), Some(ended.identity.spki().unwrap()));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_whose_certificate_has_ended_is_served_if_the_time_is_shifted_far_enough_back() {
     const DAY: u64 = 24 * 60 * 60;
     let (server, ended, good) = (made(), made_until(2020), made());
@@ -156,7 +156,7 @@ async fn a_client_whose_certificate_has_ended_is_served_if_the_time_is_shifted_f
     assert!(is_served(enough, &good).await, "what is good now stays so");
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn members_agree_on_a_post_quantum_key_exchange() {
     let server = made().identity;
     let dialling = client_config(None, ALPN_MESH, ServerTrust::Pinned(server.spki().unwrap())).unwrap();
@@ -214,7 +214,7 @@ async fn an_address_that_leads_to_another_server_or_a_silent_one_hides_no_other(
     assert!(dialling.await.expect("no time is left to ask for a delegate").unwrap_err().is_other_key());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_member_that_no_configuration_names_passes_the_handshake_but_is_no_client() {
     #[derive(Debug)]
     struct Former(Spki);

@@ -59,7 +59,7 @@ async fn large_work_leaves_a_thread_to_small_work() {
     drop(done);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_frame_of_any_size_is_read() {
     let client = WorkPool::start("test", 1, 4).unwrap().client(key(1));
     let sizes = [10, SMALL_BYTES_MAX + 1, 3, SMALL_BYTES_MAX - 1, 5 << 20];

@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use skips::deadline::InTime as _;
+
 #[test]
 fn the_library_brings_no_crate_that_only_the_orderer_needs() {
     let tree = Command::new(env!("CARGO"))
@@ -9,7 +11,7 @@ fn the_library_brings_no_crate_that_only_the_orderer_needs() {
         .args(["--prefix", "none"])
         .env("CARGO_RESOLVER_FEATURE_UNIFICATION", "selected")
         .current_dir(env!("CARGO_MANIFEST_DIR"))
-        .output()
+        .output_in_time()
         .unwrap();
     assert!(tree.status.success(), "{}", String::from_utf8_lossy(&tree.stderr));
     let tree = String::from_utf8(tree.stdout).unwrap();

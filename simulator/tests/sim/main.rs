@@ -9,6 +9,7 @@ mod scenarios;
 use simulator::Options;
 use simulator::campaign::{Campaign, Summary};
 use simulator::service::scripts;
+use skips::deadline::InTime as _;
 
 /// Runs it, and insists that no world failed.
 fn run(campaign: &Campaign) -> Summary {
@@ -169,7 +170,8 @@ fn writes_go_on_while_a_change_waits_for_the_last_newcomer_and_the_change_is_mad
 
 #[test]
 fn a_single_seed_reports_the_time_that_it_took() {
-    let output = std::process::Command::new(env!("CARGO_BIN_EXE_simulator")).args(["--seed", "17"]).output().unwrap();
+    let output =
+        std::process::Command::new(env!("CARGO_BIN_EXE_simulator")).args(["--seed", "17"]).output_in_time().unwrap();
     let report = String::from_utf8(output.stdout).unwrap();
     // That is the rate of a time of zero. No world ends within a millisecond.
     assert!(report.contains(" per second)") && !report.contains("(1000.0 per second)"), "{report}");
@@ -182,6 +184,6 @@ fn a_reader_that_has_closed_the_pipe_changes_no_exit_code() {
         drop(reader);
         let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_simulator"));
         command.args(arguments.split(' ')).stdout(writer.try_clone().unwrap()).stderr(writer);
-        assert_eq!(command.status().unwrap().code(), Some(code), "{arguments}");
+        assert_eq!(command.status_in_time().unwrap().code(), Some(code), "{arguments}");
     }
 }

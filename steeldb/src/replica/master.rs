@@ -370,7 +370,7 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(60);
 
-    #[tokio::test]
+    #[tokio::test(start_paused = true)]
     async fn a_master_gives_no_sign_of_life_while_its_postgresql_is_silent() {
         let is_silent = Arc::new(AtomicBool::new(true));
         let master = Master::new(PathBuf::new(), Arc::clone(&is_silent));

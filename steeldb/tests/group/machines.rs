@@ -7,9 +7,9 @@ use std::process::Command;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replicated_service::Service as _;
+use skips::deadline::InTime as _;
 use steeldb::{Replica, Server};
 
-use crate::deadline::InTime as _;
 use crate::support::{Group, PROXY, PROXY_TO_ALL, STEELDB, await_that, work_folder};
 
 #[test]

@@ -6,8 +6,6 @@ mod age;
 mod applications;
 mod connections;
 mod contention;
-#[path = "../../../orderer-node/tests/deadline/mod.rs"]
-mod deadline;
 mod driver;
 mod drivers;
 mod former;

@@ -2,7 +2,8 @@
 
 use std::process::Command;
 
-use crate::deadline::InTime as _;
+use skips::deadline::InTime as _;
+
 use crate::former::{self, transact};
 use crate::support::{Group, STEELDB};
 

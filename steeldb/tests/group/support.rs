@@ -14,9 +14,9 @@ use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replicated_service::{Client, LocalGroup};
+use skips::deadline::{InTime as _, Watchdog};
 use tempfile::TempDir;
 
-use crate::deadline::{InTime as _, Watchdog};
 use crate::driver::Driver;
 
 pub const STEELDB: &str = env!("CARGO_BIN_EXE_steeldb");

@@ -17,6 +17,7 @@ use futures::future::join_all;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
+use skips::deadline::InTime as _;
 use tokio::net::TcpStream;
 use tonic::Streaming;
 
@@ -160,7 +161,7 @@ fn run_alone(name: &str) {
     let program = std::env::current_exe().unwrap();
     let (_, module) = module_path!().split_once("::").unwrap();
     let arguments = ["--exact", &format!("{module}::{name}"), "--ignored", "--nocapture"];
-    let output = std::process::Command::new(program).args(arguments).output().unwrap();
+    let output = std::process::Command::new(program).args(arguments).output_in_time().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     print!("{said}");
     assert!(output.status.success() && said.contains("1 passed"), "{said}{}", String::from_utf8_lossy(&output.stderr));

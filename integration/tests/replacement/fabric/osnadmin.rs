@@ -7,8 +7,8 @@ use integration::site::wait_until;
 use replica_host::tls::identity::load_certificates;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
+use skips::deadline::InTime as _;
 
-use crate::deadline::InTime as _;
 use crate::fabric::release::{Fabric, Release};
 use crate::orderers::{CHANNEL, Orderers};
 

@@ -17,9 +17,9 @@ use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use prost::Message as _;
+use skips::deadline::InTime as _;
 
 use crate::admin::{delete, get, join};
-use crate::deadline::InTime as _;
 use crate::fabric::osnadmin::Osnadmin;
 use crate::fabric::release::Fabric;
 use crate::keys::reissue::{Kind, Maker};

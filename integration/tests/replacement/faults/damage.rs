@@ -19,9 +19,9 @@ use integration::{binary, client};
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use prost::Message as _;
+use skips::deadline::InTime as _;
 
 use crate::admin::{get, join};
-use crate::deadline::InTime as _;
 use crate::faults::disks::metric;
 use crate::faults::operators::Recovery;
 use crate::orderers::{CHANNEL, Orderers};

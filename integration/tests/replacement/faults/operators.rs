@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use integration::binary::{programs, workspace};
+use skips::deadline::InTime as _;
 
-use crate::deadline::InTime as _;
 use crate::orderers::Orderers;
 
 /// One recovery, with the folder that its operators pass on.

@@ -12,12 +12,12 @@ use integration::process::{Process, assert_no_panic, read_log};
 use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 use orderer_node::client::Endpoint;
+use skips::deadline::InTime as _;
 
 use super::reissue::Kind::{Ed25519, P256, P384, Rsa};
 use super::reissue::Maker;
 use super::softhsm::{LABEL, PIN, SoftHsm, Usage};
 use crate::admin::{get, join};
-use crate::deadline::InTime as _;
 use crate::fabric::takeover::one_chain;
 use crate::orderers::Orderers;
 

@@ -6,8 +6,7 @@ use std::process::Command;
 
 use integration::crypto_folder::CryptoFolder;
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
-
-use crate::deadline::InTime as _;
+use skips::deadline::InTime as _;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {

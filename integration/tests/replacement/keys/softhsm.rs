@@ -7,10 +7,10 @@ use std::process::Command;
 use fabric_channel::Certificate;
 use integration::skip::say_skipped;
 use sha2::{Digest as _, Sha256};
+use skips::deadline::InTime as _;
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
 
 use super::reissue::{Pair, run};
-use crate::deadline::InTime as _;
 use crate::orderers::Orderers;
 
 pub const LABEL: &str = "orderer";

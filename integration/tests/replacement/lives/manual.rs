@@ -19,12 +19,12 @@ use integration::binary::workspace;
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
 use orderer_node::client::{BroadcastClient, Connection, EnvelopeFactory};
+use skips::deadline::InTime as _;
 use tokio::time::timeout;
 
 use super::Life;
 use super::plan::Oddity;
 use crate::admin::{delete, get};
-use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 impl Life {

@@ -8,9 +8,9 @@ use integration::material::ORDERERS;
 use integration::process::{Process, read_log};
 use integration::site::PATIENCE;
 use nix::sys::signal::Signal;
+use skips::deadline::InTime as _;
 
 use super::{Orderers, PLACES, POLL};
-use crate::deadline::InTime as _;
 use crate::faults::proxy::{FaultyProxy, Manner};
 
 impl Orderers {

@@ -8,12 +8,12 @@ use integration::site::{PATIENCE, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
+use skips::deadline::InTime as _;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
 
 use super::serving::delay;
 use crate::admin::{delete, get, join, try_get};
-use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]

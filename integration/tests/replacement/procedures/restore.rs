@@ -10,6 +10,7 @@ use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Seek};
+use skips::deadline::InTime as _;
 use tokio::time::timeout;
 
 use super::Running;
@@ -157,7 +158,7 @@ async fn root_leaves_files_that_belong_to_the_owner_of_the_data_folder() {
     orderers.kill(2);
     orderers.wipe(2);
     fs::create_dir_all(orderers.data(2)).unwrap();
-    assert!(Command::new("chown").args(["-R", "7051:7051", &orderers.file("")]).status().unwrap().success());
+    assert!(Command::new("chown").args(["-R", "7051:7051", &orderers.file("")]).status_in_time().unwrap().success());
     fs::set_permissions(orderers.file(""), fs::Permissions::from_mode(0o755)).unwrap();
     orderers.command(2, &["restore", "--from", orderers.backup(2).to_str().unwrap()]).unwrap();
     for file in [format!("joined/{CHANNEL}.block"), format!("ledger/{CHANNEL}"), "joined/lock".to_owned()] {

@@ -5,9 +5,9 @@ use std::process::Command;
 
 use clap::Parser as _;
 use integration::binary;
+use skips::deadline::InTime as _;
 
 use super::{assert_nothing_is_gone, sections, text};
-use crate::deadline::InTime as _;
 
 #[test]
 fn every_command_and_flag_stands() {

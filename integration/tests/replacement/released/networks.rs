@@ -13,11 +13,11 @@ use integration::verifier::Verifier;
 use orderer_node::client::{Content, DeliverClient, Position, Seek};
 use prost::Message as _;
 use serde_json::Value;
+use skips::deadline::InTime as _;
 
 use super::archive::{Archive, Network};
 use super::operations::shape;
 use super::{assert_nothing_is_gone, text};
-use crate::deadline::InTime as _;
 
 const PLAIN: Archive = Archive {
     folder: "",

@@ -5,6 +5,7 @@ use std::process::Command;
 
 use integration::binary::programs;
 use packaging::PROGRAMS;
+use skips::deadline::InTime as _;
 use skips::reference::{check, quoted, table};
 
 #[test]
@@ -28,7 +29,8 @@ struct Page {
 impl Page {
     /// Adds a command and all commands below it.
     fn add(&mut self, words: &[&str]) {
-        let output = Command::new(programs().unwrap().join(words[0])).args(&words[1..]).arg("--help").output().unwrap();
+        let output =
+            Command::new(programs().unwrap().join(words[0])).args(&words[1..]).arg("--help").output_in_time().unwrap();
         assert!(output.status.success(), "{words:?}: {}", String::from_utf8_lossy(&output.stderr));
         let (help, name) = (Help::parse(&String::from_utf8(output.stdout).unwrap()), words.join(" "));
         let marks = if words.len() == 1 { "##" } else { "###" };

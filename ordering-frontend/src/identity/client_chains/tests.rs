@@ -92,7 +92,7 @@ async fn is_served(root: &Made, chain: &[&Made], key: &KeyPair) -> bool {
     verdicts[0]
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_certificate_that_is_listed_itself_is_accepted_if_it_is_valid_for_clients() {
     let (root, stranger) = (made(None, authority), made(None, authority));
     for listed in [made(None, authority), made(None, plain), of_version_1(None), made(Some(&root), plain)] {
@@ -109,7 +109,7 @@ async fn a_certificate_that_is_listed_itself_is_accepted_if_it_is_valid_for_clie
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn an_issued_certificate_may_be_of_version_1_or_an_authority() {
     for root in [made(None, authority), of_version_1(None)] {
         for client in [made(Some(&root), plain), made(Some(&root), authority), of_version_1(Some(&root))] {
@@ -118,7 +118,7 @@ async fn an_issued_certificate_may_be_of_version_1_or_an_authority() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn only_a_valid_authority_issues_certificates() {
     for root in [made(None, plain), made(None, expired_authority), made(None, for_servers)] {
         let client = made(Some(&root), plain);
@@ -134,7 +134,7 @@ async fn only_a_valid_authority_issues_certificates() {
 }
 
 /// Here Fabric goes on, up to 100.
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_client_has_at_most_ten_of_its_intermediates_tried() {
     let mut authorities = vec![made(None, authority)];
     for intermediates in 1..=11 {

@@ -9,8 +9,8 @@ use integration::administration::channel;
 use integration::binary::{programs, workspace};
 use integration::client::answer;
 use integration::site::wait_until;
+use skips::deadline::InTime as _;
 
-use crate::deadline::InTime as _;
 use crate::orderers::{CHANNEL, Orderers};
 
 impl Orderers {
