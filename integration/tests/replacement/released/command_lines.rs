@@ -18,8 +18,13 @@ fn every_command_and_flag_stands() {
         assert!(released.contains("--help"), "the help of {command} is not understood");
         gone.extend(released.difference(&today).map(|offer| format!("{command} {offer}")));
     }
+    gone.retain(|offer| !CHANGED_DEFAULTS.contains(&offer.as_str()));
     assert_nothing_is_gone(&gone);
 }
+
+/// The changelog announces these.
+const CHANGED_DEFAULTS: [&str; 3] =
+    ["orderer-node dev --level <> = 1", "bench compare --seconds <> = 10", "bench targets --seconds <> = 10"];
 
 fn help(command: &str) -> String {
     let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
@@ -42,8 +47,8 @@ fn help(command: &str) -> String {
         .unwrap()
 }
 
-/// What a help text lets one type, as `dev`, `--quick`, `--out <>`, `-o, --out <>` or `--payload <> real`.
-/// Descriptions, and what a flag's value is called, are free to change.
+/// What a help text lets one type, as `dev`, `--quick`, `--out <>`, `-o, --out <>` or `--payload <> real`,
+/// and what holds otherwise, as `--nodes <> = 4`. Descriptions, and what a flag's value is called, are free to change.
 fn offers(help: &str) -> BTreeSet<String> {
     let (mut offers, mut entry) = (BTreeSet::new(), String::new());
     for line in help.lines() {
@@ -64,6 +69,9 @@ fn offers(help: &str) -> BTreeSet<String> {
         } else if let Some(value) = content.strip_prefix("- ") {
             offers.insert(format!("{entry} {}", value.split(':').next().unwrap()));
         }
+        // Several words describe a default, and may be reworded.
+        let default = content.split_once("[default: ").and_then(|(_, rest)| rest.split_once(']'));
+        offers.extend(default.filter(|(value, _)| !value.contains(' ')).map(|(value, _)| format!("{entry} = {value}")));
     }
     offers
 }
