@@ -78,3 +78,44 @@ impl fmt::Display for WeakPolicy {
 }
 
 const POLICY: &str = "the policy /Channel/Orderer/BlockValidation";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::common::signature_policy::{NOutOf, Type};
+    use fabric_proto::common::{Block, Policy, SignaturePolicy, SignaturePolicyEnvelope};
+    use fabric_proto::msp::MspPrincipal;
+    use prost::Message as _;
+
+    use super::*;
+
+    const BFT: &[u8] = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
+    const RAFT: &[u8] = include_bytes!("../../../fabric-channel/tests/data/raft/genesis.block");
+
+    #[test]
+    fn a_policy_is_weak_only_if_faulty_orderers_alone_satisfy_it() {
+        assert_eq!(weak_policy(&config(RAFT)), Some(WeakPolicy { consenters: 3, enough: 1 }));
+        assert_eq!(weak_policy(&config(BFT)), None);
+        assert!(weak_policy(&demanding(1)).is_some());
+        assert_eq!(weak_policy(&demanding(2)), None);
+        // An unsatisfiable policy cannot be abused either.
+        assert_eq!(weak_policy(&demanding(4)), None);
+    }
+
+    /// The channel of type etcdraft with so many of three signatures.
+    fn demanding(n: i32) -> ChannelConfig {
+        let rules = vec![SignaturePolicy { r#type: Some(Type::SignedBy(0)) }; 3];
+        let rule = SignaturePolicy { r#type: Some(Type::NOutOf(NOutOf { n, rules })) };
+        let envelope =
+            SignaturePolicyEnvelope { version: 0, rule: Some(rule), identities: vec![MspPrincipal::default()] };
+        let mut changed = config(RAFT).bundle().config().clone();
+        let orderer = changed.channel_group.as_mut().unwrap().groups.get_mut("Orderer").unwrap();
+        let policy = Policy { r#type: 1, value: envelope.encode_to_vec().into() };
+        orderer.policies.get_mut("BlockValidation").unwrap().policy = Some(policy);
+        ChannelConfig::from_config("raftch", &changed).unwrap()
+    }
+
+    fn config(block: &'static [u8]) -> ChannelConfig {
+        ChannelConfig::from_block(&Block::decode(block).unwrap()).unwrap()
+    }
+}

@@ -176,6 +176,19 @@ mod tests {
     }
 
     #[test]
+    fn every_target_of_a_scenario_has_its_row() {
+        let rows: Vec<Row> = all().iter().flat_map(|scenario| scenario.rows(10)).collect();
+        for (name, goal) in [
+            ("signers-vs-one", Goal::AtMost(1.5)),
+            ("hash-passes", Goal::AtMost(3.0)),
+            ("far-bytes", Goal::AtLeast(141.0)),
+            ("channels-100-memory", Goal::AtMost(400.0)),
+        ] {
+            assert_eq!(rows.iter().find(|row| row.name == name).unwrap().goal, Some(goal), "{name}");
+        }
+    }
+
+    #[test]
     fn conditions_say_what_is_done() {
         let of = |name: &str| all().iter().find(|scenario| scenario.is_called(name)).unwrap().conditions();
         let system = of("system-nodes");

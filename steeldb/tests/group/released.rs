@@ -31,6 +31,31 @@ fn replicas_go_on_from_the_folder_of_a_release() {
     group.await_equal(keys);
 }
 
+/// A group keeps the rules of that release until today's proxy sends its first statement.
+#[test]
+#[ignore = "long tier: slow"]
+fn a_group_of_that_release_makes_a_base_and_starts_from_it() {
+    let Some(mut group) = Group::start() else {
+        return skips::missing("steeldb's former base: PostgreSQL 15 or later is not installed");
+    };
+    transact(&group, &["CREATE TABLE t (k int PRIMARY KEY, note text)"]);
+    for key in 0..5 {
+        transact(&group, &[&format!("INSERT INTO t VALUES ({key}, '{}')", "x".repeat(1 << 20))]);
+    }
+    group.await_that("all make a base", || (1..=4).all(|member| group.log(member).contains("a new base")));
+    // The next one may have been taken before the base.
+    let next = group.stable_checkpoint(1).unwrap_or(0) + 20;
+    group.await_that("a stable checkpoint holds the base", || {
+        transact(&group, &["UPDATE t SET note = 'short' WHERE k = 0"]);
+        (1..=4).all(|member| group.stable_checkpoint(member) > Some(next))
+    });
+    group.restart_all();
+    let (sizes, expected) = ("SELECT sum(length(note)) FROM t", ((4 << 20) + "short".len()).to_string());
+    assert_eq!(transact(&group, &[sizes]), expected);
+    assert_eq!(group.connect().ok(sizes), expected);
+    group.await_equal(sizes);
+}
+
 #[test]
 fn every_released_command_and_flag_stands() {
     for section in include_str!("../data/released/help.txt").split("== steeldb").skip(1) {

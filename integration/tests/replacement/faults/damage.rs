@@ -17,7 +17,7 @@ use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 use integration::{binary, client};
 use nix::sys::signal::Signal;
-use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
+use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 use prost::Message as _;
 use skips::deadline::InTime as _;
 
@@ -227,6 +227,8 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
     orderers.order_from(&second, 1, (1, 10)).await;
     assert_eq!(unreadable(&orderers, 1, 31).await, [6]);
     wait_for_damaged(&orderers, 1, 1.0).await;
+    assert_eq!(metric(&orderers, 1, &format!("ordering_ledger_damaged{{channel=\"{SECOND}\"}}")).await, 0.0);
+    assert_eq!(get(orderers.operations(1), "/healthz").await.status, 200, "a restart would not help");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -372,7 +374,10 @@ async fn unreadable(orderers: &Orderers, id: u16, height: u64) -> Vec<u64> {
     for number in 0..height {
         let read =
             async { DeliverClient::open(&connection, &orderers.user, Seek::range(number, number)).await?.next().await };
-        numbers.extend(read.await.is_err().then_some(number));
+        if let Err(end) = read.await {
+            assert!(matches!(&end, ClientError::Status { status, .. } if status == "SERVICE_UNAVAILABLE"), "{end}");
+            numbers.push(number);
+        }
     }
     numbers
 }

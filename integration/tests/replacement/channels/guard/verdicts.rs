@@ -29,6 +29,14 @@ use super::edits::{
 use super::model::{Kind, Model, SECOND};
 
 #[test]
+fn the_advice_asks_for_a_quorum_of_orderers() {
+    let model = Model::new(Kind::Raft);
+    let advice = guard::weak_policy(&model.config).unwrap().advice(&model.config, &model.all_signers());
+    let entries = vec![format!("'{ORDERER_MSP_ID}.orderer'"); 4].join(", ");
+    assert_eq!(advice, format!("set the policy /Channel/Orderer/BlockValidation to OutOf(3, {entries})"));
+}
+
+#[test]
 fn one_stolen_key_can_be_revoked_with_a_warning_and_a_second_is_refused_with_the_remedy() {
     for (kind, remedy) in [(Kind::Bft, "consenter replace --identity"), (Kind::Raft, "first restart these nodes")] {
         let model = Model::new(kind);
