@@ -7,6 +7,8 @@
 //! The signature header is parsed too, but an error in it is reported later: Broadcast looks up the channel first and
 //! treats a bad signature header as a failure of the signature filter (fabric-channel/CONTRACT.md#filters).
 
+mod plain;
+
 use bytes::Bytes;
 use prost::DecodeError;
 use sha2::{Digest, Sha256};
@@ -31,6 +33,11 @@ impl Envelope {
     ///
     /// Never fails because of the signature or the signature header.
     pub fn decode(bytes: Bytes) -> Result<Self, EnvelopeError> {
+        plain::decode(&bytes).map_or_else(|| Self::decode_any(bytes), Ok)
+    }
+
+    /// The same for any spelling.
+    fn decode_any(bytes: Bytes) -> Result<Self, EnvelopeError> {
         let outer = go::decode::<common::Envelope>(bytes.clone()).map_err(EnvelopeError::MalformedEnvelope)?;
         if outer.payload.is_empty() {
             return Err(EnvelopeError::NoPayload);

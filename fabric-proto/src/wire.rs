@@ -141,7 +141,7 @@ fn skip_value(number: u64, wire_type: u64, input: &[u8], depth: usize) -> Option
     }
 }
 
-fn read_varint(input: &[u8]) -> Option<(u64, &[u8])> {
+pub(crate) fn read_varint(input: &[u8]) -> Option<(u64, &[u8])> {
     let mut value = 0u64;
     for (index, octet) in input.iter().take(VARINT_OCTETS_MAX).enumerate() {
         let is_last_possible = index + 1 == VARINT_OCTETS_MAX;
@@ -156,7 +156,7 @@ fn read_varint(input: &[u8]) -> Option<(u64, &[u8])> {
     None
 }
 
-const VARINT: u64 = 0;
+pub(crate) const VARINT: u64 = 0;
 const FIXED_64: u64 = 1;
 pub(crate) const LENGTH_DELIMITED: u64 = 2;
 const START_GROUP: u64 = 3;

@@ -1,0 +1,196 @@
+//! A fast path for envelopes as encoders write them: known fields, each at most once, in ascending order.
+//!
+//! A node decodes each envelope two or three times. The generated decoder clones and drops the buffer for each layer,
+//! which changes an atomic count that all envelopes of a request share. This one clones it only for what is kept.
+//!
+//! It gives the generated decoder's result or none, and never refuses an envelope.
+
+use bytes::Bytes;
+use prost_types::Timestamp;
+
+use super::{Envelope, EnvelopeError};
+use crate::common::{ChannelHeader, SignatureHeader};
+use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
+
+/// `None` if the envelope is spelt otherwise, or is defective.
+pub(super) fn decode(bytes: &Bytes) -> Option<Envelope> {
+    let (payload, signature) = pair(bytes)?;
+    let (header, data) = pair(payload)?;
+    let (channel_header, signature_header) = pair(header)?;
+    let (creator, nonce) = pair(signature_header)?;
+    Some(Envelope {
+        channel_header: decode_channel_header(bytes, channel_header)?,
+        signature_header: match signature_header {
+            [] => Err(EnvelopeError::SignatureHeaderNotSet),
+            _ => Ok(SignatureHeader { creator: bytes.slice_ref(creator), nonce: bytes.slice_ref(nonce) }),
+        },
+        payload: bytes.slice_ref(payload),
+        signature: bytes.slice_ref(signature),
+        data: bytes.slice_ref(data),
+        bytes: bytes.clone(),
+    })
+}
+
+/// A message of the length-delimited fields 1 and 2. An absent one is empty.
+fn pair(message: &[u8]) -> Option<(&[u8], &[u8])> {
+    let mut fields = Fields(message);
+    let pair = (fields.content(1)?, fields.content(2)?);
+    fields.end(pair)
+}
+
+fn decode_channel_header(envelope: &Bytes, message: &[u8]) -> Option<ChannelHeader> {
+    if message.is_empty() {
+        return None;
+    }
+    let text = |content| str::from_utf8(content).ok().map(str::to_owned);
+    let mut fields = Fields(message);
+    let header = ChannelHeader {
+        r#type: fields.number(1)? as i32,
+        version: fields.number(2)? as i32,
+        timestamp: if fields.is_next(3, LENGTH_DELIMITED) { Some(decode_timestamp(fields.content(3)?)?) } else { None },
+        channel_id: text(fields.content(4)?)?,
+        tx_id: text(fields.content(5)?)?,
+        epoch: fields.number(6)?,
+        extension: envelope.slice_ref(fields.content(7)?),
+        tls_cert_hash: envelope.slice_ref(fields.content(8)?),
+    };
+    fields.end(header)
+}
+
+fn decode_timestamp(message: &[u8]) -> Option<Timestamp> {
+    let mut fields = Fields(message);
+    let timestamp = Timestamp { seconds: fields.number(1)? as i64, nanos: fields.number(2)? as i32 };
+    fields.end(timestamp)
+}
+
+/// The unread fields of a message. One that is not the next reads as its default, and a malformed one as `None`.
+/// Numbers are below 16, so that a tag is one byte.
+struct Fields<'a>(&'a [u8]);
+
+impl<'a> Fields<'a> {
+    fn is_next(&self, number: u64, wire_type: u64) -> bool {
+        self.0.first().is_some_and(|tag| u64::from(*tag) == number << 3 | wire_type)
+    }
+
+    fn number(&mut self, number: u64) -> Option<u64> {
+        self.varint_after_tag(number, VARINT)
+    }
+
+    fn content(&mut self, number: u64) -> Option<&'a [u8]> {
+        let length = self.varint_after_tag(number, LENGTH_DELIMITED)?;
+        self.0.split_off(..usize::try_from(length).ok()?)
+    }
+
+    fn varint_after_tag(&mut self, number: u64, wire_type: u64) -> Option<u64> {
+        if !self.is_next(number, wire_type) {
+            return Some(0);
+        }
+        let (value, rest) = read_varint(&self.0[1..])?;
+        self.0 = rest;
+        Some(value)
+    }
+
+    /// What was read counts only if no field is left, since a later one could replace it.
+    fn end<T>(self, read: T) -> Option<T> {
+        self.0.is_empty().then_some(read)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use prost::Message as _;
+
+    use super::*;
+    use crate::wire::push_content;
+
+    /// Whether the fast path takes it. If so, the result is that of the generated decoder.
+    fn is_taken(bytes: Vec<u8>) -> bool {
+        let parts =
+            |it: Envelope| (it.bytes, it.payload, it.signature, it.channel_header, it.signature_header, it.data);
+        let bytes = Bytes::from(bytes);
+        let Some(plain) = decode(&bytes) else { return false };
+        assert_eq!(Ok(parts(plain)), Envelope::decode_any(bytes.clone()).map(parts), "{bytes:?}");
+        true
+    }
+
+    fn message_of(first: &[u8], second: &[u8]) -> Vec<u8> {
+        let mut message = Vec::new();
+        push_content(&mut message, 1, first);
+        push_content(&mut message, 2, second);
+        message
+    }
+
+    /// An envelope with every field. `change` gets each of its six messages, innermost first, with its index.
+    fn envelope(change: impl Fn(usize, Vec<u8>) -> Vec<u8>) -> Vec<u8> {
+        let mut channel_header = ChannelHeader { r#type: 3, version: -1, ..Default::default() }.encode_to_vec();
+        push_content(&mut channel_header, 3, &change(0, Timestamp { seconds: -2, nanos: 300 }.encode_to_vec()));
+        let later_fields = ChannelHeader {
+            channel_id: "ch".into(),
+            tx_id: "é".into(),
+            epoch: 7,
+            extension: "ex".into(),
+            tls_cert_hash: "tls".into(),
+            ..Default::default()
+        };
+        channel_header.extend(later_fields.encode_to_vec());
+        let header = message_of(&change(1, channel_header), &change(2, message_of(b"me", b"once")));
+        let payload = message_of(&change(3, header), b"data");
+        change(5, message_of(&change(4, payload), b"sig"))
+    }
+
+    #[test]
+    fn what_an_encoder_writes_is_taken() {
+        assert!(is_taken(envelope(|_, message| message)));
+        let without = |layer| is_taken(envelope(|at, message| if at == layer { Vec::new() } else { message }));
+        assert_eq!([0, 1, 2, 3, 4, 5].map(without), [true, false, true, false, false, false]);
+    }
+
+    #[test]
+    fn no_byte_that_is_changed_or_added_in_any_layer_makes_the_decoders_differ() {
+        for layer in 0..6 {
+            let length = std::cell::Cell::new(0);
+            envelope(|at, message| {
+                length.set(if at == layer { message.len() } else { length.get() });
+                message
+            });
+            let mut taken = 0;
+            for (place, byte) in (0..=length.get()).flat_map(|place| (0..=u8::MAX).map(move |byte| (place, byte))) {
+                for replaced in [0, 1] {
+                    taken += usize::from(is_taken(envelope(|at, mut message| {
+                        if at == layer {
+                            message.splice(place..message.len().min(place + replaced), [byte]);
+                        }
+                        message
+                    })));
+                }
+            }
+            assert!(taken > 256, "layer {layer}: {taken}");
+        }
+    }
+
+    /// Tags of known and unknown fields in any order, with short, padded and overlong values.
+    fn fields() -> impl Strategy<Value = Vec<u8>> {
+        let varint = (vec(0x80..=0xff_u8, 0..11), 0..3_u8).prop_map(|(first, last)| [first, vec![last]].concat());
+        let content = vec(prop_oneof![0..20_u8, any::<u8>()], 0..4).prop_map(|it| [vec![it.len() as u8], it].concat());
+        let field = prop_oneof![
+            (1..10_u8, varint).prop_map(|(number, value)| [vec![number << 3], value].concat()),
+            (1..10_u8, content).prop_map(|(number, value)| [vec![number << 3 | 2], value].concat()),
+        ];
+        vec(field, 0..3).prop_map(|fields| fields.concat())
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(4_000) })]
+
+        #[test]
+        fn no_other_fields_make_the_decoders_differ(layer in 0..6_usize, before in fields(), is_kept: bool, after in fields()) {
+            is_taken(envelope(|at, message| match at == layer {
+                true => [&before[..], if is_kept { &message } else { &[] }, &after].concat(),
+                false => message,
+            }));
+        }
+    }
+}
