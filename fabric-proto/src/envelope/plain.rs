@@ -12,7 +12,7 @@ use super::{Envelope, EnvelopeError};
 use crate::common::{ChannelHeader, SignatureHeader};
 use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
 
-/// `None` if the envelope is spelt otherwise, or is defective.
+/// `None` if a field is unknown, repeated, out of order or malformed, or the channel header is missing.
 pub(super) fn decode(bytes: &Bytes) -> Option<Envelope> {
     let (payload, signature) = pair(bytes)?;
     let (header, data) = pair(payload)?;
@@ -126,11 +126,11 @@ mod tests {
     /// An envelope with every field. `change` gets each of its six messages, innermost first, with its index.
     fn envelope(change: impl Fn(usize, Vec<u8>) -> Vec<u8>) -> Vec<u8> {
         let mut channel_header = ChannelHeader { r#type: 3, version: -1, ..Default::default() }.encode_to_vec();
-        push_content(&mut channel_header, 3, &change(0, Timestamp { seconds: -2, nanos: 300 }.encode_to_vec()));
+        push_content(&mut channel_header, 3, &change(0, Timestamp { seconds: -2, nanos: -300 }.encode_to_vec()));
         let later_fields = ChannelHeader {
             channel_id: "ch".into(),
             tx_id: "é".into(),
-            epoch: 7,
+            epoch: u64::MAX - 7,
             extension: "ex".into(),
             tls_cert_hash: "tls".into(),
             ..Default::default()
@@ -146,6 +146,25 @@ mod tests {
         assert!(is_taken(envelope(|_, message| message)));
         let without = |layer| is_taken(envelope(|at, message| if at == layer { Vec::new() } else { message }));
         assert_eq!([0, 1, 2, 3, 4, 5].map(without), [true, false, true, false, false, false]);
+    }
+
+    #[test]
+    fn an_envelope_of_fabric_is_taken() {
+        assert!(is_taken(include_bytes!("../../tests/data/bft/endorser_tx_envelope.pb").to_vec()));
+        assert!(is_taken(include_bytes!("../../tests/data/bft/config_update_envelope_signed.pb").to_vec()));
+    }
+
+    #[test]
+    fn lengths_may_be_long_and_padded_to_ten_bytes() {
+        for (length, octets) in [1_u128, 128, 20_000].into_iter().flat_map(|it| (3..=11).map(move |n| (it, n))) {
+            let padded = (0..octets).map(|at| (length >> (7 * at)) as u8 & 0x7f | u8::from(at + 1 < octets) << 7);
+            let content = Vec::from_iter(padded.chain((0..length).map(|_| b'a')));
+            // The identifier of the transaction, and the nonce.
+            for (layer, tag) in [(1, 0x2a), (2, 0x12)] {
+                let change = |at, message| if at == layer { [&[tag][..], &content].concat() } else { message };
+                assert_eq!(is_taken(envelope(change)), octets <= 10, "{length} in {octets} bytes, layer {layer}");
+            }
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fabric_proto::block::check_entries;
-use fabric_proto::{Envelope, canonical};
+use fabric_proto::{Envelope, canonical, common, go};
 
 use crate::fixtures::{ENVELOPE as REAL_ENVELOPE, block};
 use crate::outcome::Outcome;
@@ -39,9 +39,22 @@ fn envelope(input: &[u8]) -> Outcome {
         Ok(envelope) => {
             assert_eq!(envelope.bytes(), &bytes);
             assert_eq!(envelope.check_canonical().is_ok(), is_canonical);
+            compare_with_generated_decoder(&envelope);
             let header = if envelope.signature_header().is_ok() { "signed" } else { "unsigned" };
             Outcome::accepted(format_args!("{header}, {}", if is_canonical { "canonical" } else { "not canonical" }))
         }
         Err(error) => Outcome::refused(error),
     }
+}
+
+/// Replicas must read an envelope alike, with or without the fast path.
+fn compare_with_generated_decoder(envelope: &Envelope) {
+    let outer: common::Envelope = go::decode(envelope.bytes().clone()).expect("an envelope");
+    assert_eq!((envelope.payload(), envelope.signature()), (&outer.payload, &outer.signature));
+    let payload: common::Payload = go::decode(outer.payload).expect("a payload");
+    assert_eq!(envelope.data(), &payload.data);
+    let header = payload.header.expect("a header");
+    assert_eq!(Ok(envelope.channel_header()), go::decode(header.channel_header).as_ref());
+    let signer = Some(header.signature_header).filter(|it| !it.is_empty()).and_then(|it| go::decode(it).ok());
+    assert_eq!(envelope.signature_header().ok(), signer.as_ref());
 }
