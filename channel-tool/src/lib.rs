@@ -20,6 +20,8 @@ mod files;
 mod inspect;
 mod json;
 mod msp_folder;
+#[doc(hidden)]
+pub mod program;
 mod update;
 mod verify;
 

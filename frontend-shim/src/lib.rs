@@ -5,6 +5,8 @@
 #![forbid(unsafe_code)]
 
 mod deprecated;
+#[doc(hidden)]
+pub mod program;
 
 pub use deprecated::*;
 pub use ordering_frontend::{admission, api, audit, channels, extras, identity, limits, links, release, traces};

@@ -1,7 +1,12 @@
-//! What the programs run, as boxed futures.
+//! The programs, and what they run as boxed futures.
 //!
-//! The body of an `async fn` is compiled in the crate that polls it. Without these, each program would compile it a
-//! second time.
+//! The body of an `async fn` is compiled in the crate that polls it. Without these, a program of another crate would
+//! compile it a second time.
+
+#[doc(hidden)]
+pub mod orderer;
+#[doc(hidden)]
+pub mod orderer_node;
 
 use std::sync::Arc;
 

@@ -5,7 +5,6 @@
 mod agreement;
 mod alerts_reference;
 mod containerfile;
-mod hardening;
 mod images;
 mod kubernetes;
 mod manifests;
