@@ -20,8 +20,8 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          [suite, slow, serving, idle-machine, optimised, campaigns, upgrade, seeds, mutants, lives, fuzz, packages, image, arm64,
-           semver, generated, doc, oldest-rust, advisories]
+          [suite, slow, serving, idle-machine, optimised, campaigns, upgrade, seeds, mutants, lives, fuzz, install, packages, image,
+           arm64, semver, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:

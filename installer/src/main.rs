@@ -4,16 +4,17 @@
 //! four, so that is done once. One byte in each copy says which program it is. Unlike the file's name, that byte survives
 //! when an operator renames the file or links to it.
 
-use std::fs::{self, Permissions};
+use std::fs::{self, File};
 use std::hint::black_box;
 use std::io::Write as _;
-use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::Parser;
 use mimalloc::MiMalloc;
+use nix::sys::stat::{Mode, umask};
 use tempfile::TempPath;
 
 /// Keeps memory use flat in a process that runs for months.
@@ -70,33 +71,44 @@ fn install(folder: Option<PathBuf>) -> anyhow::Result<()> {
         bail!("{} does not hold its stamp exactly once; {OTHER_WAY}", own.display());
     };
 
+    let places = PROGRAMS.map(|program| folder.join(program.name));
+    if let Some(place) = places.iter().find(|place| place.is_dir()) {
+        bail!("{} is a folder; name another place for the programs", place.display());
+    }
+    ensure!(folder.is_dir() || folder.symlink_metadata().is_err(), "{} is not a folder", folder.display());
+    let cannot_write = || format!("cannot write into {}; name a folder that is yours and has room", folder.display());
+    // Whatever root's umask is, the node's own user must be able to run the programs.
+    umask(Mode::S_IWGRP | Mode::S_IWOTH);
+    let turn = fs::create_dir_all(&folder).and_then(|()| File::open(&folder)).with_context(cannot_write)?;
+    // Two installers would share their temporary files. Some network file systems cannot lock a folder.
+    drop(turn.lock());
+
     // A full disk shall not leave programs of two releases, so none is replaced before all are written.
     let mut copies = Vec::new();
     for (choice, program) in (0..).zip(&PROGRAMS) {
         image[start + CHOICE] = choice;
-        let copy = write(&image, &folder).with_context(|| {
-            format!("cannot write into {}; name a folder that you may write to and that has room", folder.display())
-        })?;
+        let copy = write(&image, folder.join(format!(".installing-{}", program.name))).with_context(cannot_write)?;
         check(&copy, program.name)?;
-        copies.push((copy, folder.join(program.name)));
+        copies.push(copy);
     }
     // Renaming leaves alone a program that runs, and the files that cargo has linked to these names.
-    for (copy, path) in copies {
-        copy.persist(&path).with_context(|| format!("cannot replace {}", path.display()))?;
+    for (copy, place) in copies.into_iter().zip(places) {
+        let renamed = copy.persist(&place).map_err(|failed| failed.error);
+        renamed.with_context(|| format!("cannot replace {}", place.display()))?;
         // A reader that has gone must not end the installation half-way.
-        drop(writeln!(std::io::stdout(), "installed {}", path.display()));
+        drop(writeln!(std::io::stdout(), "installed {}", place.display()));
     }
     Ok(())
 }
 
-fn write(image: &[u8], folder: &Path) -> std::io::Result<TempPath> {
-    fs::create_dir_all(folder)?;
-    let mut file = tempfile::Builder::new().prefix(".installing-").tempfile_in(folder)?;
+/// Replaces what an interrupted installer has left at `path`.
+fn write(image: &[u8], path: PathBuf) -> std::io::Result<TempPath> {
+    drop(fs::remove_file(&path));
+    let mut file = File::options().write(true).create_new(true).mode(0o755).open(&path)?;
+    let copy = TempPath::try_from_path(path)?;
     file.write_all(image)?;
-    // Whatever root's umask is, the node's own user must be able to run it.
-    file.as_file().set_permissions(Permissions::from_mode(0o755))?;
-    file.as_file().sync_all()?;
-    Ok(file.into_temp_path())
+    file.sync_all()?;
+    Ok(copy)
 }
 
 /// The compiler does not promise to honour `black_box`, so each copy is asked who it is.

@@ -8,49 +8,74 @@ use std::process::Command;
 
 use skips::deadline::InTime as _;
 
-const INSTALLER: &str = env!("CARGO_BIN_EXE_installer");
+const EARLIER: &[u8] = b"an earlier release";
 const PROGRAMS: [&str; 4] = ["channel", "frontend-shim", "orderer", "orderer-node"];
 
 #[test]
-fn each_copy_is_its_program_under_any_name_and_writes_through_no_link() {
+fn everybody_may_run_each_copy_and_it_is_its_program_under_any_name() {
     let dir = tempfile::tempdir().unwrap();
-    let (bin, old) = (dir.path().join("my bin"), dir.path().join("old"));
-    fs::create_dir(&bin).unwrap();
-    fs::write(&old, "an earlier release").unwrap();
-    fs::hard_link(&old, bin.join("orderer")).unwrap();
-    symlink(&old, bin.join("channel")).unwrap();
+    let bin = dir.path().join("my programs/bin");
 
-    let mut install = Command::new("sh");
-    install.args(["-c", "umask 077 && exec \"$0\" 'my bin'", INSTALLER]).current_dir(dir.path());
-    let output = install.output_in_time().unwrap();
+    assert_eq!(install("umask 077", &bin), Ok(()));
 
-    assert!(output.status.success(), "{output:?}");
     assert_eq!(names(&bin), PROGRAMS);
-    assert_eq!(fs::read_to_string(&old).unwrap(), "an earlier release");
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    assert_eq!([mode(&bin), mode(bin.parent().unwrap())], [0o755; 2]);
     for name in PROGRAMS {
         let renamed = dir.path().join("installer");
         fs::rename(bin.join(name), &renamed).unwrap();
-        assert_eq!(fs::metadata(&renamed).unwrap().permissions().mode() & 0o7777, 0o755);
+        assert_eq!(mode(&renamed), 0o755);
         let output = Command::new(&renamed).arg("--version").output_in_time().unwrap();
         assert!(output.stdout.starts_with(format!("{name} {}", env!("CARGO_PKG_VERSION")).as_bytes()), "{output:?}");
     }
 }
 
 #[test]
-fn a_copy_that_cannot_be_written_replaces_nothing_and_leaves_nothing() {
+fn links_and_the_files_of_an_interrupted_run_are_replaced_and_not_written_through() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join("orderer"), "an earlier release").unwrap();
+    let (bin, old) = (dir.path().join("bin"), dir.path().join("old"));
+    fs::create_dir(&bin).unwrap();
+    fs::write(&old, EARLIER).unwrap();
+    fs::hard_link(&old, bin.join("orderer")).unwrap();
+    symlink(&old, bin.join("channel")).unwrap();
+    symlink(&old, bin.join(".installing-orderer")).unwrap();
+
+    assert_eq!(install("true", &bin), Ok(()));
+
+    assert_eq!(names(&bin), PROGRAMS);
+    assert_eq!(fs::read(&old).unwrap(), EARLIER);
+}
+
+#[test]
+fn an_installation_that_cannot_succeed_says_why_and_changes_nothing() {
+    let dir = tempfile::tempdir().unwrap();
+    let (bin, orderer) = (dir.path(), dir.path().join("orderer"));
+    fs::write(&orderer, EARLIER).unwrap();
+    let refused = |before: &str, folder: &Path, why: &str| {
+        let found = names(bin);
+        let error = install(before, folder).unwrap_err();
+        assert!(error.contains(why), "{error}");
+        assert_eq!(names(bin), found);
+        assert!(fs::read(&orderer).unwrap() == EARLIER);
+    };
 
     // A limit on the size of files stands in for a full disk.
-    let mut install = Command::new("sh");
-    install.args(["-c", "trap '' XFSZ && ulimit -f 8 && exec \"$0\" \"$1\"", INSTALLER]).arg(dir.path());
-    let output = install.output_in_time().unwrap();
+    refused("trap '' XFSZ && ulimit -f 8", bin, "name a folder that is yours and has room");
+    refused("true", &orderer, "orderer is not a folder");
+    fs::create_dir(bin.join("frontend-shim")).unwrap();
+    refused("true", bin, "frontend-shim is a folder");
+}
 
-    let error = String::from_utf8_lossy(&output.stderr);
-    assert_eq!(output.status.code(), Some(1), "{error}");
-    assert!(error.contains(&format!("cannot write into {}; name a folder", dir.path().display())), "{error}");
-    assert_eq!(names(dir.path()), ["orderer"]);
-    assert_eq!(fs::read_to_string(dir.path().join("orderer")).unwrap(), "an earlier release");
+/// Runs the installer after the shell's command `before`. A failure gives what it has printed.
+fn install(before: &str, folder: &Path) -> Result<(), String> {
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!("{before} && exec \"$0\" \"$1\""), env!("CARGO_BIN_EXE_installer")]).arg(folder);
+    let output = shell.output_in_time().unwrap();
+    match output.status.code() {
+        Some(0) => Ok(()),
+        Some(1) => Err(String::from_utf8(output.stderr).unwrap()),
+        _ => panic!("{output:?}"),
+    }
 }
 
 fn names(folder: &Path) -> Vec<String> {
