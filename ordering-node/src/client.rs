@@ -9,7 +9,7 @@ mod seek;
 
 pub(crate) use self::deliver::Server;
 #[doc(hidden)]
-pub use connection::{ByteStream, CONNECTION_WINDOW_BYTES};
+pub use connection::CONNECTION_WINDOW_BYTES;
 pub use connection::{ClientError, Connection, Endpoint};
 pub use deliver::DeliverClient;
 pub use envelopes::EnvelopeFactory;

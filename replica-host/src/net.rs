@@ -1,5 +1,7 @@
 //! The network layer below every connection of a replica.
 
+#[doc(hidden)]
+pub mod byte_stream;
 pub mod descriptors;
 pub mod directory;
 pub mod framing;

@@ -13,7 +13,8 @@ use frontend_shim::api::service::BROADCAST_PATH;
 use h2::client::SendRequest;
 use hyper::header::{CONTENT_TYPE, HeaderName, HeaderValue, TE, USER_AGENT};
 use hyper::{HeaderMap, Method, Request, Uri};
-use ordering_node::client::{ByteStream, CONNECTION_WINDOW_BYTES, ClientError, Endpoint};
+use ordering_node::client::{CONNECTION_WINDOW_BYTES, ClientError, Endpoint};
+use replica_host::net::byte_stream::ByteStream;
 
 use super::broadcast::Answer;
 use super::limits::ANSWER_BYTES_MAX;

@@ -16,10 +16,10 @@ use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER, TE, USER_AGENT
 use hyper::rt::Executor;
 use hyper::{HeaderMap, Request, StatusCode, Uri};
 use hyper_util::rt::TokioIo;
+use replica_host::net::byte_stream::ByteStream;
 use replica_host::net::tcp;
 use replica_host::tls;
 use rustls::ClientConfig;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::{Instant, sleep, timeout_at};
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -107,15 +107,13 @@ impl Collector {
 
     async fn connect(&self) -> anyhow::Result<Connection> {
         if let Some(config) = &self.tls {
-            return self.shake_hands(tls::dial(&self.address, Arc::clone(config)).await?).await;
+            return self.shake_hands(Box::new(tls::dial(&self.address, Arc::clone(config)).await?)).await;
         }
-        let stream = tcp::connect(&self.address).await?;
-        self.shake_hands(stream).await
+        self.shake_hands(Box::new(tcp::connect(&self.address).await?)).await
     }
 
-    async fn shake_hands(&self, stream: impl Socket + 'static) -> anyhow::Result<Connection> {
-        // Boxed, so that both protocols are compiled once.
-        let io = TokioIo::new(Box::new(stream) as Box<dyn Socket>);
+    async fn shake_hands(&self, stream: Box<dyn ByteStream>) -> anyhow::Result<Connection> {
+        let io = TokioIo::new(stream);
         let tasks = Tasks::default();
         let _tasks = tasks.0.clone().drop_guard();
         let sender = match self.protocol {
@@ -219,10 +217,6 @@ impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Tasks {
     }
 }
 
-trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
-
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const GRPC_PREFIX_BYTES: usize = 5;
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
@@ -246,7 +240,7 @@ mod tests {
         });
         let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
         tokio::spawn(server.serve_connection(TokioIo::new(theirs), refuse));
-        let mut connection = collector.shake_hands(ours).await.unwrap();
+        let mut connection = collector.shake_hands(Box::new(ours)).await.unwrap();
         let error = collector.call(&mut connection.sender, Bytes::new()).await.unwrap_err();
         assert_eq!(error.to_string(), "the answer is gRPC status Unavailable");
     }
@@ -255,7 +249,7 @@ mod tests {
     async fn a_connection_that_is_given_up_closes_although_the_collector_reads_nothing() {
         // Space for the preface of HTTP/2, and not for its first frame.
         let (ours, mut theirs) = duplex(25);
-        drop(grpc_collector().shake_hands(ours).await.unwrap());
+        drop(grpc_collector().shake_hands(Box::new(ours)).await.unwrap());
         let closing = async {
             while theirs.write(&[]).await.is_ok() {
                 tokio::task::yield_now().await;

@@ -1,21 +1,20 @@
 //! Connections to an ordering service over TLS, TCP or a Unix socket.
 
-use std::future::Future;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use ordering_frontend::api::client::AtomicBroadcastClient;
+use replica_host::net::byte_stream::ByteStream;
 use replica_host::net::tcp;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{self, ALPN_GRPC, ServerTrust};
 use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::UnixStream;
 use tonic::codegen::Service;
 use tonic::codegen::http::Uri;
@@ -145,12 +144,7 @@ impl Endpoint {
     /// [`ClientError::Connect`].
     pub async fn connect(&self) -> Result<Connection, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
-        // The URI only fills the authority of requests; the connector chooses the destination.
-        let settings = tonic::transport::Endpoint::from_static("http://localhost")
-            .initial_stream_window_size(STREAM_WINDOW_BYTES)
-            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
-        let connecting = settings.connect_with_connector(Connector(self.transport.clone()));
-        let connected = tokio::time::timeout(CONNECT_TIMEOUT, connecting).await;
+        let connected = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().open_channel()).await;
         let channel = connected
             .map_err(|_| failed(format!("no answer within {} s", CONNECT_TIMEOUT.as_secs())))?
             .map_err(|error| failed(innermost(&error)))?;
@@ -219,6 +213,15 @@ fn innermost(error: &dyn std::error::Error) -> String {
 struct Connector(Transport);
 
 impl Transport {
+    /// Boxed, or each crate that connects would compile the HTTP/2 client again.
+    fn open_channel(self) -> BoxFuture<'static, Result<tonic::transport::Channel, tonic::transport::Error>> {
+        // The URI only fills the authority of requests; the connector chooses the destination.
+        let settings = tonic::transport::Endpoint::from_static("http://localhost")
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES);
+        Box::pin(async move { settings.connect_with_connector(Connector(self)).await })
+    }
+
     async fn connect(self) -> io::Result<TokioIo<Box<dyn ByteStream>>> {
         let stream: Box<dyn ByteStream> = match self {
             Self::Tls { address, dialled, config } => {
@@ -234,7 +237,7 @@ impl Transport {
 impl Service<Uri> for Connector {
     type Response = TokioIo<Box<dyn ByteStream>>;
     type Error = io::Error;
-    type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
+    type Future = BoxFuture<'static, io::Result<Self::Response>>;
 
     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<io::Result<()>> {
         Poll::Ready(Ok(()))
@@ -244,11 +247,6 @@ impl Service<Uri> for Connector {
         Box::pin(self.0.clone().connect())
     }
 }
-
-#[doc(hidden)]
-pub trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
-
-impl<IO: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for IO {}
 
 /// Large enough that a block of usual size arrives without waiting for flow-control credit.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;

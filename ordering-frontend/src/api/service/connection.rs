@@ -6,10 +6,12 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use replica_host::log::printable::printable;
+use replica_host::net::byte_stream::ByteStream;
 use replica_host::net::{descriptors, tcp};
 use replica_host::stages::Stage;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
@@ -68,6 +70,20 @@ impl Service {
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
     {
+        self.serve_boxed(Box::new(io), client, shutdown).await;
+    }
+
+    /// Boxed, or each crate that serves would compile the gRPC server again.
+    fn serve_boxed(
+        &self,
+        io: Box<dyn ByteStream>,
+        client: ClientConnection,
+        shutdown: CancellationToken,
+    ) -> BoxFuture<'_, ()> {
+        Box::pin(self.admit_and_drive(io, client, shutdown))
+    }
+
+    async fn admit_and_drive(&self, io: Box<dyn ByteStream>, client: ClientConnection, shutdown: CancellationToken) {
         let place = match self.connections.enter(Host::of(&client.address), &shutdown).await {
             Ok(place) => place,
             Err(lack) => {
@@ -106,15 +122,12 @@ impl Service {
         }
     }
 
-    fn drive<IO>(
+    fn drive(
         &self,
-        io: IO,
+        io: BufReader<Box<dyn ByteStream>>,
         client: ClientConnection,
         served: Arc<Connection>,
-    ) -> impl Future<Output = hyper::Result<()>> + use<IO>
-    where
-        IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
-    {
+    ) -> impl Future<Output = hyper::Result<()>> + use<> {
         let mut service = match self.caller {
             Some(_) => self.clone(),
             None => self.clone().called_by(|| Caller::at(&client.address)),

@@ -1,9 +1,11 @@
 //! The HTTP client of the status socket.
 
 use std::path::Path;
+use std::pin::Pin;
 use std::time::Duration;
 
 use axum::http::{Method, Request, StatusCode};
+use bytes::Bytes;
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
@@ -50,8 +52,15 @@ async fn call(path: &Path, method: Method, route: &str) -> Result<Result<String,
     }
 }
 
-async fn ask(path: &Path, method: Method, route: &str) -> Result<(StatusCode, bytes::Bytes), FetchError> {
-    let client: Client<UnixConnector, Empty<bytes::Bytes>> = Client::builder(TokioExecutor::new()).build(UnixConnector);
+type Answer = Result<(StatusCode, Bytes), FetchError>;
+
+/// Boxed, or each crate that asks would compile the HTTP client again. `Sync`, as the released futures are.
+fn ask<'a>(path: &'a Path, method: Method, route: &'a str) -> Pin<Box<dyn Future<Output = Answer> + Send + Sync + 'a>> {
+    Box::pin(exchange(path, method, route))
+}
+
+async fn exchange(path: &Path, method: Method, route: &str) -> Answer {
+    let client: Client<UnixConnector, Empty<Bytes>> = Client::builder(TokioExecutor::new()).build(UnixConnector);
     let unreachable = |source: Box<dyn std::error::Error + Send + Sync>| FetchError::Unreachable {
         path: path.display().to_string(),
         source,

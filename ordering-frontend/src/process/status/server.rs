@@ -15,6 +15,7 @@ use axum::response::IntoResponse;
 use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
+use futures::future::BoxFuture;
 use nix::unistd::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 
@@ -56,12 +57,17 @@ pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()>
 /// # Errors
 /// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
+    serve_boxed(listener, report, others).await
+}
+
+/// Boxed, or each crate that serves would compile the HTTP server again.
+fn serve_boxed(listener: UnixListener, report: MakeReport, others: Router) -> BoxFuture<'static, io::Result<()>> {
     let router = Router::new()
         .route("/status", get(on_status))
         .route("/healthz", get(on_healthz))
         .with_state(Reporter::new(report));
     let router = router.merge(others).layer(map_request(name_peer));
-    axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).await
+    Box::pin(axum::serve(listener, router.into_make_service_with_connect_info::<Peer>()).into_future())
 }
 
 #[derive(Clone)]
