@@ -87,7 +87,7 @@ impl JournalReader {
             let end = if number == last { committed } else { segment.len()? };
             let mut scan = Scan::new(Arc::clone(&segment), end);
             loop {
-                match scan.step()? {
+                match scan.verify_next()? {
                     // A segment that was cut between two frames is whole in itself.
                     Step::End if number < last && Segment::open(&**disk, number + 1, *group)?.chain != scan.chain() => {
                         return Err(segment.damaged(end, NOT_FOLLOWED));

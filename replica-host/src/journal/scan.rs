@@ -32,9 +32,9 @@ pub(crate) struct Scan {
 
 /// What the scan finds next.
 #[derive(Debug)]
-pub(crate) enum Step {
+pub(crate) enum Step<Payload = Bytes> {
     /// A good frame.
-    Frame(Position, Bytes),
+    Frame(Position, Payload),
     /// The end, exactly behind a frame.
     End,
     /// Something else.
@@ -82,6 +82,18 @@ impl Scan {
     /// # Errors
     /// The disk fails.
     pub(crate) fn step(&mut self) -> Result<Step, DiskError> {
+        self.advance(Bytes::copy_from_slice)
+    }
+
+    /// The same without a copy of the payload.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub(crate) fn verify_next(&mut self) -> Result<Step<()>, DiskError> {
+        self.advance(|_| ())
+    }
+
+    fn advance<Payload>(&mut self, take: fn(&[u8]) -> Payload) -> Result<Step<Payload>, DiskError> {
         let (offset, stamp) = (self.offset, self.segment.stamp);
         let left = self.end.saturating_sub(offset) as usize;
         if left == 0 {
@@ -97,7 +109,7 @@ impl Scan {
         if !stamp.is_intact(offset, head, payload) {
             return bad("the checksum of a record does not match");
         }
-        let payload = Bytes::copy_from_slice(payload);
+        let payload = take(payload);
         if self.chain.is_some_and(|chain| chain != head.previous) {
             let reason = "a record does not follow the one before it";
             return Ok(Step::Bad(Bad { offset, reason, suspect: self.before }));
