@@ -14,6 +14,8 @@
 //! Sources: canonical form, `fabric-channel/CONTRACT.md#envelope-encoding`; header types and filters,
 //! `fabric-channel/CONTRACT.md#filters`; CONFIG, `fabric-channel/CONTRACT.md#validation-at-ordering`.
 
+mod checked;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -25,6 +27,7 @@ use fabric_proto::canonical::CanonicalError;
 use fabric_proto::{ChannelId, Envelope, EnvelopeError};
 use mod_smart::Client;
 
+pub(crate) use self::checked::CheckedEnvelope;
 use crate::closing::{ClosingVote, Closings};
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
@@ -51,7 +54,7 @@ pub enum Verification {
 /// # Errors
 /// The first defect of the body.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(body, origin, None, (Marks::Any, Level::FIRST)).map(|_| ())
+    read(&decode(body, origin, Level::FIRST)?, origin, None, (Marks::Any, Level::FIRST)).map(drop)
 }
 
 /// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
@@ -158,7 +161,8 @@ impl Rules {
         members: Option<&Members>,
         (verification, admitted): (Verification, &[bool]),
     ) -> Result<Vec<Command>, Objection> {
-        let (commands, parts) = self.parts(body, origin, members, admitted)?;
+        let commands = decode(body, origin, self.level)?;
+        let parts = self.parts(&commands, origin, members, admitted)?;
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
@@ -175,7 +179,8 @@ impl Rules {
         origin: Client,
         (verification, admitted): (Verification, &[bool]),
     ) -> Result<Vec<Command>, Objection> {
-        let (commands, parts) = self.parts(body, origin, None, admitted)?;
+        let commands = decode(body, origin, self.level)?;
+        let parts = self.parts(&commands, origin, None, admitted)?;
         for (channel, sequence, what) in &parts {
             if let Ordered::Config(envelope) = what
                 && let Some(config) = self.configurations.get(channel).filter(|it| it.sequence() == *sequence)
@@ -196,14 +201,14 @@ impl Rules {
         (sequence.checked_sub(self.closings.base(channel)) == Some(config.sequence())).then_some(config)
     }
 
-    fn parts(
+    fn parts<'a>(
         &self,
-        body: &Bytes,
+        commands: &'a [Command],
         origin: Client,
         members: Option<&Members>,
         mut admitted: &[bool],
-    ) -> Result<(Vec<Command>, Vec<Part>), Objection> {
-        let (commands, named) = read(body, origin, members, (self.marks, self.level))?;
+    ) -> Result<Vec<Part<'a>>, Objection> {
+        let named = read(commands, origin, members, (self.marks, self.level))?;
         let mut parts = Vec::with_capacity(named.len());
         for (channel, sequence, mut what) in named {
             if let Ordered::Envelopes(envelopes) = &mut what {
@@ -219,7 +224,7 @@ impl Rules {
                 parts.push((channel, sequence, what));
             }
         }
-        Ok((commands, parts))
+        Ok(parts)
     }
 }
 
@@ -240,12 +245,13 @@ pub fn validate(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    let (_, parts) = read(body, origin, None, (Marks::Any, Level::FIRST))?;
+    let commands = decode(body, origin, Level::FIRST)?;
+    let parts = read(&commands, origin, None, (Marks::Any, Level::FIRST))?;
     validate_parts(parts, (configurations, Level::FIRST), verification)
 }
 
 fn validate_parts(
-    parts: Vec<Part>,
+    parts: Vec<Part<'_>>,
     (configurations, level): (&Configurations, Level),
     verification: Verification,
 ) -> Result<(), Objection> {
@@ -410,7 +416,7 @@ pub fn permit(config: &ChannelConfig, envelope: &Envelope) -> Result<(), Envelop
 /// The first envelope that the configuration does not permit, with its index.
 fn first_not_permitted(
     config: &ChannelConfig,
-    envelopes: Vec<(usize, Envelope)>,
+    envelopes: Vec<(usize, CheckedEnvelope<'_>)>,
     verification: Verification,
 ) -> Option<(usize, EnvelopeReject)> {
     if filters::is_in_maintenance(config) {
@@ -419,34 +425,43 @@ fn first_not_permitted(
     if verification == Verification::Frontends {
         return None;
     }
-    let (indices, envelopes): (Vec<usize>, Vec<Envelope>) = envelopes.into_iter().unzip();
-    let mut results = indices.into_iter().zip(filters::check_all(config, &envelopes, None));
+    let (mut indices, mut decoded) = (Vec::with_capacity(envelopes.len()), Vec::with_capacity(envelopes.len()));
+    for (index, envelope) in envelopes {
+        indices.push(index);
+        match envelope.decode() {
+            Ok(envelope) => decoded.push(envelope),
+            Err(reject) => return Some((index, reject)),
+        }
+    }
+    let mut results = indices.into_iter().zip(filters::check_all(config, &decoded, None));
     results.find_map(|(index, result)| Some((index, result.err()?.into())))
 }
 
-/// The decoded content of a command.
-enum Ordered {
+/// The content of a well-formed command.
+enum Ordered<'a> {
     /// Those that are to be verified, each with its position in the command.
-    Envelopes(Vec<(usize, Envelope)>),
+    Envelopes(Vec<(usize, CheckedEnvelope<'a>)>),
     Config(Box<Envelope>),
 }
 
 /// A command's channel, config sequence and content.
-type Part = (ChannelId, u64, Ordered);
+type Part<'a> = (ChannelId, u64, Ordered<'a>);
 
-fn read(
-    body: &Bytes,
+/// A closing vote has no commands.
+fn decode(body: &Bytes, origin: Client, level: Level) -> Result<Vec<Command>, CommandReject> {
+    match ClosingVote::decode(body) {
+        Some(vote) => read_closing_vote(vote, origin, level).map(|()| Vec::new()),
+        None => Ok(command::decode(body.clone())?),
+    }
+}
+
+fn read<'a>(
+    commands: &'a [Command],
     origin: Client,
     members: Option<&Members>,
     rules: (Marks, Level),
-) -> Result<(Vec<Command>, Vec<Part>), CommandReject> {
-    if let Some(vote) = ClosingVote::decode(body) {
-        return read_closing_vote(vote, origin, rules.1).map(|()| Default::default());
-    }
-    let commands = command::decode(body.clone())?;
-    let parts = commands.iter().filter_map(|command| read_command(command.clone(), origin, members, rules).transpose());
-    let parts = parts.collect::<Result<_, _>>()?;
-    Ok((commands, parts))
+) -> Result<Vec<Part<'a>>, CommandReject> {
+    commands.iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
 }
 
 /// Below its level no correct member may hold it, because an earlier release cannot execute it.
@@ -462,50 +477,55 @@ fn read_closing_vote(
     }
 }
 
-fn read_command(
-    command: Command,
+fn read_command<'a>(
+    command: &'a Command,
     origin: Client,
     members: Option<&Members>,
     (marks, level): (Marks, Level),
-) -> Result<Option<Part>, CommandReject> {
+) -> Result<Option<Part<'a>>, CommandReject> {
     match (command, origin) {
         (Command::Envelopes { channel, sequence, envelopes }, _) => {
-            let envelopes = read_envelopes(&channel, envelopes)?;
-            Ok(Some((channel, sequence, Ordered::Envelopes(envelopes))))
+            Ok(Some((channel.clone(), *sequence, Ordered::Envelopes(read_envelopes(channel, envelopes)?))))
         }
-        (Command::Config { channel, sequence, envelope }, _) => match admit_config(&channel, envelope) {
-            Ok(envelope) => Ok(Some((channel, sequence, Ordered::Config(Box::new(envelope))))),
-            Err(reject) => Err(CommandReject::Envelope { channel, index: 0, reject }),
+        (Command::Config { channel, sequence, envelope }, _) => match admit_config(channel, envelope.clone()) {
+            Ok(envelope) => Ok(Some((channel.clone(), *sequence, Ordered::Config(Box::new(envelope))))),
+            Err(reject) => Err(CommandReject::Envelope { channel: channel.clone(), index: 0, reject }),
         },
         (_, Client::Frontend(_)) => Err(CommandReject::NotAllowed),
         (Command::CutAfterTimeout { .. } | Command::HandOver { .. }, Client::Replica(_)) => Ok(None),
         (Command::RaiseLevel { level, consents }, Client::Replica(_)) => {
-            let is_agreed = members.is_some_and(|members| members.all_consent(level, &consents));
+            let is_agreed = members.is_some_and(|members| members.all_consent(*level, consents));
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
         }
         (Command::OpenChannel { .. } | Command::TakeUpChannel { .. }, _) if level >= Level::GUARDED => Ok(None),
-        (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => ConfigBlock::genesis(&channel, genesis)
-            .and_then(|block| marks.admit(&block.config))
-            .map(|()| None)
-            .map_err(|reject| CommandReject::Genesis { channel, reject: Box::new(reject) }),
+        (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => {
+            ConfigBlock::genesis(channel, genesis.clone())
+                .and_then(|block| marks.admit(&block.config))
+                .map(|()| None)
+                .map_err(|reject| CommandReject::Genesis { channel: channel.clone(), reject: Box::new(reject) })
+        }
         (Command::TakeUpChannel { channel, config_block, tip, ordered }, Client::Replica(_)) => {
-            Opening::at_tip(&channel, config_block, tip, ordered)
+            Opening::at_tip(channel, config_block.clone(), *tip, ordered.clone())
                 .and_then(|opening| marks.admit(opening.config()))
                 .map(|()| None)
-                .map_err(|reject| CommandReject::Genesis { channel, reject: Box::new(reject) })
+                .map_err(|reject| CommandReject::Genesis { channel: channel.clone(), reject: Box::new(reject) })
         }
     }
 }
 
-fn read_envelopes(channel: &ChannelId, envelopes: Vec<Bytes>) -> Result<Vec<(usize, Envelope)>, CommandReject> {
+fn read_envelopes<'a>(
+    channel: &ChannelId,
+    envelopes: &'a [Bytes],
+) -> Result<Vec<(usize, CheckedEnvelope<'a>)>, CommandReject> {
     if envelopes.is_empty() {
         return Err(CommandReject::NoEnvelopes { channel: channel.clone() });
     }
-    let admitted = envelopes.into_iter().enumerate().map(|(index, envelope)| {
+    let mut checked = Vec::with_capacity(envelopes.len());
+    for (index, envelope) in envelopes.iter().enumerate() {
         let refuse = |reject| CommandReject::Envelope { channel: channel.clone(), index, reject };
-        Ok((index, admit_envelope(channel, envelope).map_err(refuse)?))
-    });
-    admitted.collect()
+        checked.push((index, CheckedEnvelope::new(channel, envelope).map_err(refuse)?));
+    }
+    Ok(checked)
 }
 
 fn admit(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {

@@ -25,7 +25,7 @@ use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
 use self::splitting::split;
-use crate::admission::{EnvelopeReject, permit};
+use crate::admission::{CheckedEnvelope, EnvelopeReject, permit};
 use crate::config_block::{ConfigBlock, check_length, cut_timeout, without_signatures};
 use crate::cutter::{Cuts, Cutter};
 use crate::level::{Level, cost};
@@ -175,7 +175,7 @@ impl Chain {
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
-        let mut blocks = self.on_digested(Level::FIRST, at, (envelope, envelope.digest()), sequence)?;
+        let mut blocks = self.on_digested(Level::FIRST, at, (envelope.clone().into(), envelope.digest()), sequence)?;
         self.copy_newest(1);
         self.link_all(&mut blocks);
         Ok(blocks)
@@ -192,13 +192,13 @@ impl Chain {
         &mut self,
         level: Level,
         at: InstanceId,
-        (envelope, digest): (&Envelope, EnvelopeDigest),
+        (envelope, digest): (CheckedEnvelope<'_>, EnvelopeDigest),
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
         if self.is_moved {
             return Err(SkipReason::Moved);
         }
-        let size = envelope.size() as u64;
+        let (bytes, size) = (envelope.bytes().clone(), envelope.size() as u64);
         let allowed = self.config.batch_size().absolute_max_bytes;
         let size_max = if level >= Level::GUARDED { allowed.min(BLOCK_DATA_BYTES_MAX) } else { allowed };
         if size > u64::from(size_max) {
@@ -208,10 +208,10 @@ impl Chain {
             if self.ordered.contains(&digest) {
                 return Err(SkipReason::Duplicate);
             }
-            permit(&self.config, envelope)?;
+            permit(&self.config, &envelope.decode()?)?;
         }
         self.remember(digest)?;
-        let cuts = self.cutter.on_envelope(size, envelope.bytes().clone());
+        let cuts = self.cutter.on_envelope(size, bytes);
         Ok(self.number_all(at, split(level, cuts)))
     }
 

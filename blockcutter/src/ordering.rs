@@ -16,15 +16,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
+use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
 #[doc(hidden)]
 pub use self::executed::{Executed, Noted};
 #[doc(hidden)]
 pub use self::execution::Execution;
-use crate::admission::{Configurations, Rules, admit_config, admit_envelope};
+use crate::admission::{CheckedEnvelope, Configurations, Rules, admit_config};
 use crate::chain::{Chain, OpenCut};
 use crate::closing::Closings;
 use crate::command::Command;
@@ -234,14 +234,15 @@ impl Ordering {
         };
         let open_before = chain.open_cut();
         let (mut backlog, mut taken) = (Vec::new(), 0);
-        for (index, envelope) in envelopes.into_iter().enumerate() {
-            let admitted = admit_envelope(&channel, envelope).map_err(SkipReason::from);
-            let ordered = admitted.and_then(|envelope| {
-                let digest = digests.get(index).copied().unwrap_or_else(|| envelope.digest());
-                debug_assert!(digests.is_empty() || digest == envelope.digest(), "the digest of another envelope");
-                match chain.on_digested(self.level, at, (&envelope, digest), sequence) {
+        for (index, envelope) in envelopes.iter().enumerate() {
+            let checked = CheckedEnvelope::new(&channel, envelope).map_err(SkipReason::from);
+            let ordered = checked.and_then(|checked| {
+                let hash = || Envelope::digest_of(envelope);
+                let digest = digests.get(index).copied().unwrap_or_else(hash);
+                debug_assert!(digests.is_empty() || digest == hash(), "the digest of another envelope");
+                match chain.on_digested(self.level, at, (checked, digest), sequence) {
                     Err(SkipReason::Moved) => {
-                        backlog.push(envelope.bytes().clone());
+                        backlog.push(envelope.clone());
                         Ok(Vec::new())
                     }
                     ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {

@@ -234,8 +234,15 @@ impl Unverified {
 /// May the envelope stand among others in a block? An unknown header type may, as in Fabric.
 #[must_use]
 pub fn is_ordinary(envelope: &Envelope) -> bool {
+    is_ordinary_type(envelope.header_type())
+}
+
+/// The same by the header type.
+#[doc(hidden)]
+#[must_use]
+pub fn is_ordinary_type(header_type: i32) -> bool {
     let special = [HeaderType::Config, HeaderType::ConfigUpdate, HeaderType::OrdererTransaction];
-    !special.map(i32::from).contains(&envelope.header_type())
+    !special.map(i32::from).contains(&header_type)
 }
 
 /// True while ordinary envelopes are refused and only orderer organizations may write: the state is maintenance, and

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use prost::DecodeError;
 use sha2::{Digest, Sha256};
 
+pub use self::plain::EnvelopeOutline;
 use crate::canonical::{self, CanonicalError};
 use crate::common::{self, ChannelHeader, HeaderType, SignatureHeader};
 use crate::go;

@@ -24,6 +24,8 @@ mod channel_id;
 mod envelope;
 
 pub use channel_id::{ChannelId, ChannelIdError};
+#[doc(hidden)]
+pub use envelope::EnvelopeOutline;
 pub use envelope::{Envelope, EnvelopeError};
 
 /// Package `common`: envelopes, blocks, the config tree, policies.

@@ -2,16 +2,16 @@
 
 use blockcutter::config_block::ConfigBlockReject;
 use blockcutter::{
-    Command, CommandReject, EnvelopeReject, Objection, Ordering, Verification, check, command, validate,
+    Command, CommandReject, EnvelopeReject, Objection, Ordering, SkipReason, Verification, check, command, validate,
 };
 use bytes::Bytes;
 use fabric_proto::EnvelopeError;
-use fabric_proto::canonical::CanonicalError;
+use fabric_proto::canonical::{self, CanonicalError};
 use mod_smart::Client;
 
 use crate::world::{
     FRONTEND, Genesis, bend, bftch, block_of, channel, envelope, envelope_of, envelope_with, next_config, opened,
-    order_config, real_genesis, replica,
+    order, order_config, real_genesis, replica, skips,
 };
 
 fn check_one(command: Command, origin: Client) -> Result<(), CommandReject> {
@@ -43,6 +43,8 @@ fn envelopes_must_be_canonical_and_name_their_channel() {
     let trailing = [&envelope(2)[..], &[0x1a, 0]].concat();
     let other_spelling = EnvelopeReject::NotCanonical(CanonicalError::OtherSpelling);
     assert_eq!(check_envelope(trailing.into()), Err(other_spelling));
+    let unsigned = envelope(2).slice(..envelope(2).len() - b"\x12\x09signature".len());
+    assert_eq!(check_envelope(unsigned), Err(EnvelopeReject::NotCanonical(CanonicalError::NoSignature)));
     let elsewhere = envelope_of(&channel("elsewhere"), 3, 2, 8);
     assert_eq!(check_envelope(elsewhere), Err(EnvelopeReject::OtherChannel { named: "elsewhere".to_owned() }));
 }
@@ -120,6 +122,27 @@ fn what_the_configuration_it_names_does_not_permit_is_not_taken_in() {
     let large =
         Command::Envelopes { channel: bftch(), sequence: 0, envelopes: vec![envelope_of(&bftch(), 3, 1, 100_001)] };
     assert!(matches!(validate_one(large, &free, Verification::Full), Err(Objection::NotPermitted { .. })));
+}
+
+#[test]
+fn an_unknown_field_in_the_payload_changes_no_verdict() {
+    let extended = |envelope: Bytes| {
+        let envelope = fabric_proto::Envelope::decode(envelope).unwrap();
+        canonical::encode(&[&envelope.payload()[..], b"\x78\x01"].concat(), envelope.signature())
+    };
+    let under =
+        |sequence, envelope| Command::Envelopes { channel: bftch(), sequence, envelopes: vec![extended(envelope)] };
+    let (mut strict, mut free) = (opened(&Genesis::default().block()), opened(&Genesis::free().block()));
+    assert_eq!(validate_one(under(0, envelope(1)), &free, Verification::Full), Ok(()));
+    let refused = validate_one(under(0, envelope(1)), &strict, Verification::Full);
+    assert!(matches!(refused, Err(Objection::NotPermitted { reject: EnvelopeReject::Filter(_), .. })), "{refused:?}");
+
+    assert_eq!(skips(&order(&mut free, FRONTEND, under(9, envelope(1)))), []);
+    let skipped = skips(&order(&mut strict, FRONTEND, under(9, envelope(1))));
+    assert!(matches!(skipped[..], [SkipReason::Envelope(EnvelopeReject::Filter(_))]), "{skipped:?}");
+    let large = envelope_of(&bftch(), 3, 2, 100_000);
+    let size = fabric_proto::Envelope::decode(large.clone()).unwrap().size() as u64 + 2;
+    assert_eq!(skips(&order(&mut free, FRONTEND, under(0, large))), [SkipReason::TooLarge { size, size_max: 100_000 }]);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A fast path for envelopes as encoders write them: known fields, each at most once, in ascending order.
 //!
-//! A node decodes each envelope two or three times. The generated decoder clones and drops the buffer for each layer,
+//! A node reads each envelope two or three times. The generated decoder clones and drops the buffer for each layer,
 //! which changes an atomic count that all envelopes of a request share. This one clones it only for what is kept.
 //!
 //! It gives the generated decoder's result or none, and never refuses an envelope.
@@ -9,26 +9,87 @@ use bytes::Bytes;
 use prost_types::Timestamp;
 
 use super::{Envelope, EnvelopeError};
+use crate::canonical;
 use crate::common::{ChannelHeader, SignatureHeader};
 use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
 
-/// `None` if a field is unknown, repeated, out of order or malformed, or the channel header is missing.
+/// What the check of an envelope's form and the cutting of blocks need. Reading it allocates nothing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct EnvelopeOutline<'a> {
+    /// See [`Envelope::header_type`].
+    pub header_type: i32,
+    /// See [`Envelope::channel_id`].
+    pub channel_id: &'a str,
+    /// See [`Envelope::size`].
+    pub size: usize,
+}
+
+impl<'a> EnvelopeOutline<'a> {
+    /// `Some` only if the envelope decodes and is canonical. `None` proves nothing.
+    #[must_use]
+    pub fn of(bytes: &'a [u8]) -> Option<Self> {
+        let Plain { payload, signature, header, .. } = Plain::read(bytes)?;
+        canonical::check_parsed(bytes, payload, signature).ok()?;
+        Some(Self { header_type: header.r#type, channel_id: header.channel_id, size: payload.len() + signature.len() })
+    }
+}
+
 pub(super) fn decode(bytes: &Bytes) -> Option<Envelope> {
-    let (payload, signature) = pair(bytes)?;
-    let (header, data) = pair(payload)?;
-    let (channel_header, signature_header) = pair(header)?;
-    let (creator, nonce) = pair(signature_header)?;
+    let Plain { payload, signature, data, header, signer } = Plain::read(bytes)?;
+    let signer = signer.ok_or(EnvelopeError::SignatureHeaderNotSet);
     Some(Envelope {
-        channel_header: decode_channel_header(bytes, channel_header)?,
-        signature_header: match signature_header {
-            [] => Err(EnvelopeError::SignatureHeaderNotSet),
-            _ => Ok(SignatureHeader { creator: bytes.slice_ref(creator), nonce: bytes.slice_ref(nonce) }),
+        channel_header: ChannelHeader {
+            r#type: header.r#type,
+            version: header.version,
+            timestamp: header.timestamp,
+            channel_id: header.channel_id.to_owned(),
+            tx_id: header.tx_id.to_owned(),
+            epoch: header.epoch,
+            extension: bytes.slice_ref(header.extension),
+            tls_cert_hash: bytes.slice_ref(header.tls_cert_hash),
         },
+        signature_header: signer.map(|(creator, nonce)| SignatureHeader {
+            creator: bytes.slice_ref(creator),
+            nonce: bytes.slice_ref(nonce),
+        }),
         payload: bytes.slice_ref(payload),
         signature: bytes.slice_ref(signature),
         data: bytes.slice_ref(data),
         bytes: bytes.clone(),
     })
+}
+
+/// The fields of an envelope, in its buffer.
+struct Plain<'a> {
+    payload: &'a [u8],
+    signature: &'a [u8],
+    data: &'a [u8],
+    header: PlainHeader<'a>,
+    /// The creator and the nonce, unless the signature header is empty.
+    signer: Option<(&'a [u8], &'a [u8])>,
+}
+
+/// The fields of a [`ChannelHeader`].
+struct PlainHeader<'a> {
+    r#type: i32,
+    version: i32,
+    timestamp: Option<Timestamp>,
+    channel_id: &'a str,
+    tx_id: &'a str,
+    epoch: u64,
+    extension: &'a [u8],
+    tls_cert_hash: &'a [u8],
+}
+
+impl<'a> Plain<'a> {
+    /// `None` if a field is unknown, repeated, out of order or malformed, or the channel header is missing.
+    fn read(bytes: &'a [u8]) -> Option<Self> {
+        let (payload, signature) = pair(bytes)?;
+        let (header, data) = pair(payload)?;
+        let (channel_header, signature_header) = pair(header)?;
+        let signer = Some(pair(signature_header)?).filter(|_| !signature_header.is_empty());
+        Some(Self { payload, signature, data, header: read_channel_header(channel_header)?, signer })
+    }
 }
 
 /// A message of the length-delimited fields 1 and 2. An absent one is empty.
@@ -38,21 +99,20 @@ fn pair(message: &[u8]) -> Option<(&[u8], &[u8])> {
     fields.end(pair)
 }
 
-fn decode_channel_header(envelope: &Bytes, message: &[u8]) -> Option<ChannelHeader> {
+fn read_channel_header(message: &[u8]) -> Option<PlainHeader<'_>> {
     if message.is_empty() {
         return None;
     }
-    let text = |content| str::from_utf8(content).ok().map(str::to_owned);
     let mut fields = Fields(message);
-    let header = ChannelHeader {
+    let header = PlainHeader {
         r#type: fields.number(1)? as i32,
         version: fields.number(2)? as i32,
         timestamp: if fields.is_next(3, LENGTH_DELIMITED) { Some(decode_timestamp(fields.content(3)?)?) } else { None },
-        channel_id: text(fields.content(4)?)?,
-        tx_id: text(fields.content(5)?)?,
+        channel_id: str::from_utf8(fields.content(4)?).ok()?,
+        tx_id: str::from_utf8(fields.content(5)?).ok()?,
         epoch: fields.number(6)?,
-        extension: envelope.slice_ref(fields.content(7)?),
-        tls_cert_hash: envelope.slice_ref(fields.content(8)?),
+        extension: fields.content(7)?,
+        tls_cert_hash: fields.content(8)?,
     };
     fields.end(header)
 }
@@ -106,13 +166,20 @@ mod tests {
     use super::*;
     use crate::wire::push_content;
 
-    /// Whether the fast path takes it. If so, the result is that of the generated decoder.
+    /// Whether the fast path takes it. If so, the result and the outline are those of the generated decoder.
     fn is_taken(bytes: Vec<u8>) -> bool {
         let parts =
             |it: Envelope| (it.bytes, it.payload, it.signature, it.channel_header, it.signature_header, it.data);
         let bytes = Bytes::from(bytes);
-        let Some(plain) = decode(&bytes) else { return false };
-        assert_eq!(Ok(parts(plain)), Envelope::decode_any(bytes.clone()).map(parts), "{bytes:?}");
+        let Some(plain) = decode(&bytes) else {
+            assert_eq!(EnvelopeOutline::of(&bytes), None, "{bytes:?}");
+            return false;
+        };
+        let any = Envelope::decode_any(bytes.clone()).unwrap();
+        let outline =
+            EnvelopeOutline { header_type: any.header_type(), channel_id: any.channel_id(), size: any.size() };
+        assert_eq!(EnvelopeOutline::of(&bytes), any.check_canonical().ok().map(|()| outline), "{bytes:?}");
+        assert_eq!(parts(plain), parts(any), "{bytes:?}");
         true
     }
 
@@ -164,6 +231,17 @@ mod tests {
                 let change = |at, message| if at == layer { [&[tag][..], &content].concat() } else { message };
                 assert_eq!(is_taken(envelope(change)), octets <= 10, "{length} in {octets} bytes, layer {layer}");
             }
+        }
+    }
+
+    #[test]
+    fn only_a_canonical_envelope_has_an_outline() {
+        let canonical = envelope(|_, message| message);
+        assert_eq!(EnvelopeOutline::of(&canonical).map(|it| (it.header_type, it.channel_id)), Some((3, "ch")));
+        let unsigned = canonical.strip_suffix(b"\x12\x03sig").unwrap();
+        for other in [unsigned.to_vec(), [unsigned, b"\x12\x83\x00sig"].concat()] {
+            assert_eq!(EnvelopeOutline::of(&other), None);
+            assert!(is_taken(other));
         }
     }
 

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use fabric_proto::block::check_entries;
-use fabric_proto::{Envelope, canonical, common, go};
+use fabric_proto::{Envelope, EnvelopeOutline, canonical, common, go};
 
 use crate::fixtures::{ENVELOPE as REAL_ENVELOPE, block};
 use crate::outcome::Outcome;
@@ -34,6 +34,13 @@ fn envelope(input: &[u8]) -> Outcome {
     }
     if check_entries(std::slice::from_ref(&bytes)).is_ok() {
         assert!(is_canonical || decoded.as_ref().is_ok_and(Envelope::is_config), "a block that peers refuse");
+    }
+    if let Some(EnvelopeOutline { header_type, channel_id, size }) = EnvelopeOutline::of(input) {
+        let whole = decoded.as_ref().ok().filter(|_| is_canonical);
+        assert_eq!(
+            whole.map(|it| (it.header_type(), it.channel_id(), it.size())),
+            Some((header_type, channel_id, size))
+        );
     }
     match decoded {
         Ok(envelope) => {
