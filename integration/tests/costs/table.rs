@@ -24,10 +24,10 @@ pub const TABLE: [Row; 9] = [
     row("decoded and checked", 200, 7200),
     row("bundled", 8, 131630),
     row("sealed", 5, 123390),
-    row("judged, frontends trusted", 215, 102856),
-    row("judged in full", 317, 120256),
+    row("judged, frontends trusted", 10, 11128),
+    row("judged in full", 314, 70628),
     row("agreed on by four", 268, 60490),
-    row("ordered into a block", 226, 37131),
+    row("ordered into a block", 26, 29931),
     row("body of a block read", 8, 130988),
     row("stored and delivered", 31, 142171),
 ];
