@@ -328,7 +328,8 @@ impl Node {
 /// Has the enrolment key vouch for this process, so that channels of type BFT need not name its TLS keys.
 fn with_delegate(identity: TlsIdentity, enrolment: &SigningKey) -> TlsIdentity {
     let owner = Spki::from_der(enrolment.spki_der().to_vec().into());
-    identity.acting_for(owner, |statement| Ok(enrolment.try_sign(statement)?)).unwrap_or_else(|error| {
+    identity.acting_for(owner, |statement| enrolment.try_sign(statement)).unwrap_or_else(|error| {
+        let error = anyhow::Error::new(error);
         tracing::warn!("until its next start this node links only with the TLS keys that its channels name: {error:#}");
         identity
     })

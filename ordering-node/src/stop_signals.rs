@@ -58,5 +58,5 @@ impl StopSignals {
 /// # Errors
 /// The system does not let this process listen.
 pub fn ignore_other_signals() -> anyhow::Result<()> {
-    replica_host::log::stray_signals::ignore()
+    replica_host::log::stray_signals::ignore().context("cannot listen for signals")
 }

@@ -34,6 +34,8 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
 use self::delegation::ALPN_DELEGATE;
+#[doc(hidden)]
+pub use self::delegation::DelegationError;
 use self::dialling::Dialling;
 pub use self::error::TlsError;
 pub use self::spki::Spki;

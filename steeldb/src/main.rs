@@ -263,7 +263,7 @@ async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client
 }
 
 fn stop_signal() -> Result<impl Future<Output = ()>> {
-    stray_signals::ignore()?;
+    stray_signals::ignore().context("cannot listen for signals")?;
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     Ok(async move {
         tokio::select! {

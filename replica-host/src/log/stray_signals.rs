@@ -1,6 +1,7 @@
 //! Keeps signals that do not mean "stop", such as those of a hook that rotates logs, from ending a server.
 
-use anyhow::Context as _;
+use std::io;
+
 use nix::sys::signal::Signal::{SIGALRM, SIGHUP, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -10,10 +11,10 @@ use tokio::signal::unix::{SignalKind, signal};
 ///
 /// # Errors
 /// The system does not let this process listen.
-pub fn ignore() -> anyhow::Result<()> {
+pub fn ignore() -> io::Result<()> {
     let hang_up = std::fs::File::open("/dev/tty").is_err().then_some(SIGHUP);
     for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ].into_iter().chain(hang_up) {
-        drop(signal(SignalKind::from_raw(ignored as i32)).context("cannot listen for signals")?);
+        drop(signal(SignalKind::from_raw(ignored as i32))?);
     }
     Ok(())
 }

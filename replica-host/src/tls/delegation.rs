@@ -6,33 +6,59 @@
 //!
 //! Earlier releases know only the named keys, so a delegate is shown only where those fail.
 
+use std::error::Error;
+
 use bytes::Bytes;
 use mod_smart::codec::{Reader, Writer};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
 use rustls_pki_types::CertificateDer;
-use x509_parser::asn1_rs::{OctetString, Oid, ToDer as _};
+use x509_parser::asn1_rs::{OctetString, Oid, SerializeError, ToDer as _};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
-use super::{Spki, provider};
+use super::{Spki, TlsError, provider};
 
 /// Offered beside a protocol by a client that wants the server's delegate. It is never negotiated.
 pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
 
+/// Why no delegate was made.
+#[doc(hidden)]
+#[derive(Debug, thiserror::Error)]
+pub enum DelegationError {
+    /// The long-term key did not sign.
+    #[error(transparent)]
+    Signing(Box<dyn Error + Send + Sync>),
+    /// Another key has signed.
+    #[error("its signature does not verify")]
+    Unverified,
+    /// The delegated key or its certificate cannot be made.
+    #[error(transparent)]
+    Certificate(#[from] rcgen::Error),
+    /// The voucher cannot be encoded.
+    #[error(transparent)]
+    Voucher(#[from] SerializeError),
+    /// TLS refuses the key or the certificate.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+}
+
 /// A new key with its certificate, for which `sign` vouches with the private half of `owner`.
-pub(super) fn delegate(
+pub(super) fn delegate<E: Error + Send + Sync + 'static>(
     owner: &Spki,
-    sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>,
-) -> anyhow::Result<(CertificateDer<'static>, KeyPair)> {
+    sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+) -> Result<(CertificateDer<'static>, KeyPair), DelegationError> {
     let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     let mut voucher = Writer::default();
     voucher.bytes(owner.der());
-    voucher.bytes(&sign(&preimage(&key.subject_public_key_info()))?);
+    let signature = sign(&preimage(&key.subject_public_key_info()));
+    voucher.bytes(&signature.map_err(|cause| DelegationError::Signing(cause.into()))?);
     let certificate = certify(&key, &voucher.finish())?;
-    anyhow::ensure!(owner_of(&certificate).as_ref() == Some(owner), "its signature does not verify");
+    if owner_of(&certificate).as_ref() != Some(owner) {
+        return Err(DelegationError::Unverified);
+    }
     Ok((certificate, key))
 }
 
-fn certify(key: &KeyPair, voucher: &[u8]) -> anyhow::Result<CertificateDer<'static>> {
+fn certify(key: &KeyPair, voucher: &[u8]) -> Result<CertificateDer<'static>, DelegationError> {
     let mut params = CertificateParams::default();
     params.custom_extensions.push(CustomExtension::from_oid_content(&OID, OctetString::new(voucher).to_der_vec()?));
     Ok(params.self_signed(key)?.into())
@@ -81,7 +107,7 @@ mod tests {
     fn a_delegate_counts_as_the_key_that_has_vouched_for_it() {
         for algorithm in [&rcgen::PKCS_ECDSA_P256_SHA256, &rcgen::PKCS_ECDSA_P384_SHA384, &rcgen::PKCS_ED25519] {
             let owner = KeyPair::generate_for(algorithm).unwrap();
-            let (certificate, key) = delegate(&spki(&owner), |statement| Ok(owner.sign(statement)?)).unwrap();
+            let (certificate, key) = delegate(&spki(&owner), |statement| owner.sign(statement)).unwrap();
             assert_eq!(Spki::of_owner(&certificate).unwrap(), spki(&owner));
             assert_eq!(Spki::of_certificate(&certificate).unwrap(), spki(&key));
         }
@@ -104,6 +130,7 @@ mod tests {
         for length in 0..good.len() {
             assert_eq!(owner_of(&delegated, &good[..length]).unwrap(), spki(&delegated));
         }
-        assert!(delegate(&spki(&owner), |statement| Ok(thief.sign(statement)?)).is_err());
+        let stolen = delegate(&spki(&owner), |statement| thief.sign(statement));
+        assert!(matches!(stolen, Err(DelegationError::Unverified)));
     }
 }

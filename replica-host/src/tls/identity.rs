@@ -2,6 +2,7 @@
 //!
 //! An error names the file and what is wrong with it: these are the mistakes an operator makes.
 
+use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -12,7 +13,7 @@ use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls_pki_types::CertificateDer;
 
-use crate::tls::delegation::{self, ALPN_DELEGATE};
+use crate::tls::delegation::{self, ALPN_DELEGATE, DelegationError};
 use crate::tls::{Spki, TlsError};
 
 /// A certificate chain and the private key of its first certificate. Cloning is cheap.
@@ -117,7 +118,11 @@ impl TlsIdentity {
     /// # Errors
     /// That of `sign`, or its signature is not one of `owner`.
     #[doc(hidden)]
-    pub fn acting_for(&self, owner: Spki, sign: impl FnOnce(&[u8]) -> anyhow::Result<Vec<u8>>) -> anyhow::Result<Self> {
+    pub fn acting_for<E: Error + Send + Sync + 'static>(
+        &self,
+        owner: Spki,
+        sign: impl FnOnce(&[u8]) -> Result<Vec<u8>, E>,
+    ) -> Result<Self, DelegationError> {
         let (certificate, key) = delegation::delegate(&owner, sign)?;
         let identity = Self::from_pem(&certificate, &key.serialize_der())?;
         Ok(Self { delegate: Some(Arc::new(Delegate { identity, owner })), ..self.clone() })
