@@ -106,7 +106,9 @@ impl Orderers {
     /// Starts a node by a command, and that is all.
     pub fn launch(&mut self, id: u16, mut command: Command) {
         self.before_step();
-        command.env_clear().envs(self.environment(id));
+        // The gate has settings for the allocator.
+        let allocator = std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"MIMALLOC_"));
+        command.env_clear().envs(allocator).envs(self.environment(id));
         let process = Process::start(&format!("orderer {id}"), &mut command, &self.log(id)).unwrap();
         self.processes.insert(id, process);
     }
