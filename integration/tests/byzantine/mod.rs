@@ -60,6 +60,7 @@ async fn blocks_that_nobody_asked_for_and_garbage_end_a_session_and_its_sender_i
 /// Embedded frontends need no bodies of others, so this takes one that runs alone. It is told the header by the honest
 /// ones.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_wrong_body_is_thrown_away_fetched_from_another_and_its_sender_is_named() {
     let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Body)).await;
     let frontend = StandaloneFrontend::start(&network).unwrap();
@@ -119,6 +120,7 @@ async fn false_votes_and_proposals_change_nothing_and_their_sender_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn garbage_between_replicas_ends_the_link_and_its_sender_is_named() {
     let (network, byzantine) = with_byzantine_node(Manners::Polite).await;
     let load = begin(&network).await;

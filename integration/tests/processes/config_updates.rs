@@ -20,6 +20,7 @@ use tokio::time::timeout;
 use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn updates_made_by_the_tool_take_effect_at_the_same_block_on_all_nodes() {
     let network = DevNetwork::start(&["--base-port", &free_ports(4).unwrap().to_string()]).await.unwrap();
     let office = Administration::of(&network);

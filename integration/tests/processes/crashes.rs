@@ -24,6 +24,7 @@ use super::chains::chain_after;
 
 /// Only the killed leader may be replaced, so the others may stall for 4 s. `campaign kill-leader` measures the gap.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
     let (load, plan) = (LoadPlan { rate_per_s: 8, ..LOAD }, three_leaders(LeaderFault::Kill));
     let plan = LeaderPlan { rounds: 2, load, gap_max: PATIENCE, gap_median_max: PATIENCE, ..plan };

@@ -52,6 +52,7 @@ async fn clients_of_a_node_whose_certificate_has_ended_are_served_after_the_othe
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_renewed_tls_root_beside_the_old_one_keeps_nobody_out_after_a_restart_of_all_nodes() {
     let keys = OwnTls::new();
     let mut network = start(&keys, vec![keys.renewed_root()]).await;

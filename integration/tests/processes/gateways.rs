@@ -31,6 +31,7 @@ async fn what_is_sent_to_all_is_submitted_once_and_survives_the_death_of_the_lea
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn large_envelopes_that_are_sent_to_all_are_ordered_from_abridged_requests() {
     let network = with_lasting_leader().await;
     let mut gateway = Gateway::connect(&network).await;

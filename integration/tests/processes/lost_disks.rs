@@ -234,6 +234,7 @@ async fn a_node_with_groups_and_without_its_notes_on_them_does_not_start() {
 
 /// What the manual warns of: empty disks that are a quorum, while nobody is up who remembers, are a new group.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_quorum_of_empty_disks_begins_again_when_the_rest_is_down() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let first_block = async |network: &Network, id: NodeId| {

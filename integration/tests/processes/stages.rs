@@ -11,6 +11,7 @@ use replica_host::stages::StageReport;
 use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn each_stage_has_its_share_of_what_a_node_under_load_uses_and_no_more_than_that_in_all() {
     for (id, before, now) in around_a_load().await {
         let claimed: u64 = now.stages.iter().map(|stage| stage.processor_ns).sum();

@@ -15,6 +15,7 @@ use tokio_util::sync::CancellationToken;
 use super::chains::chain_with;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn it_serves_every_kind_of_client_and_catches_up_after_it_was_killed() {
     let network = Network::start(&Cutting::default()).await.unwrap();
     let mut frontend = StandaloneFrontend::start(&network).unwrap();

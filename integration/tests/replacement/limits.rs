@@ -223,6 +223,7 @@ async fn what_a_lying_node_says_is_no_line_of_the_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn ten_thousand_streams_of_one_gateway_are_served_at_a_time() {
     open_ten_thousand_streams(500).await;
 }

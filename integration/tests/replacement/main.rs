@@ -46,6 +46,7 @@ use crate::admin::{delete, get, join};
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn channels_are_joined_in_any_order_removed_and_joined_again_and_a_crash_at_any_step_loses_nothing() {
     let mut orderers = Orderers::start(false).await;
     for id in 1..=4 {

@@ -49,6 +49,7 @@ fn replicas_keep_equal_tables_through_conflicts_refusals_and_a_change_of_members
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn replicas_keep_equal_tables_through_lies_and_crashes() {
     let Some(mut group) = Group::start() else {
         return skips::missing("steeldb: PostgreSQL 15 or later is not installed");

@@ -107,6 +107,7 @@ async fn a_frontend_with_half_of_its_nodes_says_so_and_sends_clients_and_readers
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_frontend_that_was_forgotten_when_a_name_was_used_again_gives_peers_nothing_of_the_old_chain() {
     // The new chain is shorter, and then just as long.
     let orderers = four_nodes().await;

@@ -169,6 +169,7 @@ async fn a_node_restored_from_before_a_move_is_ready_only_when_it_votes_in_the_p
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn nodes_that_all_come_back_from_backups_do_not_begin_the_chain_again() {
     come_back_from_backups(None).await;
 }

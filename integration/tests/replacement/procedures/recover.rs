@@ -25,6 +25,7 @@ use crate::orderers::{CHANNEL, Orderers};
 const RECOVER: (&str, &str) = ("disaster-recovery.md", "recover");
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn one_command_at_each_node_brings_two_channels_back_though_all_are_killed_on_the_way() {
     let (mut orderers, mut sent) = after_a_disaster().await;
     let options = joining(orderers.file("genesis.block")) + &joining(orderers.file("second.block")) + "--yes";

@@ -95,6 +95,7 @@ async fn blocks_that_wait_for_a_node_with_a_revoked_certificate_are_certified_on
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn on_etcdraft_a_second_tls_key_is_changed_only_when_the_first_node_runs_with_its_own() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
