@@ -70,12 +70,11 @@ fn build() -> anyhow::Result<PathBuf> {
     Ok(profile)
 }
 
-/// The folder of this profile's programs: this test program is in `deps` below it.
+/// The folder of this profile's programs: a test program lies somewhere below it, and cargo's lock marks it.
 fn profile_folder() -> anyhow::Result<PathBuf> {
     let this = std::env::current_exe().context("a running program has a path")?;
     let folder = this.parent().context("a program is in a folder")?;
-    let is_deps = folder.file_name().is_some_and(|name| name == "deps");
-    Ok(if is_deps { folder.parent().unwrap_or(folder) } else { folder }.to_owned())
+    Ok(folder.ancestors().find(|it| it.join(".cargo-build-lock").exists()).unwrap_or(folder).to_owned())
 }
 
 /// A program in the folder of the running one. Cargo does not build it.
