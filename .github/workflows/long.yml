@@ -25,7 +25,7 @@ jobs:
     env:
       PART: ${{ matrix.part }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # Earlier releases are built from the history.
           fetch-depth: 0
@@ -49,6 +49,11 @@ jobs:
           download 3.1.5 ""
           download 2.5.16 _25
 
+      - if: contains(fromJSON('["suite", "serving"]'), matrix.part)
+        uses: actions/setup-node@v7
+        with:
+          node-version: 26
+
       - if: contains(fromJSON('["packages", "image", "arm64"]'), matrix.part)
         uses: ./.github/actions/image-tools
 
@@ -67,13 +72,13 @@ jobs:
       - name: Install cargo-semver-checks, and the Rust whose JSON it and .ci/interface.py read
         if: matrix.part == 'semver'
         run: |
-          rustup toolchain install --profile minimal 1.95
-          rustup default 1.95
-          cargo install --locked cargo-semver-checks --version 0.51.0
+          rustup toolchain install --profile minimal 1.100
+          rustup default 1.100
+          cargo install --locked cargo-semver-checks --version 0.52.0
 
       - name: Fetch the advisories
         if: matrix.part == 'advisories'
-        run: cargo install --locked cargo-deny --version 0.19.0 && cargo deny fetch db
+        run: cargo install --locked cargo-deny --version 0.22.3 && cargo deny fetch db
 
       # Each scheduled run tries seeds that no earlier one has.
       - name: Run the part
@@ -81,7 +86,7 @@ jobs:
 
       - name: Keep the inputs on which a fuzz target has failed
         if: failure() && matrix.part == 'fuzz'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-failures
           path: fuzz/failures

@@ -3,11 +3,13 @@
 // One argument, JSON: channel, count, broadcast and deliver (grpcs:// addresses), tlsCa, certificate, key (paths), mspId.
 // The output is one line of JSON for each block: number, dataHash and previousHash in hex, transactions (ids). It ends
 // when it has seen all that it submitted.
-'use strict';
 
-const fs = require('fs');
-const { Client, Eventer, User } = require('fabric-common');
-const { common, orderer, protos, services } = require('fabric-protos');
+import fs from 'node:fs';
+import fabricCommon from 'fabric-common';
+import fabricProtos from 'fabric-protos';
+
+const { Client, Eventer, User } = fabricCommon;
+const { common, orderer, protos, services } = fabricProtos;
 
 // The SDK has blocks from peers only. An orderer serves the same messages under another name.
 class OrdererEventer extends Eventer {
@@ -80,10 +82,6 @@ function print(block) {
     return transactions;
 }
 
-main(JSON.parse(process.argv[2])).then(
-    () => process.exit(0),
-    (error) => {
-        console.error(error);
-        process.exit(1);
-    },
-);
+await main(JSON.parse(process.argv[2]));
+// Whatever the SDK has left open must not keep the process alive.
+process.exit(0);
