@@ -85,7 +85,6 @@ impl OrderedDigests {
     }
 
     /// The digests, oldest first.
-    #[must_use]
     pub fn iter(&self) -> impl ExactSizeIterator<Item = &EnvelopeDigest> {
         (0..self.digests.len()).map(|place| self.digests.at(place))
     }
@@ -257,9 +256,9 @@ mod tests {
         let mut state = 7_u64;
         (0..count).map(move |_| {
             let mut digest = [0; 32];
-            for word in digest.chunks_exact_mut(8) {
+            for word in digest.as_chunks_mut::<8>().0 {
                 state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
-                word.copy_from_slice(&(state ^ (state >> 29)).to_be_bytes());
+                *word = (state ^ (state >> 29)).to_be_bytes();
             }
             digest
         })

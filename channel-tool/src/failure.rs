@@ -17,7 +17,6 @@ pub(crate) fn usage(text: impl Into<String>) -> anyhow::Error {
 }
 
 /// The exit code: 2 for a usage error, 1 for input that is invalid or refused.
-#[must_use]
 pub fn exit_code(error: &anyhow::Error) -> ExitCode {
     ExitCode::from(if error.is::<Usage>() { 2 } else { 1 })
 }

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 
 /// Exits with 0 on success, 1 if the input is refused or invalid or the output is incomplete, 2 on a usage error.
-#[must_use]
 pub fn main() -> ExitCode {
     let matches = crate::command_line().get_matches();
     let mut output = Output(Ok(BufWriter::new(io::stdout().lock())));

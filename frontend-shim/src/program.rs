@@ -47,7 +47,6 @@ enum Command {
 }
 
 /// Runs the command that the arguments of the process name.
-#[must_use]
 pub fn main() -> ExitCode {
     panics::count();
     let arguments = Arguments::parse();

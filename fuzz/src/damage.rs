@@ -22,7 +22,7 @@ impl Damage {
     #[must_use]
     pub fn run(script: &[u8], pristine: &Files) -> Self {
         let mut damage = Self { files: pristine.clone(), is_in_place: true };
-        for step in script.chunks_exact(STEP_BYTES).take(STEPS_MAX) {
+        for step in script.as_chunks::<STEP_BYTES>().0.iter().take(STEPS_MAX) {
             if damage.files.is_empty() {
                 break;
             }

@@ -30,6 +30,8 @@ mod targets;
 mod wire;
 
 pub use outcome::Outcome;
+// Only its features are needed: see the manifest.
+use proptest as _;
 pub use target::{CASE, Heap, INPUT_BYTES_MAX, SEED, Seed, Target};
 pub use targets::TARGETS;
 

@@ -33,6 +33,8 @@ pub mod verifier;
 pub mod wan;
 
 pub use loadgen;
+// Only its features are needed: see the manifest.
+use proptest as _;
 pub use report_pages as page;
 pub use simulator as sim;
 pub use simulator::mutants;

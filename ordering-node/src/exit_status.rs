@@ -9,7 +9,6 @@ use crate::standalone::config::SettingsError;
 
 /// A supervisor must not try a refused PIN again, or the token locks. So it can ask for the status of wrong arguments
 /// then. Other scripts expect 1.
-#[must_use]
 pub fn after(error: &anyhow::Error) -> ExitCode {
     let of_frontend = || match error.downcast_ref() {
         Some(SettingsError::Msp(error)) => Some(error),

@@ -85,7 +85,6 @@ impl Lineage {
     }
 
     /// The newest membership, and then the one before.
-    #[must_use]
     pub fn last_two(&self) -> impl DoubleEndedIterator<Item = &Membership> {
         [&self.newest].into_iter().chain(self.previous())
     }

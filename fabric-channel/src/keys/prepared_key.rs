@@ -167,8 +167,8 @@ fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: 
 /// Little-endian octets to little-endian limbs.
 fn limbs(octets: &[u8; 32]) -> [u64; LIMBS] {
     let mut limbs = [0; LIMBS];
-    for (limb, eight) in limbs.iter_mut().zip(octets.chunks_exact(8)) {
-        *limb = eight.iter().rev().fold(0, |value, octet| value << 8 | u64::from(*octet));
+    for (limb, eight) in limbs.iter_mut().zip(octets.as_chunks().0) {
+        *limb = u64::from_le_bytes(*eight);
     }
     limbs
 }
@@ -369,9 +369,9 @@ mod tests {
             let mut x = ORDER;
             x[0] += above;
             let mut octets = [0; 32];
-            octets.chunks_exact_mut(8).zip(x.iter().rev()).for_each(|(eight, limb)| {
-                eight.copy_from_slice(&limb.to_be_bytes());
-            });
+            for (eight, limb) in octets.as_chunks_mut().0.iter_mut().zip(x.iter().rev()) {
+                *eight = limb.to_be_bytes();
+            }
             let point = AffinePoint::decompress(&FieldBytes::from(octets), 0.into());
             let Some(point) = Option::<AffinePoint>::from(point) else { continue };
             let r = Scalar::from(above);

@@ -80,7 +80,7 @@ impl Tier {
 
     /// Does a key without a table get one with this signature?
     fn admits(&self, count: u32) -> bool {
-        let spend = || self.unspent.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
+        let spend = || self.unspent.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         count.is_multiple_of(self.every) || (count.is_multiple_of(self.early) && spend().is_ok())
     }
 

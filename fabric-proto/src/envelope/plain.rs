@@ -87,7 +87,7 @@ impl<'a> Plain<'a> {
         let (payload, signature) = pair(bytes)?;
         let (header, data) = pair(payload)?;
         let (channel_header, signature_header) = pair(header)?;
-        let signer = Some(pair(signature_header)?).filter(|_| !signature_header.is_empty());
+        let signer = (!signature_header.is_empty()).then_some(pair(signature_header)?);
         Some(Self { payload, signature, data, header: read_channel_header(channel_header)?, signer })
     }
 }

@@ -25,7 +25,7 @@ impl Quota {
             UNLIMITED => Some(UNLIMITED),
             left => Some(left - 1),
         };
-        self.0.fetch_update(AcqRel, Acquire, less).is_ok()
+        self.0.try_update(AcqRel, Acquire, less).is_ok()
     }
 }
 

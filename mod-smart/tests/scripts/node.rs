@@ -184,7 +184,7 @@ fn encode_digests(digests: &[Digest], chunks: usize) -> Bytes {
 }
 
 fn decode_digests(bytes: &Bytes) -> Vec<Digest> {
-    let digests = bytes.chunks_exact(32).map(|digest| Digest(digest.try_into().expect("32 bytes")));
+    let digests = bytes.as_chunks().0.iter().copied().map(Digest);
     digests.take_while(|digest| *digest != Digest([0; 32])).collect()
 }
 

@@ -200,9 +200,9 @@ fn an_equivocating_leader_splits_nothing_and_is_named() {
     }
     world.run(SECOND);
     world.check_safety();
-    for node in 1..4 {
-        let named = world.nodes[node].reports.iter().any(|report| report.kind == MisbehaviourKind::Equivocation);
-        assert!(named && world.nodes[node].reports.iter().all(|report| report.replica == ReplicaId(0)));
+    for node in &world.nodes[1..4] {
+        let named = node.reports.iter().any(|report| report.kind == MisbehaviourKind::Equivocation);
+        assert!(named && node.reports.iter().all(|report| report.replica == ReplicaId(0)));
     }
 }
 

@@ -147,16 +147,16 @@ fn an_adversary_and_a_mute_helper_cost_a_retry_and_the_adversary_is_named() {
 fn a_state_that_nobody_keeps_any_more_is_replaced_by_a_newer_one() {
     for seed in 1..=5 {
         let mut world = world_with_state(4, 3, seed, 3);
-        for node in 0..3 {
-            world.nodes[node].lie = Some(no_chunks);
+        for node in &mut world.nodes[..3] {
+            node.lie = Some(no_chunks);
         }
         world.restart(3);
         load(&mut world, 201..=210);
         world.run(Duration::from_millis(300));
         // While no chunk came, two newer checkpoints took the place of the one it asks for.
         load(&mut world, 211..=330);
-        for node in 0..3 {
-            world.nodes[node].lie = None;
+        for node in &mut world.nodes[..3] {
+            node.lie = None;
         }
         world.run(6 * SECOND);
         world.check_safety();
@@ -311,13 +311,13 @@ fn a_crash_between_the_installed_state_and_its_notice_goes_on_from_the_state() {
 #[test]
 fn a_state_that_everybody_replaced_is_given_up_at_once() {
     let mut world = world_with_state(4, 3, 12, 3);
-    for node in 0..3 {
-        world.nodes[node].lie = Some(no_chunks);
+    for node in &mut world.nodes[..3] {
+        node.lie = Some(no_chunks);
     }
     world.restart(3);
     load(&mut world, 201..=330);
-    for node in 0..3 {
-        world.nodes[node].lie = None;
+    for node in &mut world.nodes[..3] {
+        node.lie = None;
     }
     // The next question finds that nobody keeps that state: no need to wait until the transfer counts as stalled.
     let is_there = |world: &World| world.replica(3).delivered() == world.replica(0).delivered();

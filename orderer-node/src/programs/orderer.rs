@@ -51,7 +51,6 @@ enum Command {
 }
 
 /// Runs the command that the arguments of the process name.
-#[must_use]
 pub fn main() -> ExitCode {
     panics::count();
     let command = Arguments::parse().command.unwrap_or(Command::Start);

@@ -80,7 +80,6 @@ enum Command {
 }
 
 /// Runs the command that the arguments of the process name.
-#[must_use]
 pub fn main() -> ExitCode {
     panics::count();
     // Only `orderer` knows where its settings are.

@@ -142,7 +142,7 @@ fn execute(program: &Path, variables: &[(OsString, OsString)]) -> io::Result<Inf
     let arguments: Result<Vec<_>, _> = std::env::args_os().map(|it| CString::new(it.as_bytes())).collect();
     let assign = |(name, value): &(OsString, OsString)| CString::new([name.as_bytes(), value.as_bytes()].join(&b'='));
     let variables: Result<Vec<_>, _> = variables.iter().map(assign).collect();
-    Ok(nix::unistd::execve(&CString::new(program.as_os_str().as_bytes())?, &arguments?, &variables?)?)
+    nix::unistd::execve(&CString::new(program.as_os_str().as_bytes())?, &arguments?, &variables?).map_err(Into::into)
 }
 
 /// Did something fail because the disk is full?

@@ -67,8 +67,8 @@ pub fn encode(checkpoints: &[(InstanceId, Digest)]) -> Bytes {
 }
 
 fn decode(answer: &[u8]) -> BTreeMap<InstanceId, &[u8]> {
-    let entries =
-        answer.chunks_exact(8 + size_of::<Digest>()).take(CHECKPOINTS_MAX).filter_map(<[u8]>::split_first_chunk);
+    let (entries, _) = answer.as_chunks::<{ 8 + size_of::<Digest>() }>();
+    let entries = entries.iter().take(CHECKPOINTS_MAX).filter_map(|entry| entry.split_first_chunk());
     entries.map(|(instance, digest)| (InstanceId(u64::from_be_bytes(*instance)), digest)).collect()
 }
 

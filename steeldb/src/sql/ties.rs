@@ -152,7 +152,7 @@ impl Ties<'_> {
                         frame.first_token()?.kind() == Syntax::ROWS && !has(frame, Syntax::EXCLUDE) && !is_ranking
                     }
                 };
-                Some(window).filter(|_| is_positional && child(window, Syntax::opt_existing_window_name).is_none())?
+                (is_positional && child(window, Syntax::opt_existing_window_name).is_none()).then_some(window)?
             }
             _ => return None,
         };

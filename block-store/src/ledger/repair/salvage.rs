@@ -86,7 +86,7 @@ impl Salvage {
         }
         let mut salvage = Self { head, records: Vec::new(), gaps: Vec::new(), corrected, synced: 0 };
         let (mut runs, mut budget) = (Vec::new(), SEARCH_FACTOR * bytes.len());
-        let mut next = Some((HEAD_BYTES, true)).filter(|_| bytes.len() > HEAD_BYTES);
+        let mut next = (bytes.len() > HEAD_BYTES).then_some((HEAD_BYTES, true));
         while let Some((start, is_certain)) = next {
             let run = salvage.read_run(bytes, (segment, path), start, is_certain)?;
             next = resume(bytes, &run, &mut budget);

@@ -43,7 +43,7 @@ impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
     /// Least significant limb first.
     pub(super) fn summands(&self, factor: [u64; LIMBS]) -> impl Iterator<Item = (&T, bool)> {
         let mut is_negated = false;
-        self.0.chunks_exact(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
+        self.0.chunks(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
             // A negative digit carries into the next.
             let digit = bits_from(&factor, row * BITS) % (2 * Self::ROW_LENGTH) + usize::from(is_negated);
             is_negated = digit > Self::ROW_LENGTH;

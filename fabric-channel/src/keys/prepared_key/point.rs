@@ -107,7 +107,7 @@ pub(super) fn add_neighbours(sums: &mut [Vec<Point>]) {
             return;
         }
         let mut inverses: Vec<FieldElement> = Vec::with_capacity(count);
-        inverses.extend(sums.iter().flat_map(|points| points.chunks_exact(2)).map(|two| two[1].x - two[0].x));
+        inverses.extend(sums.iter().flat_map(|points| points.as_chunks().0).map(|[a, b]| b.x - a.x));
         FieldElement::batch_invert(&mut inverses);
         let mut inverses = inverses.into_iter();
         for points in &mut *sums {

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use fabric_proto::msp::SerializedIdentity;
 use p256::pkcs8::DecodePrivateKey as _;
-use prost::Message as _;
 
 use super::*;
 

@@ -40,7 +40,7 @@ impl<const BITS: usize> Multiples<BITS> {
     /// At most [`Self::ROWS`] points whose sum is `factor` times the point.
     pub(super) fn summands(&self, factor: Scalar) -> impl Iterator<Item = Summand<'_>> {
         let (octets, mut carry) = (factor.encode(), 0);
-        self.0.chunks_exact(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
+        self.0.chunks(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
             let octet = |at: usize| usize::from(octets.get(row * BITS / 8 + at).copied().unwrap_or(0));
             let bits = (octet(0) | octet(1) << 8 | octet(2) << 16) >> (row * BITS % 8);
             let digit = bits % (2 * Self::ROW_LENGTH) + carry;

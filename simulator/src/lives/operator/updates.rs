@@ -79,7 +79,7 @@ impl World {
     pub(super) fn change_consenters(&mut self, id: &ChannelId, place: Place) -> Done {
         let Some(era) = self.peers.get(id).map(|peer| Rc::clone(&peer.newest.era)) else { return Ok(()) };
         let comes = (0..NODES).find(|place| era.replica_at(*place).is_none());
-        let leaves = Some(place).filter(|_| comes != Some(place) && (comes.is_none() || self.random.bool()));
+        let leaves = (comes != Some(place) && (comes.is_none() || self.random.bool())).then_some(place);
         self.late = comes.filter(|_| leaves.is_some()).map(|place| (place, id.clone()));
         if let Some((late, _)) = self.late {
             self.count("consenters replaced in a group of three");

@@ -75,9 +75,9 @@ impl Elements {
             columns[at] = add_low_product(columns[at], a, b);
             columns[at + 1] = add_high_product(columns[at + 1], a, b);
         };
-        for i in 0..DIGITS {
-            for j in 0..DIGITS {
-                accumulate(&mut columns, i + j, self.0[i], other.0[j]);
+        for (i, a) in self.0.iter().enumerate() {
+            for (j, b) in other.0.iter().enumerate() {
+                accumulate(&mut columns, i + j, *a, *b);
             }
         }
         // With `q` the low 52 bits of a column, adding `q p = q (p + 1) - q` clears them. IFMA reads only those bits.

@@ -163,7 +163,8 @@ impl Hosting {
     /// What a group that has ended would be started with.
     pub(super) fn on_call(&self, group: GroupId) -> Option<GroupStart> {
         // Without its folder it would start from an empty state.
-        Some(self.ended().get(&group)?.as_ref()?.origin.clone()).filter(|_| self.has_worked(group))
+        let origin = self.ended().get(&group)?.as_ref()?.origin.clone();
+        self.has_worked(group).then_some(origin)
     }
 
     /// Ends what a start that failed has begun. A group that was on call stays so.
