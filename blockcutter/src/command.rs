@@ -322,6 +322,8 @@ const LENGTH_BYTES: usize = 4;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use proptest::prelude::*;
 
     use super::*;
@@ -433,7 +435,7 @@ mod tests {
         assert_eq!(decode(Bytes::from_static(&[9])), Err(CommandError::Codec(CodecError::Tag(9))));
         assert_eq!(decode(Bytes::from_static(&[2, 0, 0, 0, 0])), Err(CommandError::Channel(ChannelIdError::Empty)));
         let not_text = decode(Bytes::from_static(&[2, 0, 0, 0, 1, 0xff, 0, 0, 0, 0, 0, 0, 0, 1]));
-        assert!(matches!(not_text, Err(CommandError::Channel(ChannelIdError::IllegalCharacter { .. }))));
+        assert_matches!(not_text, Err(CommandError::Channel(ChannelIdError::IllegalCharacter { .. })));
         assert_eq!(decode(Bytes::from_static(&[2, 0, 0, 0, 1, b'a', 1])), Err(CodecError::Truncated.into()));
         assert_eq!(decode(Bytes::from_static(&[6, 0, 0, 0, 0, 0, 0, 0, 1, 0])), Err(CodecError::Truncated.into()));
     }

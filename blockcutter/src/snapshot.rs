@@ -362,6 +362,8 @@ const LENGTH_BYTES: usize = 4;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use mod_smart::GroupId;
 
     use super::*;
@@ -382,6 +384,6 @@ mod tests {
         let (rest, votes) = snapshot.split_at(snapshot.len() - 2 * (LENGTH_BYTES + 1 + 2 + 32));
         let (first, second) = votes.split_at(votes.len() / 2);
         let swapped = Bytes::from([rest, second, first].concat());
-        assert!(matches!(Ordering::restore(view(), swapped), Err(RestoreError::Contradiction(_))));
+        assert_matches!(Ordering::restore(view(), swapped), Err(RestoreError::Contradiction(_)));
     }
 }

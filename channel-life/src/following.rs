@@ -272,6 +272,8 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use mod_smart::{GroupId, View};
 
     use super::*;
@@ -333,7 +335,7 @@ mod tests {
         let mut turns = turns(1);
         turns.on_end(("a", 4), 2, End::Unfit);
         turns.on_other_addresses();
-        assert!(matches!(turns.on_end(("b", 4), 2, End::Unfit), Next::Turn(_)));
+        assert_matches!(turns.on_end(("b", 4), 2, End::Unfit), Next::Turn(_));
     }
 
     #[test]
@@ -388,7 +390,7 @@ mod tests {
     fn one_orderer_behind_the_only_endpoint_does_not_make_the_follower_of_an_idle_channel_give_up() {
         let mut turns = turns(7);
         for end in [End::Contradicts, End::Silent].repeat(2 * REFUSALS_MAX) {
-            assert!(matches!(turns.on_end(("a", 1), 7, end), Next::Turn(_)));
+            assert_matches!(turns.on_end(("a", 1), 7, end), Next::Turn(_));
         }
     }
 
@@ -396,11 +398,11 @@ mod tests {
     fn one_source_alone_makes_a_follower_give_up_neither_before_the_join_block_nor_after_it() {
         let (mut before, mut after) = (turns(1), turns(6));
         for _ in 0..3 {
-            assert!(matches!(before.on_end(("a", 4), 2, End::Unfit), Next::Turn(_)));
-            assert!(matches!(after.on_end(("a", 4), 6, End::Contradicts), Next::Turn(_)));
+            assert_matches!(before.on_end(("a", 4), 2, End::Unfit), Next::Turn(_));
+            assert_matches!(after.on_end(("a", 4), 6, End::Contradicts), Next::Turn(_));
         }
-        assert!(matches!(before.on_end(("b", 4), 2, End::Unfit), Next::Misled { source, .. } if source == "a"));
-        assert!(matches!(after.on_end(("b", 4), 6, End::Contradicts), Next::Turn(_)));
+        assert_matches!(before.on_end(("b", 4), 2, End::Unfit), Next::Misled { source, .. } if source == "a");
+        assert_matches!(after.on_end(("b", 4), 6, End::Contradicts), Next::Turn(_));
         assert_eq!(after.on_end(("a", 4), 6, End::Contradicts), Next::Lost);
     }
 }

@@ -183,6 +183,8 @@ const HEADER_DER_BYTES_USUAL: usize = 81;
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -221,6 +223,6 @@ mod tests {
     fn an_empty_block_is_refused() {
         assert_eq!(check_entries(&[]), Err(EntriesError::Empty));
         let malformed = Bytes::from_static(b"\xff");
-        assert!(matches!(check_entries(&[malformed]), Err(EntriesError::Entry { index: 0, .. })));
+        assert_matches!(check_entries(&[malformed]), Err(EntriesError::Entry { index: 0, .. }));
     }
 }

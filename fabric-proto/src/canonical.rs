@@ -98,6 +98,8 @@ const OVERHEAD_BYTES_MAX: usize = 22;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use prost::Message as _;
 
     use super::*;
@@ -155,7 +157,7 @@ mod tests {
         let spellings: [&[u8]; 3] = [b"\x0a\x05p", b"\xff", b"\x0a\x01p\x12"];
         for spelling in spellings {
             let envelope = Bytes::copy_from_slice(spelling);
-            assert!(matches!(canonicalize(envelope), Err(CanonicalError::Malformed(_))), "{spelling:?}");
+            assert_matches!(canonicalize(envelope), Err(CanonicalError::Malformed(_)), "{spelling:?}");
         }
         assert_eq!(canonicalize(Bytes::from_static(b"\x08\x01")), Err(CanonicalError::NoPayload), "a number is none");
     }

@@ -169,6 +169,8 @@ fn decode_signature_header(bytes: Bytes) -> Result<SignatureHeader, EnvelopeErro
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use prost::Message as _;
 
     use super::*;
@@ -225,14 +227,14 @@ mod tests {
     fn each_layer_has_its_own_error() {
         let malformed = Bytes::from_static(b"\x0a\xff");
         let decode = |bytes: Bytes| Envelope::decode(bytes).unwrap_err();
-        assert!(matches!(decode(malformed.clone()), EnvelopeError::MalformedEnvelope(_)));
+        assert_matches!(decode(malformed.clone()), EnvelopeError::MalformedEnvelope(_));
         assert_eq!(decode(Bytes::new()), EnvelopeError::NoPayload);
         assert_eq!(decode(canonical::encode(b"", b"s")), EnvelopeError::NoPayload);
-        assert!(matches!(decode(canonical::encode(&malformed, b"s")), EnvelopeError::MalformedPayload(_)));
+        assert_matches!(decode(canonical::encode(&malformed, b"s")), EnvelopeError::MalformedPayload(_));
         assert_eq!(decode(envelope_of(None)), EnvelopeError::HeaderNotSet);
         assert_eq!(decode(envelope_with(vec![], vec![])), EnvelopeError::ChannelHeaderNotSet);
         let error = decode(envelope_with(malformed.to_vec(), vec![]));
-        assert!(matches!(error, EnvelopeError::MalformedChannelHeader(_)));
+        assert_matches!(error, EnvelopeError::MalformedChannelHeader(_));
     }
 
     #[test]
@@ -242,7 +244,7 @@ mod tests {
         assert_eq!(absent.signature_header(), Err(&EnvelopeError::SignatureHeaderNotSet));
         let garbled = Envelope::decode(envelope_with(channel_header().encode_to_vec(), vec![0x0a, 9])).unwrap();
         assert_eq!(garbled.channel_id(), "ch1");
-        assert!(matches!(garbled.signature_header(), Err(EnvelopeError::MalformedSignatureHeader(_))));
+        assert_matches!(garbled.signature_header(), Err(EnvelopeError::MalformedSignatureHeader(_)));
     }
 
     #[test]

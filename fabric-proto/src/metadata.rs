@@ -189,6 +189,8 @@ fn parse_slot(metadata: &common::BlockMetadata, slot: Slot) -> Result<common::Me
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn block_with(metadata: Vec<Bytes>) -> common::Block {
@@ -232,9 +234,9 @@ mod tests {
         let no_slot = MetadataError::NoSlot { slot: Slot::Signatures };
         assert_eq!(last_config_index(&block_with(vec![])), Err(no_slot));
         let malformed = block_with(vec![Bytes::from_static(b"\xff")]);
-        assert!(matches!(last_config_index(&malformed), Err(MetadataError::MalformedSlot { .. })));
+        assert_matches!(last_config_index(&malformed), Err(MetadataError::MalformedSlot { .. }));
         let bad_value = block_with(vec![signatures_slot(Bytes::from_static(b"\xff"), vec![])]);
-        assert!(matches!(last_config_index(&bad_value), Err(MetadataError::MalformedValue(_))));
+        assert_matches!(last_config_index(&bad_value), Err(MetadataError::MalformedValue(_)));
         // A value that is not empty but has no `last_config`.
         let silent = block_with(vec![signatures_slot(Bytes::from_static(b"\x12\x01x"), vec![])]);
         assert_eq!(last_config_index(&silent), Err(MetadataError::NoLastConfig));

@@ -305,6 +305,8 @@ const FRONTENDS_MAX: usize = 1_000;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use clap::error::ErrorKind;
 
     use super::*;
@@ -337,7 +339,7 @@ mod tests {
     fn signing_is_a_command_of_its_own() {
         let cli = |line: &str| Cli::try_parse_from(std::iter::once("loadgen").chain(line.split_ascii_whitespace()));
         let parsed = cli("sign --network n -n 5 --size 40 --out f").unwrap();
-        assert!(matches!(parsed.command, Some(Command::Sign(SignArgs { count: 5, size: 40, .. }))), "{parsed:?}");
+        assert_matches!(parsed.command, Some(Command::Sign(SignArgs { count: 5, size: 40, .. })), "{parsed:?}");
         assert!(cli("sign --msp m --mspid O --channel c -n 5 --out f").is_ok());
         for line in [
             "sign -n 5 --out f",
@@ -412,7 +414,7 @@ mod tests {
             "--pid o=x",
         ] {
             let kind = parse(&format!("--network n {option}")).unwrap_err().kind();
-            assert!(matches!(kind, ErrorKind::ValueValidation | ErrorKind::UnknownArgument), "{option}: {kind:?}");
+            assert_matches!(kind, ErrorKind::ValueValidation | ErrorKind::UnknownArgument, "{option}: {kind:?}");
         }
         let channel = parse("--endpoint a:1 --msp m --mspid O --channel Not_A_Name").unwrap_err();
         assert_eq!(channel.kind(), ErrorKind::ValueValidation);

@@ -216,6 +216,8 @@ impl Sync {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::certificate::{Vote, VoteKind};
     use crate::id::{Client, Digest, Epoch};
@@ -344,7 +346,7 @@ mod tests {
         let collects = [ahead, behind];
         assert_eq!(crate::selection::base(&collects), InstanceId(3));
         assert_eq!(crate::selection::binding(InstanceId(1), &collects), Binding::Unbound);
-        assert!(matches!(crate::selection::binding(InstanceId(1), &collects[1..]), Binding::Written(_)));
+        assert_matches!(crate::selection::binding(InstanceId(1), &collects[1..]), Binding::Written(_));
     }
 
     /// Published hole 4.

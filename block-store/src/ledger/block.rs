@@ -277,6 +277,8 @@ const METADATA_KEY: u8 = 0x1a;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use fabric_proto::common::Block;
     use fabric_proto::metadata::{block_metadata, signatures_slot};
 
@@ -384,6 +386,6 @@ mod tests {
     #[test]
     fn a_slot_that_is_no_metadata_is_refused() {
         let result = StoredBlock::decode(&encode(&block(1))).unwrap().certify(&Bytes::from_static(b"\xff"));
-        assert!(matches!(result, Err(MalformedBlock::Decode(_))));
+        assert_matches!(result, Err(MalformedBlock::Decode(_)));
     }
 }

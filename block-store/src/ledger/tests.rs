@@ -9,6 +9,7 @@ mod summaries;
 mod unreadable;
 mod waiting;
 
+use std::assert_matches;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::FileExt;
@@ -94,7 +95,7 @@ fn what_a_failed_sync_left_in_memory_is_on_the_disk_once_the_ledger_was_opened_a
     disk.fail_once_after(0, io::ErrorKind::StorageFull);
     assert!(ledger.sync().is_err());
     let again = ledger.sync().unwrap_err();
-    assert!(matches!(&again, LedgerError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull), "{again}");
+    assert_matches!(&again, LedgerError::Io { source, .. } if source.kind() == io::ErrorKind::StorageFull, "{again}");
     drop(ledger);
     assert_eq!(open().height(), 4);
     disk.crash();
@@ -156,8 +157,8 @@ fn certificates_may_come_in_any_order_and_the_first_one_stays() {
     assert_eq!(*certified.borrow_and_update(), 4);
     ledger.certify(2, made_slot0("late")).unwrap();
     assert_eq!(ledger.read(2).unwrap().unwrap().encoded(), real(2));
-    assert!(matches!(ledger.certify(4, made_slot0("early")), Err(LedgerError::NotStored { number: 4, height: 4 })));
-    assert!(matches!(ledger.certify(1, Bytes::from_static(b"\xff")), Ok(())), "certified already");
+    assert_matches!(ledger.certify(4, made_slot0("early")), Err(LedgerError::NotStored { number: 4, height: 4 }));
+    assert_matches!(ledger.certify(1, Bytes::from_static(b"\xff")), Ok(()), "certified already");
 }
 
 #[test]
@@ -165,20 +166,20 @@ fn only_the_next_block_of_the_chain_is_taken() {
     let dir = dir();
     let ledger = Ledger::open(dir.path()).unwrap();
     let refused = |number, block: Bytes| ledger.append(number, block).unwrap_err();
-    assert!(matches!(refused(1, real(1)), LedgerError::WrongNumber { number: 1, given: 1, height: 0 }));
-    assert!(matches!(refused(0, real(1)), LedgerError::WrongNumber { number: 1, given: 0, height: 0 }));
-    assert!(matches!(refused(0, Bytes::from_static(b"junk")), LedgerError::Malformed { number: 0, .. }));
+    assert_matches!(refused(1, real(1)), LedgerError::WrongNumber { number: 1, given: 1, height: 0 });
+    assert_matches!(refused(0, real(1)), LedgerError::WrongNumber { number: 1, given: 0, height: 0 });
+    assert_matches!(refused(0, Bytes::from_static(b"junk")), LedgerError::Malformed { number: 0, .. });
     fill(&ledger, 3);
-    assert!(matches!(refused(4, real(4)), LedgerError::WrongNumber { number: 4, given: 4, height: 3 }));
+    assert_matches!(refused(4, real(4)), LedgerError::WrongNumber { number: 4, given: 4, height: 3 });
     let stranger = chain::make(3, &[9; 32], vec![Bytes::from_static(b"entry")]);
-    assert!(matches!(refused(3, stranger), LedgerError::WrongPrevious { number: 3 }));
+    assert_matches!(refused(3, stranger), LedgerError::WrongPrevious { number: 3 });
     // The same again changes nothing, with or without signatures; another block in its place is a fork.
     for number in 0..3 {
         ledger.append(number, bare(&real(number))).unwrap();
         ledger.append(number, real(number)).unwrap();
     }
     let fork = chain::make(2, &Block::decode(real(1)).unwrap().header.unwrap().hash(), vec![Bytes::from_static(b"x")]);
-    assert!(matches!(refused(2, fork), LedgerError::Fork { number: 2 }));
+    assert_matches!(refused(2, fork), LedgerError::Fork { number: 2 });
     assert_eq!(ledger.height(), 3);
     ledger.append(3, real(3)).unwrap();
 }
@@ -242,7 +243,7 @@ fn many_segments_survive_a_restart() {
 fn a_second_opener_is_kept_away() {
     let dir = dir();
     let ledger = Ledger::open(dir.path()).unwrap();
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::InUse { .. })));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::InUse { .. }));
     drop(ledger);
     Ledger::open(dir.path()).unwrap();
 }
@@ -335,10 +336,10 @@ fn damage_in_an_older_segment_is_never_a_torn_tail() {
     let end = len(&path);
     flip(&path, end - 1);
     forget_summaries(dir.path());
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { file, .. }) if file == path));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { file, .. }) if file == path);
     flip(&path, end - 1);
     OpenOptions::new().write(true).open(&path).unwrap().set_len(end - 1).unwrap();
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { file, .. }) if file == path));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { file, .. }) if file == path);
     fs::remove_file(&path).unwrap();
     assert!(Ledger::open(dir.path()).unwrap_err().to_string().contains("blocks-000001.seg"));
 }
@@ -394,7 +395,7 @@ fn damage_that_appears_while_the_ledger_is_open_is_named_by_the_reader() {
     fill(&ledger, REAL);
     flip(&segment(dir.path(), 0), 500);
     assert_eq!(ledger.damage(), None);
-    assert!(matches!(ledger.read(0), Err(LedgerError::Damaged { offset: 36, .. })));
+    assert_matches!(ledger.read(0), Err(LedgerError::Damaged { offset: 36, .. }));
     let damage = ledger.damage().unwrap();
     assert!(damage.starts_with("block 0 cannot be read: ") && damage.contains("damaged at offset 36"), "{damage}");
     assert_eq!(ledger.read(3).unwrap().unwrap().encoded(), real(3));
@@ -410,7 +411,7 @@ fn another_format_version_is_refused() {
     let checksum = crc32c::crc32c(&head[..32]);
     head[32..36].copy_from_slice(&checksum.to_be_bytes());
     fs::write(&path, head).unwrap();
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Version { found: 9, known: 3, .. })));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::Version { found: 9, known: 3, .. }));
 }
 
 #[test]
@@ -498,26 +499,26 @@ fn a_ledger_that_expects_blocks_stores_what_follows_them_after_them() {
     let block = |number: u64| bare(&truth.read(number).unwrap().unwrap().encoded());
     assert_eq!(ledger.missing(), None);
     assert!(!ledger.expect(tip(0)).unwrap(), "it is here");
-    assert!(matches!(ledger.append(5, block(5)), Err(LedgerError::WrongNumber { .. })));
+    assert_matches!(ledger.append(5, block(5)), Err(LedgerError::WrongNumber { .. }));
     assert!(ledger.expect(tip(4)).unwrap());
     ledger.append(5, block(5)).unwrap();
     ledger.append(6, block(6)).unwrap();
-    assert!(matches!(ledger.append(8, block(8)), Err(LedgerError::WrongNumber { .. })), "not the next");
+    assert_matches!(ledger.append(8, block(8)), Err(LedgerError::WrongNumber { .. }), "not the next");
     ledger.append(3, block(3)).unwrap();
     assert_eq!(ledger.height(), 1, "one that is missing is fetched like the others");
     let other = chain::make(4, &tip(3).header_hash, vec![Bytes::from_static(b"other")]);
-    assert!(matches!(ledger.append(4, other), Err(LedgerError::WrongTip { number: 4 })));
+    assert_matches!(ledger.append(4, other), Err(LedgerError::WrongTip { number: 4 }));
     let stranger = chain::make(7, &[1; 32], vec![Bytes::from_static(b"entry")]);
-    assert!(matches!(ledger.append(7, stranger), Err(LedgerError::WrongPrevious { number: 7 })));
+    assert_matches!(ledger.append(7, stranger), Err(LedgerError::WrongPrevious { number: 7 }));
     let wrong = Tip { number: 5, header_hash: [1; 32] };
-    assert!(matches!(ledger.expect(wrong), Err(LedgerError::WrongTip { number: 5 })));
+    assert_matches!(ledger.expect(wrong), Err(LedgerError::WrongTip { number: 5 }));
     assert_eq!(ledger.missing(), Some(Missing { from: 1, tip: tip(4) }));
     for number in 1..4 {
         ledger.append(number, block(number)).unwrap();
         assert_eq!(ledger.height(), number + 1);
     }
     let fork = chain::make(4, &tip(3).header_hash, vec![Bytes::from_static(b"entry")]);
-    assert!(matches!(ledger.append(4, fork), Err(LedgerError::WrongTip { number: 4 })));
+    assert_matches!(ledger.append(4, fork), Err(LedgerError::WrongTip { number: 4 }));
     ledger.append(4, block(4)).unwrap();
     assert_eq!((ledger.height(), ledger.missing(), ledger.tip()), (7, None, Some(tip(6))));
     assert!(ledger.expect(tip(9)).unwrap(), "a later tip");

@@ -1,5 +1,7 @@
 //! The validation of a request body before a replica holds it.
 
+use std::assert_matches;
+
 use blockcutter::config_block::ConfigBlockReject;
 use blockcutter::{
     Command, CommandReject, EnvelopeReject, Objection, Ordering, SkipReason, Verification, check, command, validate,
@@ -32,14 +34,14 @@ fn an_empty_body_is_admitted_and_an_empty_group_is_not() {
     assert_eq!(check(&Bytes::new(), FRONTEND), Ok(()));
     let empty = check_one(Command::Envelopes { channel: bftch(), sequence: 0, envelopes: vec![] }, FRONTEND);
     assert_eq!(empty, Err(CommandReject::NoEnvelopes { channel: bftch() }));
-    assert!(matches!(check(&Bytes::from_static(b"?"), FRONTEND), Err(CommandReject::Body(_))));
+    assert_matches!(check(&Bytes::from_static(b"?"), FRONTEND), Err(CommandReject::Body(_)));
 }
 
 #[test]
 fn envelopes_must_be_canonical_and_name_their_channel() {
     assert_eq!(check_envelope(envelope(2)), Ok(()));
     assert_eq!(check_envelope(Bytes::new()), Err(EnvelopeReject::Malformed(EnvelopeError::NoPayload)));
-    assert!(matches!(check_envelope(Bytes::from_static(b"\xff")), Err(EnvelopeReject::Malformed(_))));
+    assert_matches!(check_envelope(Bytes::from_static(b"\xff")), Err(EnvelopeReject::Malformed(_)));
     let trailing = [&envelope(2)[..], &[0x1a, 0]].concat();
     let other_spelling = EnvelopeReject::NotCanonical(CanonicalError::OtherSpelling);
     assert_eq!(check_envelope(trailing.into()), Err(other_spelling));
@@ -92,8 +94,8 @@ fn a_genesis_block_must_open_the_channel_it_is_sent_for() {
     let chained = block_of(0, Bytes::from_static(&[1; 32]), vec![own.config_envelope()]);
     assert_eq!(check_genesis(bftch(), chained), Err(ConfigBlockReject::PreviousHash));
     let ordinary = block_of(0, Bytes::new(), vec![envelope(1)]);
-    assert!(matches!(check_genesis(bftch(), ordinary), Err(ConfigBlockReject::Config(_))));
-    assert!(matches!(check_genesis(bftch(), Bytes::from_static(b"\xff")), Err(ConfigBlockReject::Malformed(_))));
+    assert_matches!(check_genesis(bftch(), ordinary), Err(ConfigBlockReject::Config(_)));
+    assert_matches!(check_genesis(bftch(), Bytes::from_static(b"\xff")), Err(ConfigBlockReject::Malformed(_)));
 
     // One bit of the data hash in the header turned over.
     let mut block = own.block().to_vec();
@@ -121,7 +123,7 @@ fn what_the_configuration_it_names_does_not_permit_is_not_taken_in() {
 
     let large =
         Command::Envelopes { channel: bftch(), sequence: 0, envelopes: vec![envelope_of(&bftch(), 3, 1, 100_001)] };
-    assert!(matches!(validate_one(large, &free, Verification::Full), Err(Objection::NotPermitted { .. })));
+    assert_matches!(validate_one(large, &free, Verification::Full), Err(Objection::NotPermitted { .. }));
 }
 
 #[test]
@@ -135,11 +137,11 @@ fn an_unknown_field_in_the_payload_changes_no_verdict() {
     let (mut strict, mut free) = (opened(&Genesis::default().block()), opened(&Genesis::free().block()));
     assert_eq!(validate_one(under(0, envelope(1)), &free, Verification::Full), Ok(()));
     let refused = validate_one(under(0, envelope(1)), &strict, Verification::Full);
-    assert!(matches!(refused, Err(Objection::NotPermitted { reject: EnvelopeReject::Filter(_), .. })), "{refused:?}");
+    assert_matches!(refused, Err(Objection::NotPermitted { reject: EnvelopeReject::Filter(_), .. }));
 
     assert_eq!(skips(&order(&mut free, FRONTEND, under(9, envelope(1)))), []);
     let skipped = skips(&order(&mut strict, FRONTEND, under(9, envelope(1))));
-    assert!(matches!(skipped[..], [SkipReason::Envelope(EnvelopeReject::Filter(_))]), "{skipped:?}");
+    assert_matches!(skipped[..], [SkipReason::Envelope(EnvelopeReject::Filter(_))], "{skipped:?}");
     let large = envelope_of(&bftch(), 3, 2, 100_000);
     let size = fabric_proto::Envelope::decode(large.clone()).unwrap().size() as u64 + 2;
     assert_eq!(skips(&order(&mut free, FRONTEND, under(0, large))), [SkipReason::TooLarge { size, size_max: 100_000 }]);
@@ -176,12 +178,9 @@ fn a_config_that_is_not_what_its_update_leads_to_is_not_taken_in() {
         assert_eq!(validate_one(command(right.clone()), &ordering, verification), Ok(()));
         let bent = bend(&right, 2, 3);
         let refused = validate_one(command(bent), &ordering, verification);
-        assert!(
-            matches!(refused, Err(Objection::NotPermitted { reject: EnvelopeReject::Config(_), .. })),
-            "{refused:?}"
-        );
+        assert_matches!(refused, Err(Objection::NotPermitted { reject: EnvelopeReject::Config(_), .. }));
     }
-    assert!(matches!(validate_one(command(envelope(1)), &ordering, Verification::Full), Err(Objection::Form(_))));
+    assert_matches!(validate_one(command(envelope(1)), &ordering, Verification::Full), Err(Objection::Form(_)));
     let among_others = Command::Envelopes { channel: bftch(), sequence: 0, envelopes: vec![envelope(1), right] };
-    assert!(matches!(validate_one(among_others, &ordering, Verification::Full), Err(Objection::Form(_))));
+    assert_matches!(validate_one(among_others, &ordering, Verification::Full), Err(Objection::Form(_)));
 }

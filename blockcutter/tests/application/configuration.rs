@@ -1,5 +1,7 @@
 //! How an ordered configuration comes into force.
 
+use std::assert_matches;
+
 use blockcutter::{Command, EnvelopeReject, Ordering, Output, SkipReason};
 
 use crate::world::{
@@ -53,7 +55,7 @@ fn what_was_admitted_under_another_configuration_is_validated_again_at_its_turn(
     let under = |sequence| Command::Envelopes { channel: bftch(), sequence, envelopes: vec![envelope(1)] };
     for sequence in [1, 2, u64::MAX] {
         let out = order(&mut strict, FRONTEND, under(sequence));
-        assert!(matches!(&skips(&out)[..], [SkipReason::Envelope(EnvelopeReject::Filter(_))]), "{out:?}");
+        assert_matches!(&skips(&out)[..], [SkipReason::Envelope(EnvelopeReject::Filter(_))], "{out:?}");
     }
     assert_eq!(skips(&order(&mut strict, FRONTEND, under(0))), [], "a quorum vouches for it");
     assert_eq!(skips(&order(&mut free(), FRONTEND, under(9))), []);

@@ -1,6 +1,8 @@
 //! From level 5 on, a configuration that is too costly to read is skipped, and one that no quorum has voted for stays
 //! unread. Lower levels judge them as earlier releases do.
 
+use std::assert_matches;
+
 use blockcutter::{Command, Level, Ordering, Output, SkipReason, Verification, command};
 use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
@@ -61,7 +63,7 @@ fn at_level_5_a_quorum_for_an_invalid_block_opens_nothing_and_can_vote_again() {
     let mut ordering = raised(Ordering::new(view(4)), Level::GUARDED);
     let junk = Bytes::from_static(b"\xff");
     let out: Vec<_> = (0..3).flat_map(|by| ask_open(&mut ordering, by, &bftch(), &junk)).collect();
-    assert!(matches!(&out[..], [Output::Skipped { reason: SkipReason::ConfigBlock(_), .. }]), "{out:?}");
+    assert_matches!(&out[..], [Output::Skipped { reason: SkipReason::ConfigBlock(_), .. }], "{out:?}");
     let mut ordering = ordering.successor(ordering.snapshot()).unwrap();
     for by in 0..3 {
         assert_eq!(skips(&ask_open(&mut ordering, by, &bftch(), &Genesis::free().block())), []);

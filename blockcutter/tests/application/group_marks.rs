@@ -1,5 +1,7 @@
 //! Which updates may bring or change a group mark, and which moves need a level.
 
+use std::assert_matches;
+
 use blockcutter::{Command, EnvelopeReject, Level, Objection, Ordering, SkipReason, Verification, command};
 use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
@@ -134,7 +136,7 @@ fn a_group_without_marks_counts_no_vote_for_a_channel_that_has_one() {
     let (empty, genesis) = (Ordering::without_marks(view(4)), marked_genesis(&[SETTINGS]));
     let mut ordering = empty.successor(empty.snapshot()).unwrap();
     let body = command::encode(&[Command::OpenChannel { channel: bftch(), genesis: genesis.clone() }]);
-    assert!(matches!(ordering.rules().validate(&body, replica(0), None, Verification::Full), Err(Objection::Form(_))));
+    assert_matches!(ordering.rules().validate(&body, replica(0), None, Verification::Full), Err(Objection::Form(_)));
     assert_eq!(skips(&ask_open(&mut ordering, 0, &bftch(), &genesis)).len(), 1);
     assert_eq!(ordering.snapshot(), empty.snapshot());
 }

@@ -1,5 +1,7 @@
 //! No batch size leads to a block that cannot be stored, nor from level 5 on to one that cannot be sent.
 
+use std::assert_matches;
+
 use blockcutter::limits::BLOCK_DATA_BYTES_MAX;
 use blockcutter::{Command, Level, Ordering, SkipReason};
 use bytes::Bytes;
@@ -43,6 +45,6 @@ fn an_envelope_that_no_block_can_hold_is_skipped_and_closes_no_cut() {
     let mut ordering = with_huge_batches(Level::GUARDED, 3);
     order_envelopes(&mut ordering, vec![envelope(1)]);
     let out = order_envelopes(&mut ordering, large(2, BLOCK_DATA_BYTES_MAX));
-    assert!(matches!(skips(&out)[..], [SkipReason::TooLarge { size_max: BLOCK_DATA_BYTES_MAX, .. }]));
+    assert_matches!(skips(&out)[..], [SkipReason::TooLarge { size_max: BLOCK_DATA_BYTES_MAX, .. }]);
     assert_eq!((out.len(), ordering.open_cut(&bftch()).unwrap().envelopes), (1, 1));
 }

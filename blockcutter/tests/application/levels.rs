@@ -1,5 +1,7 @@
 //! The rules of level 2 apply exactly from the instance that raises the level.
 
+use std::assert_matches;
+
 use blockcutter::limits::{CHANNELS_MAX, OPENING_VOTES_PER_REPLICA_MAX};
 use blockcutter::{Command, Level, Objection, Ordering, Output, RestoreError, SkipReason, Verification, command};
 use bytes::Bytes;
@@ -17,7 +19,7 @@ fn raise_to(level: u16) -> Command {
 }
 
 fn raise(ordering: &mut Ordering) {
-    assert!(matches!(order(ordering, replica(0), raise_to(2))[..], [Output::LevelRaised(Level(2))]));
+    assert_matches!(order(ordering, replica(0), raise_to(2))[..], [Output::LevelRaised(Level(2))]);
 }
 
 fn restored(ordering: &Ordering) -> Ordering {
@@ -41,7 +43,7 @@ fn a_level_is_raised_once_by_a_member_and_never_lowered() {
 #[test]
 fn a_later_level_is_neither_executed_nor_restored() {
     let mut ordering = opened(&Genesis::free().block());
-    assert!(matches!(order(&mut ordering, replica(0), raise_to(6))[..], [Output::LevelUnknown(Level(6))]));
+    assert_matches!(order(&mut ordering, replica(0), raise_to(6))[..], [Output::LevelUnknown(Level(6))]);
     let later = Bytes::from([&[0, 7], &ordering.snapshot()[2..]].concat());
     assert_eq!(ordering.successor(later).unwrap_err(), RestoreError::Version { found: 7 });
 }
@@ -96,7 +98,7 @@ fn what_a_forgotten_channel_leaves_over_is_taken_and_never_passed_on_as_verified
     for sequence in [0, 1] {
         assert!(validated(sequence).is_ok() && rules.has_reached(&bftch(), sequence));
         let out = order(&mut ordering, FRONTEND, under(sequence));
-        assert!(matches!(&out[..], [Output::LeftOver { sequence: 0, envelopes, .. }] if *envelopes == [envelope(50)]));
+        assert_matches!(&out[..], [Output::LeftOver { sequence: 0, envelopes, .. }] if *envelopes == [envelope(50)]);
     }
     assert!(matches!(validated(2), Err(Objection::Ahead { .. })) && !rules.has_reached(&bftch(), 2));
 }
@@ -116,7 +118,7 @@ fn a_thousand_channels_of_the_past_refuse_no_new_one_and_the_longest_idle_forget
     let mut early = ordering.clone();
     order_at(&mut early, 2_000, open(CHANNELS_MAX));
     assert_eq!(skips(&order_at(&mut early, 2_001, send(0))), [SkipReason::Duplicate], "not idle for long");
-    assert!(matches!(order_at(&mut ordering, 20_000, open(CHANNELS_MAX))[..], [Output::Opened { .. }]));
+    assert_matches!(order_at(&mut ordering, 20_000, open(CHANNELS_MAX))[..], [Output::Opened { .. }]);
     let mut ordering = restored(&ordering);
     assert_eq!(skips(&order_at(&mut ordering, 20_001, send(1))), [SkipReason::Duplicate]);
     assert_eq!(blocks(&order_at(&mut ordering, 20_001, send(0)))[0].header.number, 2);

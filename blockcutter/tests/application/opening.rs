@@ -1,5 +1,7 @@
 //! How the votes of a quorum open a channel.
 
+use std::assert_matches;
+
 use blockcutter::{Command, Ordering, Output, SkipReason, Tip};
 use fabric_proto::common::Block;
 use prost::Message as _;
@@ -44,7 +46,7 @@ fn conflicting_asks_are_visible_and_a_later_ask_replaces_an_earlier() {
     let digests: Vec<_> = ordering.opening_votes().map(|vote| vote.genesis).collect();
     assert_eq!((digests[0] == digests[2], digests[1] == digests[3], digests[0] == digests[1]), (true, true, false));
     let out = ask_open(&mut ordering, 3, &bftch(), &right);
-    assert!(matches!(&out[..], [Output::Opened { genesis, .. }] if *genesis == right));
+    assert_matches!(&out[..], [Output::Opened { genesis, .. }] if *genesis == right);
 }
 
 #[test]
@@ -67,6 +69,6 @@ fn only_members_of_the_group_ask() {
 fn a_genesis_of_another_channel_opens_nothing() {
     let mut ordering = Ordering::new(view(1));
     let out = ask_open(&mut ordering, 0, &channel("other"), &real_genesis());
-    assert!(matches!(&skips(&out)[..], [SkipReason::ConfigBlock(_)]), "{out:?}");
+    assert_matches!(&skips(&out)[..], [SkipReason::ConfigBlock(_)], "{out:?}");
     assert_eq!((ordering.opening_votes().count(), ordering.channels().len()), (0, 0));
 }

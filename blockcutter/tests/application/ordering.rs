@@ -1,5 +1,7 @@
 //! Which of the ordered envelopes enter a block.
 
+use std::assert_matches;
+
 use blockcutter::limits::{ENVELOPES_MAX, ORDERED_DIGESTS_MAX};
 use blockcutter::{Command, Ordering, Output, SkipReason, command};
 use bytes::Bytes;
@@ -52,7 +54,7 @@ fn one_bad_envelope_does_not_take_its_neighbours_along() {
     let bad = [Bytes::new(), Bytes::from_static(b"\xff"), envelope_of(&channel("other"), 3, 1, 1)];
     let [first, second, third] = bad;
     let out = order_envelopes(&mut ordering, vec![first, envelope(1), second, envelope(2), third]);
-    assert!(matches!(&skips(&out)[..], [SkipReason::Envelope(_), SkipReason::Envelope(_), SkipReason::Envelope(_)]));
+    assert_matches!(&skips(&out)[..], [SkipReason::Envelope(_), SkipReason::Envelope(_), SkipReason::Envelope(_)]);
     assert_eq!(ordering.open_cut(&bftch()).unwrap().envelopes, 2);
 }
 
@@ -84,7 +86,7 @@ fn a_body_that_is_no_list_of_commands_is_skipped_whole() {
     let good = command::encode(&[Command::Envelopes { channel: bftch(), sequence: 0, envelopes: vec![envelope(1)] }]);
     let mut out = Vec::new();
     ordering.apply(InstanceId(1), FRONTEND, &Bytes::from([&good[..], &[0]].concat()), &mut out);
-    assert!(matches!(&out[..], [Output::Skipped { channel: None, reason: SkipReason::Malformed(_) }]), "{out:?}");
+    assert_matches!(&out[..], [Output::Skipped { channel: None, reason: SkipReason::Malformed(_) }], "{out:?}");
     out.clear();
     ordering.apply(InstanceId(1), FRONTEND, &Bytes::new(), &mut out);
     assert!(out.is_empty() && ordering.open_cut(&bftch()).is_none());

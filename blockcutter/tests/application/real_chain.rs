@@ -1,5 +1,7 @@
 //! A chain that real Fabric made, made again: the same envelopes give the same headers.
 
+use std::assert_matches;
+
 use blockcutter::config_block::{ConfigBlock, cut_timeout};
 use blockcutter::{Chain, EnvelopeReject, SkipReason, check};
 use bytes::Bytes;
@@ -73,7 +75,7 @@ fn a_real_config_is_ordered_in_one_spelling_and_from_a_writer_only() {
     let wrapped_by_nobody = Envelope::decode(wrap(&change)).unwrap();
     let refused = chain.on_config(InstanceId(1), &wrapped_by_nobody, 0);
     let Err(SkipReason::Envelope(EnvelopeReject::Config(why))) = &refused else { panic!("{refused:?}") };
-    assert!(matches!(&**why, ConfigTransactionReject::Filter(FilterReject::NotAWriter(_))), "{why}");
+    assert_matches!(&**why, ConfigTransactionReject::Filter(FilterReject::NotAWriter(_)), "{why}");
 }
 
 #[test]
@@ -127,7 +129,7 @@ fn a_config_envelope_that_does_not_follow_changes_nothing() {
     let wrong = [bent, next_config(&elsewhere.config, 1), envelope(2), free.config_envelope()];
     for envelope in wrong {
         let rejected = chain.on_config(InstanceId(1), &Envelope::decode(envelope).unwrap(), 0);
-        assert!(matches!(rejected, Err(SkipReason::Envelope(EnvelopeReject::Config(_)))), "{rejected:?}");
+        assert_matches!(rejected, Err(SkipReason::Envelope(EnvelopeReject::Config(_))));
     }
     assert_eq!((chain.tip(), chain.open_cut()), before);
 

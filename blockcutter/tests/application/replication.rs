@@ -1,5 +1,7 @@
 //! Replicas that order the same bodies reach the same state, whatever the bodies are, also across a snapshot.
 
+use std::assert_matches;
+
 use blockcutter::{Command, Ordering, RestoreError, command};
 use bytes::Bytes;
 use mod_smart::{Client, GroupId, InstanceId, View};
@@ -178,7 +180,7 @@ fn a_snapshot_is_read_by_its_own_group_and_version_only() {
     newer[1] += blockcutter::Level::HIGHEST.0 as u8;
     let found = u16::from(newer[1]);
     assert_eq!(Ordering::restore(view(4), newer.into()).unwrap_err(), RestoreError::Version { found });
-    assert!(matches!(Ordering::restore(view(4), Bytes::new()), Err(RestoreError::Codec(_))));
+    assert_matches!(Ordering::restore(view(4), Bytes::new()), Err(RestoreError::Codec(_)));
     let longer = Bytes::from([&snapshot[..], &[0]].concat());
-    assert!(matches!(Ordering::restore(view(4), longer), Err(RestoreError::Codec(_))));
+    assert_matches!(Ordering::restore(view(4), longer), Err(RestoreError::Codec(_)));
 }

@@ -1,5 +1,7 @@
 //! A channel that moves from one group to another, as one replica of each sees it.
 
+use std::assert_matches;
+
 use blockcutter::config_block::without_signatures;
 use blockcutter::{Command, CutBlock, Ordering, Output, SkipReason, Tip};
 use bytes::Bytes;
@@ -22,10 +24,9 @@ pub fn moved() -> (Ordering, Vec<CutBlock>) {
     let out = order_config(&mut ordering, 0, without_consenter(&config, 4));
     cut.extend(blocks(&out));
     let tip = ordering.tip(&bftch()).unwrap();
-    assert!(
-        matches!(&out[..], [Output::Block(_), Output::Block(_), Output::Configured { .. }, Output::Moved { tip: last, .. }]
-        if *last == tip),
-        "{out:?}"
+    assert_matches!(
+        &out[..],
+        [Output::Block(_), Output::Block(_), Output::Configured { .. }, Output::Moved { tip: last, .. }] if *last == tip
     );
     (ordering, cut)
 }
@@ -79,7 +80,7 @@ fn the_new_group_goes_on_where_a_quorum_says_that_the_chain_ends_and_orders_noth
     let forgetful = Command::TakeUpChannel { channel, config_block, tip, ordered: ordered[1..].to_vec() };
     assert!(order(&mut new, replica(1), forgetful).is_empty());
     let out = order(&mut new, replica(1), take_up(&cut));
-    assert!(matches!(&out[..], [Output::TakenUp { tip: at, config, .. }] if *at == tip && config.sequence() == 1));
+    assert_matches!(&out[..], [Output::TakenUp { tip: at, config, .. }] if *at == tip && config.sequence() == 1);
     assert_eq!(skips(&order(&mut new, replica(2), take_up(&cut))), [SkipReason::ChannelOpen]);
     assert_eq!(new.tip(&bftch()), old.tip(&bftch()));
 

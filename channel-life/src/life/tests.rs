@@ -1,6 +1,7 @@
 //! Scripts that tell the life of a channel at one node. Each line is a step, as [`told`] spells it.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use fabric_proto::block::Tip;
@@ -152,7 +153,7 @@ fn a_chain_that_was_not_taken_over_does_not_begin_again_until_it_is_removed() {
     let found = vec![(ch(), Found::NotTakenOver("its files are unreadable".to_owned()))];
     node.on(Input::Start(found), "Gather; ShowNotTakenOver; StartGathered");
     assert_eq!(node.0.may_join(&ch()), Ok(()));
-    assert!(matches!(node.0.may_join_at_genesis(&ch(), None), Err(Refusal::Failed(why)) if why.contains("unreadable")));
+    assert_matches!(node.0.may_join_at_genesis(&ch(), None), Err(Refusal::Failed(why)) if why.contains("unreadable"));
     node.on(Input::Remove(ch()), "ShowRemoving; SpendTakeover; Leave; DeleteLedger; note the removal; Forget");
     node.on(Input::Forgotten(ch()), "");
     assert_eq!(node.0.may_join_at_genesis(&ch(), None), Ok(()));
@@ -163,7 +164,7 @@ fn a_chain_of_which_only_the_log_is_left_does_not_begin_again() {
     let life = Life::new(QUIESCENCE_TIME, Scope::Ordered);
     assert_eq!(life.may_join(&ch()), Ok(()));
     let refusal = life.may_join_at_genesis(&ch(), Some("wal/ch is left"));
-    assert!(matches!(refusal, Err(Refusal::Failed(why)) if why.contains("wal/ch")));
+    assert_matches!(refusal, Err(Refusal::Failed(why)) if why.contains("wal/ch"));
 }
 
 #[test]

@@ -183,6 +183,8 @@ const NANOSECONDS_PER_MINUTE: u128 = 60 * NANOSECONDS_PER_SECOND;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -210,13 +212,13 @@ mod tests {
     #[test]
     fn texts_that_are_refused() {
         for text in ["", "2", "s", "2 s", "2S", "abc", ".s", "+", "-", "1d", "2s3", "--1s"] {
-            assert!(matches!(parse_positive(text), Err(DurationError::Malformed(_))), "{text}");
+            assert_matches!(parse_positive(text), Err(DurationError::Malformed(_)), "{text}");
         }
         for text in ["0", "0s", "-2s"] {
-            assert!(matches!(parse_positive(text), Err(DurationError::NotPositive(_))), "{text}");
+            assert_matches!(parse_positive(text), Err(DurationError::NotPositive(_)), "{text}");
         }
         for text in ["9223372036854775808ns", "3000000h", "99999999999999999999s"] {
-            assert!(matches!(parse_positive(text), Err(DurationError::TooLong(_))), "{text}");
+            assert_matches!(parse_positive(text), Err(DurationError::TooLong(_)), "{text}");
         }
     }
 

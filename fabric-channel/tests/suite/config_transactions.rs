@@ -1,5 +1,7 @@
 //! CONFIG envelopes: a replica accepts exactly what a frontend wraps.
 
+use std::assert_matches;
+
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair};
 use base64::Engine as _;
@@ -177,7 +179,7 @@ fn an_envelope_that_no_writer_signed_is_refused() {
     not_a_writer(wrap(&real_change(&before), &Letters, [7; 24], 0).unwrap());
     // Without any signature it is no envelope of any block.
     let unsigned = refusal(&before, canonical::encode(real.payload(), b""));
-    assert!(matches!(unsigned, ConfigTransactionReject::Canonical(_)), "{unsigned}");
+    assert_matches!(unsigned, ConfigTransactionReject::Canonical(_), "{unsigned}");
 }
 
 #[test]
@@ -185,7 +187,7 @@ fn every_other_form_is_refused() {
     let current = open_channel();
     let bytes = wrapped(&current, &update(&current, "BatchTimeout", &timeout("7s")));
     let spelled_otherwise = refusal(&current, [&bytes[..], b"\x1a\x00"].concat());
-    assert!(matches!(spelled_otherwise, ConfigTransactionReject::Canonical(_)), "{spelled_otherwise}");
+    assert_matches!(spelled_otherwise, ConfigTransactionReject::Canonical(_), "{spelled_otherwise}");
     let envelope = decode(bytes);
     let header = envelope.channel_header().clone();
     let signer = envelope.signature_header().unwrap().clone();
@@ -197,12 +199,12 @@ fn every_other_form_is_refused() {
         let payload = Payload { header: Some(header), data: envelope.data().clone() };
         refusal(&current, canonical::encode(&payload.encode_to_vec(), b"signature"))
     };
-    assert!(matches!(
+    assert_matches!(
         with(&ChannelHeader { r#type: 3, ..header.clone() }, &signer, b""),
         ConfigTransactionReject::Type(3)
-    ));
+    );
     let other = ChannelHeader { channel_id: "other".to_owned(), ..header.clone() };
-    assert!(matches!(with(&other, &signer, b""), ConfigTransactionReject::Channel { .. }));
+    assert_matches!(with(&other, &signer, b""), ConfigTransactionReject::Channel { .. });
     let nanos = header.timestamp.map(|time| prost_types::Timestamp { nanos: 5, ..time });
     for odd in [
         ChannelHeader { epoch: 1, ..header.clone() },
@@ -213,15 +215,15 @@ fn every_other_form_is_refused() {
         ChannelHeader { timestamp: None, ..header.clone() },
         ChannelHeader { timestamp: nanos, ..header.clone() },
     ] {
-        assert!(matches!(with(&odd, &signer, b""), ConfigTransactionReject::Form(_)), "{odd:?}");
+        assert_matches!(with(&odd, &signer, b""), ConfigTransactionReject::Form(_), "{odd:?}");
     }
     let unknown_field = b"\x48\x05";
-    assert!(matches!(with(&header, &signer, unknown_field), ConfigTransactionReject::Form(_)));
+    assert_matches!(with(&header, &signer, unknown_field), ConfigTransactionReject::Form(_));
     for odd in [
         SignatureHeader { creator: Bytes::new(), ..signer.clone() },
         SignatureHeader { nonce: Bytes::new(), ..signer.clone() },
     ] {
-        assert!(matches!(with(&header, &odd, b""), ConfigTransactionReject::Form(_)), "{odd:?}");
+        assert_matches!(with(&header, &odd, b""), ConfigTransactionReject::Form(_), "{odd:?}");
     }
 }
 
@@ -240,20 +242,20 @@ fn another_result_than_the_update_leads_to_is_refused() {
     };
     let mut content = ConfigContent::decode(envelope.data()).unwrap();
     let same = with([envelope.data(), &b"\x48\x05"[..]].concat());
-    assert!(matches!(same, ConfigTransactionReject::Recompute(_)), "other bytes: {same}");
+    assert_matches!(same, ConfigTransactionReject::Recompute(_), "other bytes: {same}");
     let other = decode(wrapped(&current, &self::update(&current, "BatchTimeout", &timeout("8s"))));
     let other = ConfigContent::decode(other.data()).unwrap();
     let honest = content.clone();
     content.last_update = other.last_update;
-    assert!(matches!(with(content.encode()), ConfigTransactionReject::Recompute(_)), "another update");
+    assert_matches!(with(content.encode()), ConfigTransactionReject::Recompute(_), "another update");
     let mut altered = honest.clone();
     altered.config.as_mut().unwrap().root.as_mut().unwrap().version += 1;
-    assert!(matches!(with(altered.encode()), ConfigTransactionReject::Recompute(_)), "another tree");
+    assert_matches!(with(altered.encode()), ConfigTransactionReject::Recompute(_), "another tree");
     let mut ahead = honest;
     ahead.config.as_mut().unwrap().sequence = 2;
     let wrong = ConfigTransactionReject::Sequence { current: 0, found: 2 };
     assert_eq!(with(ahead.encode()), wrong);
-    assert!(matches!(with(b"\xff".to_vec()), ConfigTransactionReject::Content(_)));
+    assert_matches!(with(b"\xff".to_vec()), ConfigTransactionReject::Content(_));
 }
 
 #[test]
@@ -263,7 +265,7 @@ fn an_update_without_effect_is_refused_although_peers_would_take_it() {
     let orphan = Value { mod_policy: "Admins".to_owned(), ..Value::default() };
     write_set.values.insert("Orphan".to_owned(), orphan);
     let bytes = wrapped(&current, &envelope(Some(&root()), &write_set));
-    assert!(matches!(refusal(&current, bytes), ConfigTransactionReject::Orderable(_)));
+    assert_matches!(refusal(&current, bytes), ConfigTransactionReject::Orderable(_));
 }
 
 #[test]

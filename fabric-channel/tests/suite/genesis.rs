@@ -1,5 +1,6 @@
 //! The genesis builder against configtxgen: the same material has to give the same tree.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -59,18 +60,18 @@ fn profiles_that_are_no_channel_are_refused_with_the_element_at_fault() {
         profile.block(1, [7; 24]).unwrap_err()
     };
     let error = refusal(&|profile| profile.capabilities.channel = "V2_0".to_owned());
-    assert!(matches!(error, ConfigError::MappingWithoutCapability), "{error}");
+    assert_matches!(error, ConfigError::MappingWithoutCapability, "{error}");
     let error = refusal(&|profile| profile.capabilities.orderer = "V9".to_owned());
     assert_eq!(error.to_string(), r#"/Channel/Orderer/Capabilities: capability "V9" is not supported"#);
     let error = refusal(&|profile| profile.batch_size.preferred_max_bytes = u32::MAX);
-    assert!(matches!(error, ConfigError::Bundle(BundleError::BatchSizeOrder { .. })), "{error}");
+    assert_matches!(error, ConfigError::Bundle(BundleError::BatchSizeOrder { .. }), "{error}");
     let error = refusal(&|profile| profile.batch_timeout = Duration::ZERO);
     assert_eq!(error.to_string(), r#"/Channel/Orderer/BatchTimeout: duration "0s" must be positive"#);
     let error = refusal(&|profile| profile.orderer_organizations[0].endpoints.clear());
     assert!(error.to_string().starts_with("/Channel/Orderer/OrdererOrg: Endpoints are missing"), "{error}");
     let error = refusal(&|profile| profile.consenters[1].id = 1);
     let repeated = |why: &ConsentersError| matches!(why, ConsentersError::RepeatedId { id: 1, .. });
-    assert!(matches!(&error, ConfigError::Consenters { why, .. } if repeated(why)), "{error}");
+    assert_matches!(&error, ConfigError::Consenters { why, .. } if repeated(why), "{error}");
     let error = refusal(&|profile| profile.consenters.clear());
     assert_eq!(error.to_string(), "/Channel/Orderer/Orderers: there are no consenters");
     let error = refusal(&|profile| profile.consenters[2].identity_pem = Bytes::from_static(b"nonsense"));
@@ -80,7 +81,7 @@ fn profiles_that_are_no_channel_are_refused_with_the_element_at_fault() {
     let error = refusal(&|profile| profile.options.collect_timeout = Duration::ZERO);
     assert!(error.to_string().contains("option collect_timeout"), "{error}");
     let error = refusal(&|profile| profile.application_organizations[0].name = "Org 1".to_owned());
-    assert!(matches!(error, ConfigError::Bundle(BundleError::IllegalName { .. })), "{error}");
+    assert_matches!(error, ConfigError::Bundle(BundleError::IllegalName { .. }), "{error}");
 }
 
 /// The profile behind `bft/genesis.block`: names and numbers as they were configured, certificates taken from the

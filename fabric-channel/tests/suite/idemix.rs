@@ -1,5 +1,7 @@
 //! A creator of an Idemix MSP is refused with the reason.
 
+use std::assert_matches;
+
 use fabric_channel::filters::{self, FilterReject, ReaderReject};
 use fabric_channel::{ChannelConfig, serialise};
 use fabric_proto::common::{ChannelHeader, ConfigGroup, ConfigValue, Header, Payload, SignatureHeader};
@@ -50,11 +52,11 @@ fn an_idemix_creator_gets_the_reason_before_fabrics_text_and_a_stranger_only_tha
     let (idemix, stranger) = (envelope_from("Anonymous"), envelope_from("Stranger"));
     let (refused, usual) =
         (filters::check(&channel, &idemix, None).unwrap_err(), filters::check(&channel, &stranger, None).unwrap_err());
-    assert!(matches!(&refused, FilterReject::NotAWriter(why) if why.idemix_msp() == Some("Anonymous")));
+    assert_matches!(&refused, FilterReject::NotAWriter(why) if why.idemix_msp() == Some("Anonymous"));
     assert!(usual.to_string().starts_with("implicit policy evaluation failed"), "{usual}");
     let reason = "this orderer does not verify Idemix identities, such as those of MSP \"Anonymous\"";
     assert_eq!(refused.to_string(), format!("{reason}; sign with an X.509 identity: {usual}"));
 
     let refused = filters::check_reader(&channel, &idemix).unwrap_err();
-    assert!(matches!(&refused, ReaderReject::NotAReader(why) if why.idemix_msp() == Some("Anonymous")));
+    assert_matches!(&refused, ReaderReject::NotAReader(why) if why.idemix_msp() == Some("Anonymous"));
 }

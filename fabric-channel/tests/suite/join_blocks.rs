@@ -1,5 +1,7 @@
 //! Which blocks a channel may be joined with.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_channel::join_block::{self, JoinBlockError};
@@ -87,6 +89,6 @@ fn a_configuration_that_is_not_valid_is_refused_with_its_reason() {
     let block = edited(crate::vectors::block(GENESIS), |root| {
         root.groups.insert("Strange".to_owned(), ConfigGroup::default());
     });
-    assert!(matches!(join_block::read(&block), Err(JoinBlockError::Config(_))));
+    assert_matches!(join_block::read(&block), Err(JoinBlockError::Config(_)));
     assert_eq!(refusal(&block), "/Channel: group \"Strange\" is not allowed");
 }

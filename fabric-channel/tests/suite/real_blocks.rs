@@ -1,5 +1,7 @@
 //! Verification of the blocks of real channels.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use fabric_channel::{BlockReject, ChannelConfig, DataError, Reject, SignatureError, VerifiedSigner};
 use fabric_proto::common::{Block, Metadata, MetadataSignature};
@@ -121,7 +123,7 @@ fn single_signatures_are_refused_with_their_own_reason() {
     let garbled = |signature: &mut MetadataSignature| signature.identifier_header = Bytes::from_static(&[8]);
     assert_eq!(verdict(&garbled), Err(Reject::MalformedIdentifierHeader));
     let nameless = |signature: &mut MetadataSignature| signature.identifier_header = Bytes::new();
-    assert!(matches!(verdict(&nameless), Err(Reject::Identity(_))), "no creator");
+    assert_matches!(verdict(&nameless), Err(Reject::Identity(_)), "no creator");
 }
 
 /// Every octet of a block, changed in turn: whatever comes out, nothing panics.

@@ -2,6 +2,8 @@
 //!
 //! The corpus says *that* verdicts are Fabric's; these tests say *why*.
 
+use std::assert_matches;
+
 use fabric_channel::config_change::RecomputeError;
 use fabric_channel::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 use fabric_channel::update::{ElementKind, UpdateError, ValidationError, propose, validate};
@@ -43,7 +45,7 @@ fn a_replica_demands_the_result_byte_for_byte() {
     assert_eq!(recompute(altered.encode()), Err(RecomputeError::Mismatch));
     altered.last_update = None;
     assert_eq!(recompute(altered.encode()), Err(RecomputeError::NoLastUpdate));
-    assert!(matches!(recompute(bytes[1..].to_vec()), Err(RecomputeError::Content(_))));
+    assert_matches!(recompute(bytes[1..].to_vec()), Err(RecomputeError::Content(_)));
 }
 
 #[test]
@@ -188,7 +190,7 @@ fn an_element_whose_mod_policy_is_no_policy_cannot_be_changed() {
         let mut write_set = root();
         write_set.values.insert("HashingAlgorithm".to_owned(), value);
         let error = propose(&channel, &envelope(Some(&root()), &write_set)).unwrap_err();
-        assert!(matches!(error, UpdateError::ModPolicyMissing { .. }), "{error}");
+        assert_matches!(error, UpdateError::ModPolicyMissing { .. }, "{error}");
     }
 }
 

@@ -1,5 +1,7 @@
 //! Every function keeps its contract on arbitrary bytes.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use fabric_proto::canonical::{self, CanonicalError};
 use fabric_proto::low_s::{self, Curve};
@@ -57,7 +59,7 @@ fn deep_nesting_is_refused() {
     }
     assert!(common::SignaturePolicy::decode(rule.as_slice()).is_err());
     let groups = [vec![0x1b; 10_000], vec![0x1c; 10_000]].concat();
-    assert!(matches!(canonical::canonicalize(groups.into()), Err(CanonicalError::Malformed(_))));
+    assert_matches!(canonical::canonicalize(groups.into()), Err(CanonicalError::Malformed(_)));
 }
 
 /// Calls everything that takes bytes from outside, and checks what a success promises.

@@ -3,6 +3,7 @@
 
 mod channels;
 
+use std::assert_matches;
 use std::cell::RefCell;
 use std::rc::Rc;
 
@@ -148,7 +149,7 @@ fn an_answer_about_another_request_counts_for_nothing() {
     let digest = Digest([9; 32]);
     for replica in 0..4 {
         let wrong = RequestAnswer { session: SessionId(100), sequence: Sequence(1), digest, answer: Answer::Held };
-        assert!(matches!(world.table.on_answer(ReplicaId(replica), &wrong, world.now), Answered::Nothing));
+        assert_matches!(world.table.on_answer(ReplicaId(replica), &wrong, world.now), Answered::Nothing);
     }
     world.answer(2, 77, Answer::Held);
     assert_eq!(world.outboxes[2].count(|it| matches!(it, Observation::Garbage(_))), 2);
@@ -283,7 +284,7 @@ fn a_new_session_begins_where_a_correct_node_says_that_sessions_are_open() {
     let open = |world: &mut World, replica: u16, session: u64| {
         let (session, digest) = (SessionId(session), Digest([0; 32]));
         let open = RequestAnswer { session, sequence: NO_REQUEST, digest, answer: Answer::Stale };
-        assert!(matches!(world.table.on_answer(ReplicaId(replica), &open, world.now), Answered::Nothing));
+        assert_matches!(world.table.on_answer(ReplicaId(replica), &open, world.now), Answered::Nothing);
     };
     world.submit("a");
     open(&mut world, 0, u64::MAX);

@@ -1,5 +1,6 @@
 //! A frontend as a process of its own, from its configuration file to a client that reads a certified block.
 
+use std::assert_matches;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -386,7 +387,7 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
     let requests = futures::stream::iter([seek(&peer, (0, u64::MAX), b"")]).chain(futures::stream::pending());
     let mut answers = proxy.deliver(requests).await.unwrap();
     let answer = deliver_response(timeout(TIMEOUT, answers.next()).await.unwrap().unwrap().unwrap()).unwrap();
-    assert!(matches!(answer.r#type, Some(Type::Block(_))), "{answer:?}");
+    assert_matches!(answer.r#type, Some(Type::Block(_)), "{answer:?}");
     assert!(!world.unready("/readyz?all").await.unwrap_or_default().contains(fault));
     drop((answers, proxy));
     running.stop().await;

@@ -1,6 +1,8 @@
 //! The forms in which people have certificates and keys.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
@@ -56,14 +58,14 @@ fn der_is_read_where_pem_is_expected() {
     for form in [certificate.clone(), STANDARD.encode(&certificate).into_bytes(), [&key[..], &certificate].concat()] {
         assert_eq!(certificates_for_fabric(&form).unwrap(), pem::encode("CERTIFICATE", &certificate).as_bytes());
     }
-    assert!(matches!(private_key(&key), Ok(PrivateKeyDer::Pkcs8(_))));
+    assert_matches!(private_key(&key), Ok(PrivateKeyDer::Pkcs8(_)));
 }
 
 #[test]
 fn the_format_of_a_key_is_told_by_its_structure() {
     let mislabelled = |der: &[u8]| private_key(pem::encode("PRIVATE KEY", der).as_bytes());
-    assert!(matches!(mislabelled(&sequence(b"\x02\x01\x01\x04\x01\x07")), Ok(PrivateKeyDer::Sec1(_))));
-    assert!(matches!(mislabelled(&sequence(&b"\x02\x01\x01".repeat(9))), Ok(PrivateKeyDer::Pkcs1(_))));
+    assert_matches!(mislabelled(&sequence(b"\x02\x01\x01\x04\x01\x07")), Ok(PrivateKeyDer::Sec1(_)));
+    assert_matches!(mislabelled(&sequence(&b"\x02\x01\x01".repeat(9))), Ok(PrivateKeyDer::Pkcs1(_)));
 }
 
 #[test]

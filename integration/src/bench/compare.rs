@@ -205,6 +205,8 @@ fn read_table(file: &Path) -> anyhow::Result<TargetsTable> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::super::table::tests::row;
     use super::*;
 
@@ -256,12 +258,12 @@ mod tests {
         let before = table(&[("a", 1.0), ("b", 1.0)]);
         let mut now = before.clone();
         now.rows[1].conditions.nodes = 7;
-        assert!(matches!(compare(&before, &now), Err(Refusal::Conditions { name, .. }) if name == "b"));
+        assert_matches!(compare(&before, &now), Err(Refusal::Conditions { name, .. }) if name == "b");
         let mut now = before.clone();
         now.machine.processors += 1;
-        assert!(matches!(compare(&before, &now), Err(Refusal::Machine { .. })));
+        assert_matches!(compare(&before, &now), Err(Refusal::Machine { .. }));
         let now = TargetsTable { profile: Some("another".to_owned()), ..before.clone() };
-        assert!(matches!(compare(&before, &now), Err(Refusal::Profile { .. })));
+        assert_matches!(compare(&before, &now), Err(Refusal::Profile { .. }));
         compare(&TargetsTable { profile: None, ..before.clone() }, &now).unwrap();
         let now = TargetsTable { schema: SCHEMA + 1, ..before.clone() };
         assert_eq!(compare(&before, &now), Err(Refusal::Schema { found: SCHEMA + 1 }));

@@ -1,6 +1,8 @@
 //! Tests of the verifier with blocks of real Fabric orderers, intact or tampered with.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use prost::Message as _;
 
 use super::messages::{Block, Metadata};
@@ -78,9 +80,9 @@ fn blocks_of_another_chain_do_not_pass() {
     let mut verifier = genesis("bft-chain/0");
     assert_eq!(verifier.verify_next(&file("bft/block_1")), Err(Flaw::PreviousHash));
     assert_eq!(verifier.verify_next(&file("bft-chain/2")), Err(Flaw::Number { expected: 1, found: 2 }));
-    assert!(matches!(verifier.verify_next(b"garbage"), Err(Flaw::Malformed(_))));
-    assert!(matches!(Verifier::from_genesis(&file("bft-chain/1")), Err(Flaw::Number { .. })));
-    assert!(matches!(Verifier::after_config_block(&file("bft-chain/1")), Err(Flaw::Missing(_))));
+    assert_matches!(verifier.verify_next(b"garbage"), Err(Flaw::Malformed(_)));
+    assert_matches!(Verifier::from_genesis(&file("bft-chain/1")), Err(Flaw::Number { .. }));
+    assert_matches!(Verifier::after_config_block(&file("bft-chain/1")), Err(Flaw::Missing(_)));
 }
 
 /// The mutations that a real peer refused when they were served to it.

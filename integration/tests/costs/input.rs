@@ -1,5 +1,6 @@
 //! The inputs of the measured paths, made from real envelopes.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use blockcutter::{Command, CutBlock, Ordering, Output, RequestBatchBuilder, command};
@@ -63,7 +64,7 @@ pub fn ordering() -> Ordering {
     let open = command::encode(&[Command::OpenChannel { channel: channel(), genesis: genesis() }]);
     let mut out = Vec::new();
     ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &open, &mut out);
-    assert!(matches!(out[..], [Output::Opened { .. }]), "{out:?}");
+    assert_matches!(out[..], [Output::Opened { .. }], "{out:?}");
     ordering
 }
 

@@ -1,5 +1,7 @@
 //! A frame-level client of node 1's frontend port, acting as a frontend or as a node that fetches blocks.
 
+use std::assert_matches;
+
 use block_store::fetch::Told;
 use block_store::group::{OrderingGroup, ordering_group};
 use bytes::Bytes;
@@ -54,7 +56,7 @@ impl Caller {
     pub async fn session_of(&self, credential: Credential) -> Call {
         let mut session = self.greet(credential).await;
         let first = session.hear().await;
-        assert!(matches!(first, Some(ToFrontend::Welcome(_))), "{first:?}");
+        assert_matches!(first, Some(ToFrontend::Welcome(_)));
         session
     }
 

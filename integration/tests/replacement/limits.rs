@@ -8,6 +8,7 @@ mod frontends;
 mod readers;
 mod updates;
 
+use std::assert_matches;
 use std::process::Command;
 use std::time::Duration;
 
@@ -184,7 +185,7 @@ async fn connect_behind_silent_clients(within: Duration) {
             silent.push(TcpStream::connect(frontend.tls_address()).await.unwrap());
         }
         let newcomer = timeout(within, with_tls.connect()).await.map(|connected| connected.map(drop));
-        assert!(matches!(newcomer, Ok(Ok(()))), "behind {} silent ones: {newcomer:?}", silent.len());
+        assert_matches!(newcomer, Ok(Ok(())), "behind {} silent ones: {newcomer:?}", silent.len());
     }
 }
 

@@ -1,5 +1,6 @@
 //! Optional settings of Fabric's `orderer.yaml` take effect when the environment gives them.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -99,7 +100,7 @@ async fn the_bound_on_connections_is_the_operators() {
         let count = |name: &str| counters[name].as_u64().unwrap();
         open.push(count("connections_opened") - count("connections_closed"));
     }
-    assert!(matches!(open[..], [1..=4, 8]), "{open:?}");
+    assert_matches!(open[..], [1..=4, 8], "{open:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

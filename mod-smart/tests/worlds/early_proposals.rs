@@ -1,5 +1,6 @@
 //! A leader that proposes before its journal is synced, and what its restart costs.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mod_smart::message::Status;
@@ -159,7 +160,7 @@ fn the_resignation_outlives_the_truncation_of_the_journal() {
     let mut world = busy(View::flat(GROUP, 4).unwrap(), Limits { checkpoint_interval: 4, ..Limits::default() });
     load(&mut world, 4..=60);
     world.run(MOMENT);
-    assert!(matches!(world.node(0).disk.journal[0], Record::Mark(_)));
+    assert_matches!(world.node(0).disk.journal[0], Record::Mark(_));
     forget_a_proposal(&mut world, &[0]);
     world.submit(&World::request(3, 1));
     world.run(MOMENT);

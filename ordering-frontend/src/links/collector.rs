@@ -451,6 +451,8 @@ async fn on_blocking_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send +
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt as _;
 
     use super::*;
@@ -460,7 +462,7 @@ mod tests {
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
         assert_eq!(runtime.block_on(on_blocking_thread(|| 7)).unwrap(), 7);
         let panicked = runtime.block_on(on_blocking_thread::<()>(|| panic!("on purpose")));
-        assert!(matches!(panicked, Err(CollectorError::Ended)));
+        assert_matches!(panicked, Err(CollectorError::Ended));
 
         let handle = runtime.handle().clone();
         drop(runtime);

@@ -221,6 +221,8 @@ const HEAD_BYTES_MAX: usize = 256;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use mod_smart::{Client, GroupId, RequestId};
     use replica_host::keys::frontend::FrontendKey;
 
@@ -281,12 +283,12 @@ mod tests {
         let large = Bytes::from(vec![1; 3 << 20]);
         let of = |count| Abridged::new(&sealed(Vec::new()), body(vec![reference(&[7; 32]); count]));
         assert!(of(1).complete(|_| Some(large.clone())).is_ok());
-        assert!(matches!(of(30).complete(|_| Some(large.clone())), Err(Incomplete::TooLong(_))));
+        assert_matches!(of(30).complete(|_| Some(large.clone())), Err(Incomplete::TooLong(_)));
     }
 
     #[test]
     fn a_large_request_that_is_not_abridged_is_refused_before_it_is_copied() {
         let large = Abridged::new(&sealed(Vec::new()), body(vec![vec![1; 3 << 20].into()]));
-        assert!(matches!(large.complete(|_| None), Err(Incomplete::TooLong(_))));
+        assert_matches!(large.complete(|_| None), Err(Incomplete::TooLong(_)));
     }
 }

@@ -236,6 +236,8 @@ const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use blockcutter::command;
     use mod_smart::{FrontendId, InstanceId, ReplicaId};
     use tokio::time::timeout;
@@ -288,7 +290,7 @@ mod tests {
         let mut forged = ENVELOPE.to_vec();
         *forged.last_mut().unwrap() ^= 1;
         let forged = body_of(&channel, forged.into());
-        assert!(matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. })));
+        assert_matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. }));
         assert_eq!(validator.validate_verified(&forged, frontend).map(drop), Ok(()));
         let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
         assert!(validator.validate_verified(&garbage, frontend).is_err(), "its form counts all the same");

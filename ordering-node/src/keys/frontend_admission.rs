@@ -108,6 +108,8 @@ fn now_unix_s() -> i64 {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use replica_host::keys::frontend::FrontendKey;
     use replica_host::net::directory::Contact;
     use replica_host::tls::identity::TlsIdentity;
@@ -127,15 +129,15 @@ mod tests {
         let admission = FrontendAdmission::new(GROUP, vec![authority.msp("OrdererMSP")]);
         admission.verify(&credential(GROUP, &authority.issue("frontend"))).unwrap();
         let stranger = admission.verify(&credential(GROUP, &foreign.issue("stranger")));
-        assert!(matches!(stranger, Err(AdmitError::Authority(_))));
+        assert_matches!(stranger, Err(AdmitError::Authority(_)));
         let elsewhere = admission.verify(&credential(GroupId([8; 32]), &authority.issue("frontend")));
-        assert!(matches!(elsewhere, Err(AdmitError::Credential(_))));
+        assert_matches!(elsewhere, Err(AdmitError::Credential(_)));
         let old = admission.verify(&credential(GROUP, &authority.issue_until("old", 2020)));
-        assert!(matches!(old, Err(AdmitError::Expired(_))));
+        assert_matches!(old, Err(AdmitError::Expired(_)));
         admission.trust(vec![foreign.msp("Another")]);
         admission.verify(&credential(GROUP, &foreign.issue("of a new organisation"))).unwrap();
         let left = admission.verify(&credential(GROUP, &authority.issue("of one that left")));
-        assert!(matches!(left, Err(AdmitError::Authority(_))));
+        assert_matches!(left, Err(AdmitError::Authority(_)));
     }
 
     #[test]
@@ -157,6 +159,6 @@ mod tests {
         admission.verify(&credential(GROUP, &ended)).unwrap();
         admission.verify(&credential(GROUP, &unlisted)).unwrap();
         let other = admission.verify(&credential(GROUP, &listed.issue_until("no member", 2020)));
-        assert!(matches!(other, Err(AdmitError::Expired(_))));
+        assert_matches!(other, Err(AdmitError::Expired(_)));
     }
 }

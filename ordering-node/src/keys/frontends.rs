@@ -137,6 +137,8 @@ fn copied(credential: &Credential) -> Credential {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     /// The frontend of this number, under the certificate of that one.
@@ -184,7 +186,7 @@ mod tests {
         }
         assert!(!enter(&frontends, 0, 1), "it comes again, so another is the first");
         let hearsay = frontends.enter_relayed(&credential(2000), key(1));
-        assert!(matches!(hearsay, Err(AdmitError::Full)), "nobody gives way to hearsay");
+        assert_matches!(hearsay, Err(AdmitError::Full), "nobody gives way to hearsay");
         assert!(frontends.enter_relayed(&credential(2000), key(2)).unwrap());
         enter(&frontends, 3000, 1);
         let left: Vec<_> =
@@ -202,7 +204,7 @@ mod tests {
         }
         assert_eq!(known(&frontends).len(), FRONTENDS_MAX);
         assert!(known(&frontends).contains(&id(0)), "it is the only one of its certificate");
-        assert!(matches!(frontends.has_place(id(0), &key(0)), Ok(false)));
-        assert!(matches!(frontends.has_place(id(9999), &key(0)), Err(AdmitError::Full)));
+        assert_matches!(frontends.has_place(id(0), &key(0)), Ok(false));
+        assert_matches!(frontends.has_place(id(9999), &key(0)), Err(AdmitError::Full));
     }
 }

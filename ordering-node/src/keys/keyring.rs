@@ -235,6 +235,8 @@ fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use mod_smart::{Client, Keyring as _, Signer as _};
     use ordering_frontend::release::RELEASE_NOTICE;
     use replica_host::keys::frontend::FrontendKey;
@@ -342,7 +344,7 @@ mod tests {
         assert_eq!(still_vouched.len(), 1);
         assert_eq!(still_vouched[0].certificate, other.certificate().as_ref(), "who names many loses its own places");
         let hearsay = credential(&busy, &FrontendKey::generate().unwrap());
-        assert!(matches!(keyring.learn(&hearsay), Err(AdmitError::Full)));
+        assert_matches!(keyring.learn(&hearsay), Err(AdmitError::Full));
         assert!(keyring.admit(&hearsay).unwrap());
     }
 
@@ -358,10 +360,10 @@ mod tests {
         assert!(!keyring.learn(&heard_of).unwrap() && !keyring.admit(&heard_of).unwrap(), "not new");
         assert!(!changes.has_changed().unwrap());
         let ended = credential(&authority.issue_until("frontend", 2020), &FrontendKey::generate().unwrap());
-        assert!(matches!(keyring.learn(&ended), Err(AdmitError::Expired(_))));
+        assert_matches!(keyring.learn(&ended), Err(AdmitError::Expired(_)));
         assert!(keyring.recall(&ended).unwrap(), "it was good when it came");
         let forged = Credential { frontend: heard_of.frontend, ..ended.clone() };
-        assert!(matches!(keyring.recall(&forged), Err(AdmitError::Credential(_))));
+        assert_matches!(keyring.recall(&forged), Err(AdmitError::Credential(_)));
         let mut told = keyring.credentials();
         told.sort_by_key(|credential| credential.frontend != heard_of.frontend);
         assert_eq!(told, [heard_of, ended]);

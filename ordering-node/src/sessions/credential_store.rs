@@ -221,6 +221,8 @@ const _: () = assert!(2 * PAUSE_MAX.as_secs() < frontend_client::limits::WELCOME
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use replica_host::disk::MemDisk;
     use replica_host::keys::frontend::FrontendKey;
 
@@ -271,11 +273,11 @@ mod tests {
             bytes[at] ^= 1;
             disk.plant(FILE, &bytes);
             let opened = CredentialStore::open(Arc::new(disk.clone()), GROUP, &keyring(&authority));
-            assert!(matches!(opened, Err(CredentialError::Damaged(_))), "byte {at}");
+            assert_matches!(opened, Err(CredentialError::Damaged(_)), "byte {at}");
         }
         disk.plant(FILE, &whole);
         let other = CredentialStore::open(Arc::new(disk), GroupId([6; 32]), &keyring(&authority));
-        assert!(matches!(other, Err(CredentialError::Damaged("it belongs to another ordering group"))));
+        assert_matches!(other, Err(CredentialError::Damaged("it belongs to another ordering group")));
     }
 
     #[tokio::test(start_paused = true)]

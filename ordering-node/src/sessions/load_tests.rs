@@ -1,6 +1,7 @@
 //! What the sessions of one frontend can take of a node, over real connections.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -52,7 +53,7 @@ impl Session {
             terms: host.parameters.clone().into(),
         };
         session.writer.write_all(&ToNode::Hello(hello).encode()).await.unwrap();
-        assert!(matches!(session.heard().await, Some(ToFrontend::Welcome(_))));
+        assert_matches!(session.heard().await, Some(ToFrontend::Welcome(_)));
         session
     }
 

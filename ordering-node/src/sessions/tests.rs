@@ -1,6 +1,7 @@
 //! Tests of read access over real connections.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::io::Cursor;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +82,7 @@ impl Node {
     async fn session(&self, caller: &TlsIdentity) -> Connection {
         let mut session = self.greet(caller).await;
         let first = session.receive().await;
-        assert!(matches!(first, ToFrontend::Welcome(_)), "{first:?}");
+        assert_matches!(first, ToFrontend::Welcome(_));
         session
     }
 
@@ -338,7 +339,7 @@ async fn a_removed_consenter_reads_up_to_its_removal_while_that_may_need_its_sig
     let mut reading = node.reading(&world.tls[3]).await;
     assert_eq!(reading.read(1).await, (vec![1, 2, 3, 4], None));
     world.append(&ledger, 4, vec![entry(5, 5)]);
-    assert!(matches!(reading.read(1).await, (numbers, Some(_)) if numbers.is_empty()));
+    assert_matches!(reading.read(1).await, (numbers, Some(_)) if numbers.is_empty());
 }
 
 /// The runtime has one thread, so the node has tried block 2 before block 1 arrives.
@@ -441,9 +442,9 @@ async fn a_reader_whose_connection_breaks_has_sent_no_garbage() {
         serve(&hosts, connection, Caller::Embedded).await
     };
     let end = end_after(&ask[..ask.len() - 1]).await;
-    assert!(matches!(end, Err(SessionEnd::Connection(_))), "{end:?}");
+    assert_matches!(end, Err(SessionEnd::Connection(_)));
     let end = end_after(&[0; 4]).await;
-    assert!(matches!(end, Err(SessionEnd::Garbage(_))), "{end:?}");
+    assert_matches!(end, Err(SessionEnd::Garbage(_)));
 }
 
 /// The node drops a session whose connection has lost its place.

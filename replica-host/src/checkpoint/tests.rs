@@ -2,6 +2,7 @@
 
 mod pieces;
 
+use std::assert_matches;
 use std::io;
 
 use mod_smart::checkpoint::join_state;
@@ -146,7 +147,7 @@ fn a_state_is_installed_with_its_certificate_or_not_at_all() {
     let (store, _) = open(&disk);
     let theirs = large(900);
     let error = store.install(&certificate(&checkpoint(900)), &theirs).unwrap_err();
-    assert!(matches!(error, CheckpointError::OtherState(InstanceId(900))), "{error}");
+    assert_matches!(error, CheckpointError::OtherState(InstanceId(900)), "{error}");
     let stable = certificate(&theirs);
     let (mut old, mut new) = (0, 0);
     for changes in 0..25 {
@@ -348,5 +349,5 @@ fn a_state_whose_journal_is_lost_is_noted_as_such() {
 fn another_groups_checkpoint_is_refused() {
     let disk = saved(&[150]);
     let error = CheckpointStore::open(Arc::new(disk), GroupId([6; 32])).map(|_| ()).unwrap_err();
-    assert!(matches!(error, CheckpointError::OtherGroup { found: GROUP, .. }), "{error}");
+    assert_matches!(error, CheckpointError::OtherGroup { found: GROUP, .. }, "{error}");
 }

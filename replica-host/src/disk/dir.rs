@@ -264,6 +264,8 @@ const UNCACHED_STEP_BYTES: u64 = 2 << 20;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
@@ -301,7 +303,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let _disk = DirDisk::open(folder.path()).unwrap();
         let lock = File::open(folder.path().join(LOCK_NAME)).unwrap();
-        assert!(matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)));
+        assert_matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock));
     }
 
     #[test]

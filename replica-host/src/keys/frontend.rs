@@ -186,6 +186,8 @@ const SIGNATURE_BYTES_MAX: usize = 1024;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     const GROUP: GroupId = GroupId([7; 32]);
@@ -219,7 +221,7 @@ mod tests {
             let copy = read_back(&credential);
             assert_eq!(copy, credential);
             copy.verify(GROUP).unwrap();
-            assert!(matches!(copy.verify(GroupId([8; 32])), Err(KeyError::Signature)));
+            assert_matches!(copy.verify(GroupId([8; 32])), Err(KeyError::Signature));
         }
     }
 
@@ -228,17 +230,17 @@ mod tests {
         let (mine, other) = (identity(&rcgen::PKCS_ECDSA_P256_SHA256), identity(&rcgen::PKCS_ECDSA_P256_SHA256));
         let frontend = FrontendKey::generate().unwrap().id();
         let good = Credential::issue(GROUP, frontend, &mine).unwrap();
-        assert!(matches!(good.verify(GroupId([8; 32])), Err(KeyError::Signature)));
+        assert_matches!(good.verify(GroupId([8; 32])), Err(KeyError::Signature));
         let stolen = Credential { frontend: FrontendId([1; 32]), ..good.clone() };
-        assert!(matches!(stolen.verify(GROUP), Err(KeyError::Signature)));
+        assert_matches!(stolen.verify(GROUP), Err(KeyError::Signature));
         let borrowed = Credential { certificate: Bytes::copy_from_slice(other.certificate()), ..good.clone() };
-        assert!(matches!(borrowed.verify(GROUP), Err(KeyError::Signature)));
+        assert_matches!(borrowed.verify(GROUP), Err(KeyError::Signature));
         let mut long = good.certificate.to_vec();
         long.push(0);
         let long = Credential { certificate: long.into(), ..good.clone() };
-        assert!(matches!(long.verify(GROUP), Err(KeyError::Certificate)));
+        assert_matches!(long.verify(GROUP), Err(KeyError::Certificate));
         let garbage = Credential { certificate: Bytes::from_static(b"garbage"), ..good };
-        assert!(matches!(garbage.verify(GROUP), Err(KeyError::Certificate)));
+        assert_matches!(garbage.verify(GROUP), Err(KeyError::Certificate));
     }
 
     #[test]

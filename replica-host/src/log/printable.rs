@@ -67,12 +67,14 @@ pub fn truncated(text: &str, bytes_max: usize) -> &str {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn what_is_fit_for_a_line_stays_as_it_is() {
         for text in ["", "a \"b\" = c\\d", "größer, 数据, ✓"] {
-            assert!(matches!(printable(text), Cow::Borrowed(same) if same == text));
+            assert_matches!(printable(text), Cow::Borrowed(same) if same == text);
         }
     }
 

@@ -199,6 +199,8 @@ const REASON_BYTES_MAX: usize = 1024;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use mod_smart::FrontendId;
     use proptest::prelude::*;
 
@@ -216,7 +218,7 @@ mod tests {
         let payload = writer.finish();
         assert!(MeshFrame::decode(Frame { kind: BINDING, payload: payload.clone() }).is_err());
         let message = MeshFrame::decode(Frame { kind: LONG_BINDING, payload });
-        assert!(matches!(message, Ok(MeshFrame::Binding(decoded)) if decoded == long));
+        assert_matches!(message, Ok(MeshFrame::Binding(decoded)) if decoded == long);
     }
 
     fn binding() -> VoteBinding {

@@ -6,6 +6,7 @@
 mod log_lines;
 pub(crate) mod world;
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mod_smart::{Keyring as _, Signer as _};
@@ -97,11 +98,11 @@ async fn a_node_that_comes_back_is_connected_again() {
     world.limits.outdated_after = Duration::MAX;
     let mut nodes = world.all().await;
     drop(nodes.pop());
-    assert!(matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1))));
+    assert_matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1)));
     assert!(!nodes[0].counters(1).connected);
     nodes[0].mesh.send(ReplicaId(1), b"said while it was away for a moment");
     let mut again = world.start(1).await;
-    assert!(matches!(nodes[0].event().await, MeshEvent::Connected(ReplicaId(1))));
+    assert_matches!(nodes[0].event().await, MeshEvent::Connected(ReplicaId(1)));
     again.connected([0]).await;
     nodes[0].mesh.send(ReplicaId(1), b"said after");
     assert_eq!(&again.message().await.1[..], b"said while it was away for a moment");
@@ -126,7 +127,7 @@ async fn a_peer_that_comes_to_us_is_dialled_at_once_however_long_the_wait_was_to
         assert_eq!(node.counters(1).links, life);
         assert!(signs.has_changed().unwrap(), "and others can know");
         drop(peer);
-        assert!(matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1))));
+        assert_matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1)));
         until(|| !node.counters(1).heard).await;
         signs.mark_unchanged();
     }
@@ -140,7 +141,7 @@ async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() 
     world.limits.redial_heard_max = Duration::from_millis(20);
     let node = world.start(0).await;
     let mut recovering = world.join_as(1, 0).await;
-    assert!(matches!(recovering.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(recovering.receive().await, Some(MeshFrame::Hello(_)));
     // Doubled each time, so many waits would take hours.
     until(|| node.counters(1).dials_failed >= 20).await;
 }
@@ -276,7 +277,7 @@ async fn a_hello_is_judged_by_version_group_replica_and_binding() {
     assert_eq!(fake.receive_refusal().await, "the first frame is not a Hello");
 
     let mut good = world.join_as(1, 0).await;
-    assert!(matches!(good.receive().await, Some(MeshFrame::Hello(hello)) if hello.replica == ReplicaId(0)));
+    assert_matches!(good.receive().await, Some(MeshFrame::Hello(hello)) if hello.replica == ReplicaId(0));
     let expected = MeshAcceptorCounters {
         accepted: 1,
         garbled: 1,
@@ -299,7 +300,7 @@ async fn silent_connections_of_one_key_take_nobody_elses_place() {
     }
     until(|| node.mesh_acceptor.counters().garbled == 3).await;
     let mut good = world.join_as(2, 0).await;
-    assert!(matches!(good.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(good.receive().await, Some(MeshFrame::Hello(_)));
 }
 
 #[tokio::test]
@@ -320,7 +321,7 @@ async fn garbage_closes_its_own_link_only_and_keeps_its_sender_out_for_a_while()
     for (reason, garbage) in cases {
         let before = node.counters(1).rejects.get(reason).copied().unwrap_or(0);
         let mut fake = world.join_as(1, 0).await;
-        assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))), "{reason}");
+        assert_matches!(fake.receive().await, Some(MeshFrame::Hello(_)), "{reason}");
         fake.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"good") }).await;
         assert_eq!(&node.message().await.1[..], b"good");
         fake.say_bytes(garbage).await;
@@ -353,14 +354,14 @@ async fn what_the_core_rejects_closes_the_link() {
     world.limits.penalty = Duration::from_secs(3600);
     let mut nodes = world.all().await;
     nodes[0].mesh.reject(ReplicaId(1), "malformed: truncated");
-    assert!(matches!(nodes[1].event().await, MeshEvent::Disconnected(ReplicaId(0))));
+    assert_matches!(nodes[1].event().await, MeshEvent::Disconnected(ReplicaId(0)));
     assert_eq!(nodes[0].counters(1).rejects["message"], 1);
     until(|| nodes[0].mesh_acceptor.counters().banned > 0 && nodes[1].counters(0).dials_failed > 0).await;
     assert!(nodes[1].events.try_recv().is_err(), "no link during the penalty");
     let clock = HeldClock::hold();
     advance(world.limits.penalty).await;
     drop(clock);
-    assert!(matches!(nodes[1].event().await, MeshEvent::Connected(ReplicaId(0))), "after the penalty");
+    assert_matches!(nodes[1].event().await, MeshEvent::Connected(ReplicaId(0)), "after the penalty");
 }
 
 #[tokio::test]
@@ -450,7 +451,7 @@ async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
     let world = World::new(2);
     let mut node = world.start(0).await;
     let mut fake = world.join_as(1, 0).await;
-    assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(fake.receive().await, Some(MeshFrame::Hello(_)));
     let key = FrontendKey::generate().unwrap();
     let credential = Credential::issue(GroupId([8; 32]), key.id(), &certificate("stranger")).unwrap();
     fake.say(MeshFrame::Introduce { group: GROUP, credential }).await;
@@ -490,10 +491,10 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
     }
     advance(world.limits.silence_max).await;
     while link.receive().await.is_some() {}
-    assert!(matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1))));
+    assert_matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1)));
     // Dialled by us: our pings are answered, and once they stop the link is dropped.
     let mut fake = world.join_as(1, 0).await;
-    assert!(matches!(fake.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(fake.receive().await, Some(MeshFrame::Hello(_)));
     for _ in 0..10 {
         fake.say(MeshFrame::Ping).await;
         assert_eq!(fake.receive().await, Some(MeshFrame::Pong));
@@ -511,9 +512,9 @@ async fn a_second_link_of_a_peer_replaces_the_first() {
     let world = World::new(2);
     let mut node = world.start(0).await;
     let mut older = world.join_as(1, 0).await;
-    assert!(matches!(older.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(older.receive().await, Some(MeshFrame::Hello(_)));
     let mut newer = world.join_as(1, 0).await;
-    assert!(matches!(newer.receive().await, Some(MeshFrame::Hello(_))));
+    assert_matches!(newer.receive().await, Some(MeshFrame::Hello(_)));
     assert_eq!(older.receive().await, None);
     newer.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"newer") }).await;
     assert_eq!(&node.message().await.1[..], b"newer");
@@ -582,7 +583,7 @@ async fn only_links_that_replace_each_other_closely_are_a_sign_and_it_ends_by_it
         for _ in 0..=twins::STREAK_MIN {
             advance(gap).await;
             let mut link = world.join_as(1, 0).await;
-            assert!(matches!(link.receive().await, Some(MeshFrame::Hello(_))));
+            assert_matches!(link.receive().await, Some(MeshFrame::Hello(_)));
             links.push(link);
         }
         assert_eq!(doubled(&node), expected);
@@ -606,7 +607,7 @@ async fn a_mesh_ends_with_its_last_handle() {
     let copy = nodes[1].mesh.clone();
     let world::Node { mesh, .. } = nodes.pop().unwrap();
     drop(mesh);
-    assert!(matches!(nodes[0].event().await, MeshEvent::Disconnected(_)), "its listener is gone");
+    assert_matches!(nodes[0].event().await, MeshEvent::Disconnected(_), "its listener is gone");
     assert!(copy.counters().len() == 1 && !copy.shared.stop.is_cancelled());
     let stop = copy.shared.stop.clone();
     drop(copy);
@@ -619,11 +620,11 @@ async fn a_mesh_that_makes_no_sense_does_not_start() {
     let mut setup = world.setup(0);
     setup.binding = world.binding(1);
     setup.binding.replica = ReplicaId(0);
-    assert!(matches!(Mesh::start(setup), Err(MeshError::Binding(_))));
+    assert_matches!(Mesh::start(setup), Err(MeshError::Binding(_)));
     let mut setup = world.setup(0);
     setup.peers.push(setup.peers[0]);
-    assert!(matches!(Mesh::start(setup), Err(MeshError::Repeated(ReplicaId(1)))));
+    assert_matches!(Mesh::start(setup), Err(MeshError::Repeated(ReplicaId(1))));
     let mut setup = world.setup(0);
     setup.peers[0] = ReplicaId(0);
-    assert!(matches!(Mesh::start(setup), Err(MeshError::Repeated(ReplicaId(0)))));
+    assert_matches!(Mesh::start(setup), Err(MeshError::Repeated(ReplicaId(0))));
 }

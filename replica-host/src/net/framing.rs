@@ -271,6 +271,7 @@ pub const REASON_BYTES_MAX: usize = 1024;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use proptest::prelude::*;
@@ -371,9 +372,9 @@ mod tests {
     async fn an_announced_length_above_the_bound_is_refused_before_it_costs_memory() {
         let (frames, error) = read_all(&[0xff, 0xff, 0xff, 0xff, 1], FRAME_BYTES_MAX).await;
         assert!(frames.is_empty());
-        assert!(matches!(error, Some(FrameError::TooLong { length: 0xffff_ffff, .. })));
+        assert_matches!(error, Some(FrameError::TooLong { length: 0xffff_ffff, .. }));
         let mut reader = FrameReader::new(&[0x06, 0, 0, 0, 1][..], FRAME_BYTES_MAX);
-        assert!(matches!(reader.read_frame().await, Err(FrameError::Io(_))), "96 MiB announced, one byte sent");
+        assert_matches!(reader.read_frame().await, Err(FrameError::Io(_)), "96 MiB announced, one byte sent");
         assert!(reader.buffer.capacity() < 1 << 20);
     }
 
@@ -381,16 +382,16 @@ mod tests {
     async fn the_bound_grows_once_the_sender_is_known() {
         let frame = encode_frame(7, &[&[0; 100]]);
         let mut reader = FrameReader::new(&frame[..], 50);
-        assert!(matches!(reader.read_frame().await, Err(FrameError::TooLong { length: 101, bytes_max: 50 })));
+        assert_matches!(reader.read_frame().await, Err(FrameError::TooLong { length: 101, bytes_max: 50 }));
         reader.allow(101);
         assert_eq!(reader.read_frame().await.unwrap().unwrap().payload.len(), 100);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_frame_that_is_cut_off_or_empty_is_an_error() {
-        assert!(matches!(read_all(&[0, 0, 0, 0], 10).await.1, Some(FrameError::Empty)));
-        assert!(matches!(read_all(&[0, 0, 0, 3, 1], 10).await.1, Some(FrameError::Io(_))));
-        assert!(matches!(read_all(&[0, 0], 10).await.1, Some(FrameError::Io(_))));
+        assert_matches!(read_all(&[0, 0, 0, 0], 10).await.1, Some(FrameError::Empty));
+        assert_matches!(read_all(&[0, 0, 0, 3, 1], 10).await.1, Some(FrameError::Io(_)));
+        assert_matches!(read_all(&[0, 0], 10).await.1, Some(FrameError::Io(_)));
     }
 
     proptest! {

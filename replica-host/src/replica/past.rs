@@ -136,6 +136,8 @@ pub fn may_save(journal: &Journal, instance: InstanceId) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use bytes::Bytes;
     use mod_smart::Regency;
 
@@ -181,7 +183,7 @@ mod tests {
         assert_eq!(use_of(&disk, None), Ok(3));
         assert_eq!(use_of(&disk, Some(&found(10, true))), Ok(3));
         let later = use_of(&disk, Some(&found(20, true))).unwrap_err();
-        assert!(matches!(later, Unusable::Damaged(why) if why.contains("after instance 20")));
+        assert_matches!(later, Unusable::Damaged(why) if why.contains("after instance 20"));
         assert_eq!(use_of(&disk, Some(&found(20, false))), Ok(3), "a state that was taken over has no mark");
     }
 
@@ -213,7 +215,7 @@ mod tests {
             begin_as_new(&(Arc::new(disk.clone()) as Arc<dyn Disk>), GROUP, JournalOptions::default()).unwrap();
         }
         assert_eq!((use_of(&empty, None), use_of(&whole, None)), (Ok(1), Ok(3)));
-        assert!(matches!(use_of(&damaged, None), Err(Unusable::Damaged(_))));
+        assert_matches!(use_of(&damaged, None), Err(Unusable::Damaged(_)));
     }
 
     #[test]

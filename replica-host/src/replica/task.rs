@@ -344,6 +344,7 @@ pub fn status_of(replica: &Replica) -> ReplicaStatus {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
     use std::time::Duration;
 
     use mod_smart::own_votes::{OwnVotes, Retreat};
@@ -421,7 +422,7 @@ mod tests {
         drop(events);
         timeout(DEADLINE, task).await.unwrap().unwrap();
         let proposed = timeout(DEADLINE, sent.recv()).await.unwrap();
-        assert!(matches!(proposed, Some(Message::Propose(propose)) if propose.instance == InstanceId(2)));
+        assert_matches!(proposed, Some(Message::Propose(propose)) if propose.instance == InstanceId(2));
     }
 
     /// Otherwise a replica under a flood of messages never notices that its leader has failed.

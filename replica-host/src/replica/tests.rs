@@ -1,6 +1,7 @@
 //! A second application on the host: a counter, replicated with real I/O.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -402,7 +403,7 @@ async fn a_panic_of_the_application_is_a_fault() {
         drop(member.replica.inbox.send(Event::Request(request(&key, 1, &[FATAL]))).await);
     }
     until(|| !members[0].faults.is_empty()).await;
-    assert!(matches!(members[0].faults.try_recv(), Ok(HostFault::Ended("execution"))));
+    assert_matches!(members[0].faults.try_recv(), Ok(HostFault::Ended("execution")));
 }
 
 #[tokio::test]
@@ -417,7 +418,7 @@ async fn a_replica_does_not_start_on_the_folder_of_another() {
     let make = |_: Option<Bytes>| Ok::<_, HostFault>(Counter(Arc::default(), Arc::default()));
     let (setup, _, _node) = setup(&world, 3, dir).await;
     let error = ReplicaBuilder::new(setup).start(make).await.unwrap_err();
-    assert!(matches!(error, StartError::OtherMember { owner: ReplicaId(2), .. }), "{error}");
+    assert_matches!(error, StartError::OtherMember { owner: ReplicaId(2), .. }, "{error}");
     Member::start(&world, 2, dir).await;
 }
 
@@ -441,11 +442,11 @@ async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, 
 #[tokio::test]
 async fn a_failed_start_names_its_cause_by_type() {
     let (typed, untyped) = refusals(drop).await;
-    assert!(matches!(typed, StartError::Application(HostFault::Ended("making"))), "{typed}");
+    assert_matches!(typed, StartError::Application(HostFault::Ended("making")), "{typed}");
     assert!(untyped.is::<HostFault>(), "{untyped}");
 
     let (typed, untyped) = refusals(|journal| DirDisk::open(journal).unwrap()).await;
-    assert!(matches!(&typed, StartError::Folder { path, .. } if path.ends_with("journal")), "{typed}");
+    assert_matches!(&typed, StartError::Folder { path, .. } if path.ends_with("journal"), "{typed}");
     assert!(untyped.is::<DiskError>() && untyped.to_string().starts_with("cannot use folder"), "{untyped}");
 
     let of_other_group = |journal| {
@@ -453,6 +454,6 @@ async fn a_failed_start_names_its_cause_by_type() {
         past::begin_as_new(&disk, GroupId([0xee; 32]), JournalOptions::default()).unwrap();
     };
     let (typed, untyped) = refusals(of_other_group).await;
-    assert!(matches!(typed, StartError::Journal(JournalError::OtherGroup { .. })), "{typed}");
+    assert_matches!(typed, StartError::Journal(JournalError::OtherGroup { .. }), "{typed}");
     assert!(untyped.is::<JournalError>(), "{untyped}");
 }

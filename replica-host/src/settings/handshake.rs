@@ -67,6 +67,8 @@ impl HandshakeParameters {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn parameters(settings: &str) -> HandshakeParameters {
@@ -91,7 +93,7 @@ mod tests {
         writer.raw(&[1; 32]);
         plain.settings.encode(&mut writer);
         let spelt_out = HandshakeParameters::decode(&mut Reader::new(writer.finish()), plain.members);
-        assert!(matches!(spelt_out, Err(CodecError::Trailing(_))), "one frame has one encoding");
+        assert_matches!(spelt_out, Err(CodecError::Trailing(_)), "one frame has one encoding");
     }
 
     #[test]

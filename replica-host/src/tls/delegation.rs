@@ -95,6 +95,8 @@ const SIGNATURE_BYTES_MAX: usize = 160;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use rcgen::SigningKey as _;
 
     use super::*;
@@ -131,6 +133,6 @@ mod tests {
             assert_eq!(owner_of(&delegated, &good[..length]).unwrap(), spki(&delegated));
         }
         let stolen = delegate(&spki(&owner), |statement| thief.sign(statement));
-        assert!(matches!(stolen, Err(DelegationError::Unverified)));
+        assert_matches!(stolen, Err(DelegationError::Unverified));
     }
 }

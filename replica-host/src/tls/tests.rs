@@ -1,6 +1,8 @@
 //! Handshakes over memory.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream};
 
 use super::*;
@@ -100,7 +102,7 @@ async fn a_foreign_authority_and_an_unknown_protocol_are_refused() {
     let listening = server_config(&server.identity, &[ALPN_GRPC], ClientAuth::Requested).unwrap();
     let foreign = ServerTrust::Authorities(vec![made().authority]);
     let (_, dialled) = handshake(listening.clone(), client_config(None, ALPN_GRPC, foreign).unwrap()).await;
-    assert!(matches!(told_apart(dialled.unwrap_err()), TlsError::Protocol(_)));
+    assert_matches!(told_apart(dialled.unwrap_err()), TlsError::Protocol(_));
     let trust = ServerTrust::Pinned(server.identity.spki().unwrap());
     let (accepted, _) = handshake(listening, client_config(None, ALPN_MESH, trust).unwrap()).await;
     assert!(accepted.is_err());
@@ -171,7 +173,7 @@ fn addresses_have_a_host_and_a_port() {
         server_name(good).unwrap();
     }
     for bad in ["", "localhost", "localhost:", "localhost:70000", ":7050", "a b:1"] {
-        assert!(matches!(server_name(bad), Err(TlsError::Address(_))), "{bad}");
+        assert_matches!(server_name(bad), Err(TlsError::Address(_)), "{bad}");
     }
 }
 

@@ -1,5 +1,6 @@
 //! Operations and queries, with members that stop and come back.
 
+use std::assert_matches;
 use std::time::{Duration, Instant, SystemTime};
 
 use futures::future::{join, join_all};
@@ -97,7 +98,7 @@ impl Direct for Echo {
 #[tokio::test]
 async fn one_member_answers_a_question_and_a_service_that_panics_stops_its_node() {
     let mut world = World::of(1, |membership| membership).await;
-    assert!(matches!(world.client().await.ask(1, "echo").await, Err(Error::Unreachable(_))), "it has no handler");
+    assert_matches!(world.client().await.ask(1, "echo").await, Err(Error::Unreachable(_)), "it has no handler");
     let twice = Node::start(world.group.node(1).unwrap(), Log::default()).await;
     assert!(twice.unwrap_err().to_string().contains("another process holds this directory"));
     world.stop(1).await;

@@ -1,5 +1,7 @@
 //! What a client believes, and when it asks again.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use mod_smart::{ReplicaId, Request, Sealed, SessionId, Time};
 
@@ -183,7 +185,7 @@ fn a_request_without_a_result_is_sent_again_to_members_that_have_replied_too() {
     hear(&mut client, &[0], &reply(1, &["true"]));
     hear(&mut client, &[1], &ToClient::Reply { number: 1, outcome: Outcome::Forgotten.encode() });
     let outputs = client.poll(client.deadline());
-    assert!(matches!(outputs[..], [Output::Send(members, ToMember::Request { .. })] if members.len() == 4));
+    assert_matches!(outputs[..], [Output::Send(members, ToMember::Request { .. })] if members.len() == 4);
 }
 
 #[test]

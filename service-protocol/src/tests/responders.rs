@@ -1,5 +1,6 @@
 //! Which members a client troubles for an answer, and what a bad one among them costs.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -133,7 +134,7 @@ fn a_mute_slow_or_lying_member_costs_one_short_delay() {
             let operations: Vec<_> = (0..200).map(|_| world.operate()).collect();
             let delays: Vec<_> = operations.iter().map(|it| it.0).filter(|taken| *taken > ROUND_TRIP).collect();
             let longest = ROUND_TRIP * if manner == Manner::Lying { 2 } else { 8 };
-            assert!(matches!(delays[..], [taken] if taken <= longest), "{manner:?}, {is_query}: {delays:?}");
+            assert_matches!(delays[..], [taken] if taken <= longest, "{manner:?}, {is_query}: {delays:?}");
             assert!(operations.iter().filter(|(_, troubled)| troubled.contains(ReplicaId(1))).count() <= 7);
         }
     }

@@ -1,5 +1,7 @@
 //! What a member executes, remembers and answers.
 
+use std::assert_matches;
+
 use bytes::Bytes;
 use mod_smart::settings::{FaultModel, WrittenSettings};
 use mod_smart::{Client, FrontendId, InstanceId, ReplicaId, Request, RequestId, Sequence, SessionId};
@@ -208,7 +210,7 @@ fn a_change_is_refused_and_the_service_goes_on_if_its_state_is_too_large_to_hand
     let change = || call_of(&ADMINISTRATOR, (2, 1, None), vec![change_to(membership().next().build().unwrap())]);
     let (mut large, mut fitting) = (with_mebibytes(4096), with_mebibytes(4096 - 20));
     let Outcome::Results(results) = large.execute(change()) else { panic!("forgotten") };
-    assert!(matches!(&results[..], [Err(why)] if why.to_string().contains("too large")), "{results:?}");
+    assert_matches!(&results[..], [Err(why)] if why.to_string().contains("too large"), "{results:?}");
     assert!(large.0.is_in(0));
     assert_eq!(large.execute(call(1, 1, None, "x")), result("4097"));
 
@@ -259,12 +261,12 @@ fn a_call_holds_one_change_at_most_and_its_settings_are_checked() {
     let change = change_to(membership().next().ordering(settings.try_into().unwrap()).build().unwrap());
     let good = call_of(&USER, (1, 1, None), vec![Operation::Execute(text("x")), change.clone()]);
     assert_eq!(check(&good), Ok(()));
-    assert!(matches!(check(&call_of(&USER, (1, 1, None), vec![change; 2])), Err(Invalid::Malformed(_))));
+    assert_matches!(check(&call_of(&USER, (1, 1, None), vec![change; 2])), Err(Invalid::Malformed(_)));
 
     let mut without_window = good.body.to_vec();
     let window = without_window.windows(8).position(|bytes| bytes == 23_u64.to_be_bytes()).unwrap();
     without_window[window + 7] = 0;
-    assert!(matches!(check(&Request { body: without_window.into(), ..good }), Err(Invalid::Malformed(_))));
+    assert_matches!(check(&Request { body: without_window.into(), ..good }), Err(Invalid::Malformed(_)));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! The steps of a node from one membership to the next.
 
+use std::assert_matches;
+
 use mod_smart::{Client, ReplicaId, Request};
 
 use super::server::{Member, call_of, reading, request};
@@ -63,7 +65,7 @@ fn the_folder_notes_its_beginning_before_the_replica_starts_and_has_the_state_be
     let expected =
         "BeginAsNew StoreFolder StoreFounding StoreLineage RemoveGroupsBefore RemoveFoundingsBefore Start Serve";
     assert_eq!(names(&steps).join(" "), expected);
-    assert!(matches!(steps[1], Step::StoreFolder(Folder { begun: 1, .. })));
+    assert_matches!(steps[1], Step::StoreFolder(Folder { begun: 1, .. }));
     assert!(supervisor.on_founded(founding_state(&[])).is_empty());
 }
 

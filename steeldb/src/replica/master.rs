@@ -364,6 +364,8 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use futures::FutureExt as _;
 
     use super::*;
@@ -379,6 +381,6 @@ mod tests {
         let mut ping = std::pin::pin!(master.0.reply(Request::default(), &owner));
         assert!(ping.as_mut().now_or_never().is_none());
         is_silent.store(false, Ordering::Relaxed);
-        assert!(matches!(timeout(DEADLINE, ping).await, Ok(Ok(reply)) if reply.status() == Status::Done));
+        assert_matches!(timeout(DEADLINE, ping).await, Ok(Ok(reply)) if reply.status() == Status::Done);
     }
 }

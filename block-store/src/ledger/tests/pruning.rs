@@ -1,5 +1,6 @@
 //! Pruning: what is kept, crashes at every step, damage, and what earlier releases find.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
@@ -98,7 +99,7 @@ fn an_absent_block_is_accepted_only_if_it_is_pruned() {
     ledger.prune(20, b"").unwrap();
     let read = |number| ledger.read_unless_pruned(number).map(|block| block.map(|block| block.number));
     assert_eq!([7, 18, 19, 20].map(|number| read(number).unwrap()), [Some(7), None, Some(19), Some(20)]);
-    assert!(matches!(read(HEIGHT), Err(LedgerError::NotStored { number: HEIGHT, .. })));
+    assert_matches!(read(HEIGHT), Err(LedgerError::NotStored { number: HEIGHT, .. }));
 }
 
 #[test]
@@ -123,10 +124,10 @@ fn a_ledger_keeps_its_configurations_wherever_it_is_pruned() {
 fn what_cannot_be_the_first_block_is_refused() {
     let (_, ledger) = whole();
     ledger.append(HEIGHT, follow(&ledger, 10)).unwrap();
-    assert!(matches!(ledger.prune(HEIGHT, b""), Err(PruneError::Uncertified(HEIGHT))));
-    assert!(matches!(ledger.prune(0, b""), Err(PruneError::Already(0))));
+    assert_matches!(ledger.prune(HEIGHT, b""), Err(PruneError::Uncertified(HEIGHT)));
+    assert_matches!(ledger.prune(0, b""), Err(PruneError::Already(0)));
     ledger.prune(20, b"").unwrap();
-    assert!(matches!(ledger.prune(12, b""), Err(PruneError::Already(20))));
+    assert_matches!(ledger.prune(12, b""), Err(PruneError::Already(20)));
 }
 
 #[test]
@@ -137,7 +138,7 @@ fn a_replay_of_pruned_blocks_is_no_fork_and_one_of_kept_blocks_is_still_compared
     ledger.append(12, old.encoded()).unwrap();
     ledger.certify(12, Bytes::new()).unwrap();
     assert!(!ledger.expect(crate::ledger::Tip { number: 12, header_hash: old.header.hash() }).unwrap());
-    assert!(matches!(ledger.append(19, make(19, &[0; 32], Vec::new())), Err(LedgerError::Fork { number: 19 })));
+    assert_matches!(ledger.append(19, make(19, &[0; 32], Vec::new())), Err(LedgerError::Fork { number: 19 }));
     assert_eq!(ledger.links(22, 10).unwrap().len(), 4, "down to the block before the first");
     check(&ledger, &truth, 20);
 }
@@ -234,7 +235,7 @@ fn a_start_that_lacks_a_configuration_or_contradicts_the_ledger_is_refused() {
     blocks.remove(2);
     assert!(ledger.begin_after(&blocks, b"").is_err());
     let other = [real(0), make(2, &[0; 32], Vec::new())];
-    assert!(matches!(ledger.begin_after(&other, b""), Err(PruneError::Ledger(LedgerError::Fork { number: 2 }))));
+    assert_matches!(ledger.begin_after(&other, b""), Err(PruneError::Ledger(LedgerError::Fork { number: 2 })));
     assert_eq!((ledger.first(), ledger.height()), (0, 3));
 }
 

@@ -1,5 +1,6 @@
 //! Repair: damage costs what it has hit and no more, and a repaired ledger is one that never was damaged.
 
+use std::assert_matches;
 use std::io::ErrorKind;
 use std::ops::Range;
 use std::path::Path;
@@ -299,7 +300,7 @@ fn another_block_replaces_none() {
     let mut other_data = ledger.read(3).unwrap().unwrap().encoded().to_vec();
     other_data[1_000] ^= 1;
     for wrong in [other, other_data.into()] {
-        assert!(matches!(found.mend(&[wrong]), Err(LedgerError::Fork { number: 3 })));
+        assert_matches!(found.mend(&[wrong]), Err(LedgerError::Fork { number: 3 }));
     }
     assert_eq!(found.damage_report().lost, 1);
 }

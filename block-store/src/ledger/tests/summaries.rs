@@ -1,5 +1,6 @@
 //! The summaries that spare a start the reading of full segments.
 
+use std::assert_matches;
 use std::fs;
 
 use super::chain::{fill, grow};
@@ -19,9 +20,9 @@ fn a_start_reads_the_segments_that_have_no_summary() {
     flip(&segment(dir.path(), 0), 500);
     let ledger = small(dir.path());
     assert_eq!((ledger.height(), ledger.certified_height(), ledger.tip()), (30, 30, tip));
-    assert!(matches!(ledger.read(0), Err(LedgerError::Damaged { offset: 36, .. })));
+    assert_matches!(ledger.read(0), Err(LedgerError::Damaged { offset: 36, .. }));
     drop(ledger);
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { offset: 36, .. })));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { offset: 36, .. }));
     flip(&segment(dir.path(), 0), 500);
 
     // A summary that is torn, or that of other bytes, is of no consequence.
@@ -80,5 +81,5 @@ fn a_segment_in_which_a_read_has_found_damage_gets_no_summary_when_it_is_full() 
     ledger.sync().unwrap();
     drop(ledger);
     assert!(segment(dir.path(), 1).exists());
-    assert!(matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { offset: 36, .. })));
+    assert_matches!(Ledger::open(dir.path()), Err(LedgerError::Damaged { offset: 36, .. }));
 }

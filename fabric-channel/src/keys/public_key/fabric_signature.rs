@@ -258,6 +258,8 @@ fn good_or_wrong(is_good: bool) -> Result<(), SignatureError> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use p256::ecdsa::signature::hazmat::PrehashSigner as _;
     use p256::ecdsa::{Signature, SigningKey};
     use p256::pkcs8::EncodePublicKey as _;
@@ -303,9 +305,9 @@ mod tests {
         let ((key, sign), (other_key, other_sign)) = (frequent_key("copies"), frequent_key("not copies"));
         let (signature, hash) = (sign(b"message"), SigningHash::Sha256);
         let (first, overtaken) = [(); 2].map(|()| key.begin_verifying(hash, b"message", &signature)).into();
-        assert!(matches!((&first, &overtaken), (Verification::Pending(_), Verification::Pending(_))));
+        assert_matches!((&first, &overtaken), (Verification::Pending(_), Verification::Pending(_)));
         assert_eq!((first.verdict(), overtaken.verdict()), (Ok(()), Ok(())));
-        assert!(matches!(key.begin_verifying(hash, b"message", &signature), Verification::Done(Ok(()))));
+        assert_matches!(key.begin_verifying(hash, b"message", &signature), Verification::Done(Ok(())));
         let fingerprint = Claim::new(&key, hash, b"message", &signature).unwrap().fingerprint;
         assert!(!VALID.contains(&fingerprint, Witness::Library), "replicas do not rely on the tables");
         assert_eq!(key.verify(b"message", &signature), Ok(()));

@@ -3,6 +3,7 @@
 //! Runs over the packed cases of this repository or, if `FABRIC_CORPUS` names a folder of corpora in JSON Lines, over
 //! those. `cargo test corpus` in the workspace runs this and the corpus of the cutter.
 
+use std::assert_matches;
 use std::io::Write as _;
 use std::path::Path;
 
@@ -121,7 +122,7 @@ fn corpus_expiry_decides_at_admission_only() {
     for (current, envelope) in updates {
         let long_after_expiry = ExpiryCheck::At { now_unix_s: 9_000_000_000 };
         let error = ConfigChange::evaluate(&current, &envelope, long_after_expiry).unwrap_err();
-        assert!(matches!(error, ChangeError::RaftMetadata(RaftMetadataError::Expired { .. })), "{error}");
+        assert_matches!(error, ChangeError::RaftMetadata(RaftMetadataError::Expired { .. }), "{error}");
         ConfigChange::evaluate(&current, &envelope, ExpiryCheck::Skip).unwrap();
     }
 }

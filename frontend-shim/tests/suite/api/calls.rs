@@ -1,5 +1,6 @@
 //! What is counted of gRPC calls.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -41,7 +42,7 @@ async fn a_stream_that_its_client_leaves_ends_as_cancelled() {
     let mut reader = Reader::seek(&client, &seek("1", "3")).await;
     assert_eq!(reader.rest(TIMEOUT).await, (vec![1, 2, 3], Said::Status(Status::Success)));
     reader.send(crate::support::server::request(&seek("4", "5")));
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 4, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 4, .. });
     assert_eq!(counted(&server, Method::Deliver), ([1, 2, 5], vec![]));
     drop(reader);
     let left = async {

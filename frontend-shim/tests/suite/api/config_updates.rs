@@ -1,5 +1,6 @@
 //! Configuration updates, from a client's stream into force.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::Duration;
@@ -125,7 +126,7 @@ async fn an_update_comes_into_force_and_judges_what_comes_after_it() {
     assert!(info.starts_with("message payload is ") && info.ends_with("maximum allowed 100000 bytes"), "{info}");
     taken(&server, large(10)).await;
     let seen = sequencer.seen();
-    assert!(matches!(seen.last().unwrap(), Order::Envelope { sequence: 1, .. }), "{seen:?}");
+    assert_matches!(seen.last().unwrap(), Order::Envelope { sequence: 1, .. }, "{seen:?}");
     // The same once more: what the update was made from has gone by.
     let stale = update(&server.channel.config(), "BatchSize", &limits);
     taken(&server, stale.clone()).await;

@@ -1,5 +1,6 @@
 //! Deliver through a real gRPC client: the seek matrix of real Fabric orderers, waiting, errors, slow readers.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -487,6 +488,6 @@ async fn a_shutdown_ends_waiting_streams() {
     let mut reader = Reader::seek(&client, &seek("5", FOREVER)).await;
     assert_eq!(reader.next(SILENCE).await, Said::Nothing);
     server.shutdown.cancel();
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Broken(_)));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Broken(_));
     until("the connection is closed", || server.counters.report().connections_closed == 1).await;
 }

@@ -1,5 +1,6 @@
 //! What is counted of clients, channel by channel.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -77,7 +78,7 @@ async fn deliver_requests_are_counted_when_they_come_and_when_they_end() {
     elsewhere.send(signed(&writer(), request_header("made-up"), &seek("1", "1").encode_to_vec()));
     assert_eq!(elsewhere.next(TIMEOUT).await, Said::Status(Status::NotFound));
     let mut waiting = Reader::seek(&client, &seek("4", "5")).await;
-    assert!(matches!(waiting.next(TIMEOUT).await, Said::Block { number: 4, .. }));
+    assert_matches!(waiting.next(TIMEOUT).await, Said::Block { number: 4, .. });
 
     let counts = |it: &TrafficSnapshot| {
         [

@@ -1,5 +1,6 @@
 //! An unauthorised client cannot take the memory or the slots of others.
 
+use std::assert_matches;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 use std::time::{Duration, SystemTime};
@@ -69,7 +70,7 @@ async fn a_client_that_takes_no_answers_keeps_no_quota_from_others() {
     for stream in &mut slow {
         // On a slow machine the last ones reach their deadline before their turn.
         let status = answer(stream).await;
-        assert!(matches!(status, Status::BadRequest | Status::ServiceUnavailable), "{status:?}");
+        assert_matches!(status, Status::BadRequest | Status::ServiceUnavailable);
     }
     tokio::time::sleep(Duration::from_secs(1)).await;
     let client = client_at(&server, "10.0.0.2:1");
@@ -238,6 +239,6 @@ async fn idle_connections_give_way_to_new_ones_and_come_back_when_they_are_used(
     }
     tokio::time::sleep(Duration::from_millis(1200)).await;
     grow(server.ledger(), 2, 100);
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }), "one that is in use stays");
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }, "one that is in use stays");
     idle[0].check_health(Bytes::new()).await.unwrap();
 }

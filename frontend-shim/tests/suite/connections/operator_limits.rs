@@ -1,5 +1,6 @@
 //! The operator's limits for clients: message sizes, timeouts, pings, rates.
 
+use std::assert_matches;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::time::Duration;
@@ -85,7 +86,7 @@ async fn tls_at_a_port_without_it_is_counted_until_a_reader_is_admitted() {
 /// A stream that has got the first block.
 async fn served(client: &AtomicBroadcastClient) -> Reader {
     let mut reader = Reader::seek(client, &seek("0", "0")).await;
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 0, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 0, .. });
     reader
 }
 

@@ -1,6 +1,7 @@
 //! The limits of the connection (fabric-channel/CONTRACT.md#transport): very many streams, large messages, pings,
 //! storms, readers that stop.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -162,12 +163,12 @@ async fn a_client_that_pings_all_the_time_is_not_told_to_be_calm() {
         .keep_alive_while_idle(true);
     let (client, valve) = server.memory_client(ClientConnection::unbound("pinging"), endpoint);
     let mut reader = Reader::seek(&client, &seek("1", FOREVER)).await;
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. });
     // A ping has 17 bytes.
     let enough = valve.written.load(Ordering::SeqCst) + 17 * 30;
     until("thirty pings are sent", || valve.written.load(Ordering::SeqCst) >= enough).await;
     grow(server.ledger(), 3, 100);
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. });
 }
 
 #[tokio::test]
@@ -212,7 +213,7 @@ async fn a_panic_in_a_handler_ends_its_stream_and_nothing_else() {
     let mut waiting = open(&client, normal(b"first")).await;
     cluster.0.wait_for(1).await;
     let mut reader = Reader::seek(&client, &seek("1", FOREVER)).await;
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 1, .. });
 
     let panicking = client.clone().broadcast(envelopes(vec![normal(b"second")])).await;
     let ended = async {
@@ -227,6 +228,6 @@ async fn a_panic_in_a_handler_ends_its_stream_and_nothing_else() {
     done.send(Ok(())).unwrap();
     assert_eq!(answer(&mut waiting).await, Status::Success);
     grow(server.ledger(), 3, 100);
-    assert!(matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. }));
+    assert_matches!(reader.next(TIMEOUT).await, Said::Block { number: 2, .. });
     assert_eq!(server.counters.report().connections_opened, 1);
 }

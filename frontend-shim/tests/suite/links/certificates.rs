@@ -1,5 +1,6 @@
 //! Verifying the signatures that another node has collected for a block.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use block_store::certificate::{CertificateVerifier, Seats, Verdict};
@@ -54,7 +55,7 @@ async fn what_a_collector_certifies_is_certified_for_whoever_fetches_it() {
     let collected = Collected::by(&network(), &[4, 1, 0, 2]).await;
     assert_eq!(collected.verify(&[0, 1, 2, 3]), Verdict::Certified);
     assert_eq!(collected.verify(&[0, 1, 2]), Verdict::TooFew);
-    assert!(matches!(collected.verify(&[0, 1, 2, 2]), Verdict::Wrong(_)), "nobody signs twice");
+    assert_matches!(collected.verify(&[0, 1, 2, 2]), Verdict::Wrong(_), "nobody signs twice");
 
     let only_crashing = network().on_etcdraft().under("fault_model = \"crash\"");
     assert_eq!(Collected::by(&only_crashing, &[3]).await.verify(&[0]), Verdict::Certified);

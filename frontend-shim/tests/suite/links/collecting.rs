@@ -1,5 +1,6 @@
 //! Collecting certified blocks from correct or faulty nodes.
 
+use std::assert_matches;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -383,7 +384,7 @@ async fn a_frontend_goes_on_where_its_ledger_ends() {
     let (frontend, nodes) = world.network.welcomed(Bodies::Pushed).await;
     frontend.add_channel(world.local.channel.clone()).unwrap();
     (world.frontend, world.nodes) = (frontend, nodes);
-    assert!(matches!(world.nodes[0].next().await, ToNode::Subscribe { from: 4, .. }));
+    assert_matches!(world.nodes[0].next().await, ToNode::Subscribe { from: 4, .. });
     world.push_all(&[0, 1, 2, 3], &chain[3]).await;
     world.reaches(5).await;
     world.verify(4);

@@ -1,5 +1,6 @@
 //! The frontend's path to the nodes: acknowledgements, overload, links that break.
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -222,7 +223,7 @@ async fn a_channel_whose_request_was_ignored_shares_no_request_with_another() {
     let (_probe, healthy) = (refused(), submit(&frontend, b"healthy"));
     let probe = next_in_later_session(&mut nodes[0], &first).await;
     let commands = decode(probe.value().body.clone()).unwrap();
-    assert!(matches!(&commands[..], [Command::Envelopes { channel, .. }] if *channel == troubled), "{commands:?}");
+    assert_matches!(&commands[..], [Command::Envelopes { channel, .. }] if *channel == troubled, "{commands:?}");
     let request = nodes[0].next_request().await;
     assert_eq!(envelopes(&request), ["healthy"]);
     for node in &mut nodes[..2] {
@@ -296,7 +297,7 @@ async fn a_channel_opens_when_a_correct_node_says_that_it_is_the_same_one() {
         nodes.push(FakeNode::welcome(end, replica, channels[replica].clone()).await);
     }
     frontend.add_channel(local.channel.clone()).unwrap();
-    assert!(matches!(frontend.add_channel(local.channel.clone()), Err(FrontendError::Exists(_))));
+    assert_matches!(frontend.add_channel(local.channel.clone()), Err(FrontendError::Exists(_)));
     assert_eq!(local.channel.state(), ChannelState::Opening, "one says so, two mean another channel");
     nodes[1].send(ToFrontend::Opened(other)).await;
     nodes[1].send(ToFrontend::Refused("shutting down".to_owned())).await;
@@ -402,7 +403,7 @@ async fn a_link_that_breaks_is_made_again_and_what_was_not_acknowledged_is_sent_
     drop(node);
     let (stream, _) = listening[1].accept().await;
     let mut node = FakeNode::welcome(stream, 1, Vec::new()).await;
-    assert!(matches!(node.next().await, ToNode::Subscribe { from: 1, .. }), "subscribed again");
+    assert_matches!(node.next().await, ToNode::Subscribe { from: 1, .. }, "subscribed again");
     assert_eq!(node.next_request().await, request, "and the same request");
     node.answer(&request, Answer::Held).await;
 

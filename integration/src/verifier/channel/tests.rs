@@ -1,6 +1,8 @@
 //! Tests of the BlockValidation policies that the verifier understands.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use super::super::messages::{NOutOf, SignaturePolicy};
 use super::*;
 use crate::crypto_folder::CryptoFolder;
@@ -16,11 +18,11 @@ fn the_quorum_is_that_of_the_contract() {
 #[test]
 fn a_policy_of_roles_asks_for_a_quorum_of_one_organisation() {
     let ours = (material::ORDERER_MSP_ID, ROLE_ORDERER);
-    assert!(matches!(of_roles(3, &[ours; 4]), Ok(BlockValidation::NMembers(3, msp_id)) if msp_id == ours.0));
-    assert!(matches!(of_roles(2, &[ours; 4]), Err(Flaw::Policy)), "two Byzantine nodes would do");
+    assert_matches!(of_roles(3, &[ours; 4]), Ok(BlockValidation::NMembers(3, msp_id)) if msp_id == ours.0);
+    assert_matches!(of_roles(2, &[ours; 4]), Err(Flaw::Policy), "two Byzantine nodes would do");
     let theirs = ("OtherMSP", ROLE_ORDERER);
-    assert!(matches!(of_roles(3, &[ours, ours, ours, theirs]), Err(Flaw::Policy)));
-    assert!(matches!(of_roles(3, &[ours, ours, ours, (ours.0, 1)]), Err(Flaw::Policy)), "an administrator");
+    assert_matches!(of_roles(3, &[ours, ours, ours, theirs]), Err(Flaw::Policy));
+    assert_matches!(of_roles(3, &[ours, ours, ours, (ours.0, 1)]), Err(Flaw::Policy), "an administrator");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! A real peer in front of the `orderer` processes. Its organisation and theirs administer the channel with Fabric's
 //! tools. All of it once with programs of v3, once with those of v2.5.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use fabric_proto::common::Status;
@@ -128,7 +129,7 @@ async fn an_organisation_comes_and_goes(fabric: &Fabric) {
             }
         });
         let end = end.await.expect("the stream ends");
-        assert!(matches!(&end, Err(ClientError::Status { status, .. }) if status == "FORBIDDEN"), "{end:?}");
+        assert_matches!(&end, Err(ClientError::Status { status, .. }) if status == "FORBIDDEN");
         assert_eq!(stage.answer(id, &stranger).await.0, Status::Forbidden, "orderer {id}");
     }
     let refused = stage.peer.fetch_as(&org9, "newest", CHANNEL).unwrap_err().to_string();

@@ -2,6 +2,7 @@
 //!
 //! The damage costs what it has hit and no more. It is found, reported, and repaired wherever somebody has the bytes.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -375,7 +376,7 @@ async fn unreadable(orderers: &Orderers, id: u16, height: u64) -> Vec<u64> {
         let read =
             async { DeliverClient::open(&connection, &orderers.user, Seek::range(number, number)).await?.next().await };
         if let Err(end) = read.await {
-            assert!(matches!(&end, ClientError::Status { status, .. } if status == "SERVICE_UNAVAILABLE"), "{end}");
+            assert_matches!(&end, ClientError::Status { status, .. } if status == "SERVICE_UNAVAILABLE", "{end}");
             numbers.push(number);
         }
     }

@@ -1,5 +1,6 @@
 //! A node of a channel of type etcdraft loses its quorum.
 
+use std::assert_matches;
 use std::time::Instant;
 
 use integration::client::serving::is_checked_at_every_step;
@@ -61,7 +62,7 @@ async fn a_strict_stream_outlasts_one_node_and_ends_an_election_timeout_after_th
     }
     orderers.kill(1);
     while let Ok(next) = timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await {
-        assert!(matches!(next, Ok(Some(_))), "the stream should go on waiting");
+        assert_matches!(next, Ok(Some(_)), "the stream should go on waiting");
     }
 
     orderers.process(3).pause().unwrap();

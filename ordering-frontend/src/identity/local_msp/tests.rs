@@ -1,6 +1,7 @@
 //! The local MSP folder in the forms that operators have.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -243,7 +244,7 @@ fn an_identity_has_a_key_on_any_curve_or_an_ed25519_key_but_no_rsa_key() {
         assert!(LocalMsp::load(foreign.path(), "OrdererMSP").is_err());
     }
     let error = LocalMsp::load(folder(&rcgen::PKCS_RSA_SHA256).path(), "OrdererMSP").unwrap_err();
-    assert!(matches!(error, KeyError::Invalid { source: InvalidIdentity::KeyAlgorithm, .. }), "{error}");
+    assert_matches!(error, KeyError::Invalid { source: InvalidIdentity::KeyAlgorithm, .. }, "{error}");
 }
 
 #[test]

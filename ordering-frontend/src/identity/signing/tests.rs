@@ -1,6 +1,8 @@
 //! What a signing key produces, checked with another library.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
+
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use fabric_channel::Certificate;
 use fabric_proto::der::{self, Elements};
@@ -48,8 +50,8 @@ fn sec1_keys_load_and_other_kinds_are_refused() {
     SigningKey::from_pem(with_parameters.as_bytes()).unwrap();
     let mut x25519 = b"\x30\x2e\x02\x01\x00\x30\x05\x06\x03\x2b\x65\x6e\x04\x22\x04\x20".to_vec();
     x25519.extend([7; 32]);
-    assert!(matches!(SigningKey::from_pem(&x25519), Err(SigningKeyError::Kind)));
-    assert!(matches!(SigningKey::from_pem(TLS_CERTIFICATE), Err(SigningKeyError::NotPem)));
+    assert_matches!(SigningKey::from_pem(&x25519), Err(SigningKeyError::Kind));
+    assert_matches!(SigningKey::from_pem(TLS_CERTIFICATE), Err(SigningKeyError::NotPem));
 }
 
 fn key(secret: &p256::SecretKey) -> VoteKey {

@@ -499,6 +499,8 @@ const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel, entry};
 
@@ -554,7 +556,7 @@ mod tests {
         for number in [1, 2] {
             let block = prost::Message::decode(encoded(&invented, number)).unwrap();
             let verified = VerifiedChain::below(&invented, number).unwrap().verify(&channel(), &block).unwrap();
-            assert!(matches!(store(&ledger, number, verified).await, Err(PullEnd::Overtaken)));
+            assert_matches!(store(&ledger, number, verified).await, Err(PullEnd::Overtaken));
         }
         assert_eq!(ledger.tip(), truth.tip());
     }

@@ -367,26 +367,28 @@ fn is_of_system(cause: &(dyn Error + 'static)) -> bool {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn a_collector_that_cannot_read_its_ledger_is_tried_again() {
         let channel = ChannelId::new("ch").unwrap();
         let unread = FrontendError::Channel { channel: channel.clone(), reason: "too many open files".to_owned() };
-        assert!(matches!(failure(&unread.into()), Failure::System(_)));
-        assert!(matches!(failure(&FrontendError::Exists(channel).into()), Failure::Other(_)));
+        assert_matches!(failure(&unread.into()), Failure::System(_));
+        assert_matches!(failure(&FrontendError::Exists(channel).into()), Failure::Other(_));
     }
 
     #[test]
     fn a_ledger_with_another_history_than_its_group_is_another_chain() {
         let of = |error: LedgerError| failure(&Fault::Ledger(error).into());
-        assert!(matches!(of(LedgerError::Fork { number: 3 }), Failure::OtherChain(_)));
-        assert!(matches!(of(LedgerError::WrongTip { number: 3 }), Failure::OtherChain(_)));
-        assert!(matches!(of(LedgerError::NotStored { number: 0, height: 0 }), Failure::Other(_)));
+        assert_matches!(of(LedgerError::Fork { number: 3 }), Failure::OtherChain(_));
+        assert_matches!(of(LedgerError::WrongTip { number: 3 }), Failure::OtherChain(_));
+        assert_matches!(of(LedgerError::NotStored { number: 0, height: 0 }), Failure::Other(_));
     }
 
     #[test]
     fn a_ledger_that_another_process_reads_is_tried_again() {
-        assert!(matches!(failure(&LedgerError::InUse { dir: "ledger".into() }.into()), Failure::System(_)));
+        assert_matches!(failure(&LedgerError::InUse { dir: "ledger".into() }.into()), Failure::System(_));
     }
 }

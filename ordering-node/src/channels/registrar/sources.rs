@@ -321,6 +321,8 @@ const FALLBACK: &str = "as General.TLS is set up (in the clear if it is off, and
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use tokio::net::TcpListener;
 
     use super::*;
@@ -348,7 +350,7 @@ mod tests {
     async fn a_source_that_is_connected_and_has_no_block_yet_is_not_asked_by_another_route() {
         let ((_first, first_route), (second, second_route)) = (silent().await, silent().await);
         let error = error_of(vec![first_route, second_route], in_file(), Duration::from_secs(2)).await;
-        assert!(matches!(error, OpenError::Silent(_)));
+        assert_matches!(error, OpenError::Silent(_));
         assert!(timeout(Duration::from_millis(10), second.accept()).await.is_err());
     }
 

@@ -7,6 +7,7 @@ mod reference;
 mod refusals;
 mod saved_forms;
 
+use std::assert_matches;
 use std::path::Path;
 use std::time::Duration;
 
@@ -322,7 +323,7 @@ fn the_file_is_looked_for_where_fabric_looks() {
     assert_eq!(load(&environment(&[]), here.path()).unwrap().path, path(&here, "orderer.yml"));
     std::fs::remove_file(path(&named, "orderer.yaml")).unwrap();
     std::fs::create_dir(path(&named, "orderer.yaml")).unwrap();
-    assert!(matches!(load(&of, here.path()), Err(OrdererYamlError::Read { .. })));
+    assert_matches!(load(&of, here.path()), Err(OrdererYamlError::Read { .. }));
 }
 
 proptest::proptest! {

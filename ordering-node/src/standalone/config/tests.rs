@@ -1,6 +1,7 @@
 //! The documented example configuration, with mistakes made in it.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::time::Duration;
 
 use super::*;
@@ -71,10 +72,10 @@ fn the_documented_example_is_understood() {
     assert!(
         load_with_extras("", "").unwrap().1.audit.is_none() && audit.dir.ends_with("audit") && audit.dir.is_absolute()
     );
-    assert!(matches!(
+    assert_matches!(
         &settings.listeners[..],
         [ListenerSettings::Tls { client_authorities: None, .. }, ListenerSettings::Unix(_)]
-    ));
+    );
     let channel = settings.channels.values().next().unwrap();
     assert_eq!((channel.config.channel_id().as_str(), channel.group.view().n()), ("bftch", 4));
     assert_eq!(settings.addresses["127.0.0.1:7150"], "127.0.0.1:7050");
@@ -175,7 +176,7 @@ fn no_error_shows_the_pin() {
     for pin in ["pin = 987654", "pin = 0987654", "pin = x987654", "pin = '987654", "pin: 987654", "pni = '987654'"] {
         let section = format!("id = 'OrdererMSP'\n[msp.pkcs11]\nlibrary = 'p11.so'\nlabel = 'a'\n{pin}");
         let error = load("id = \"OrdererMSP\"", &section).unwrap_err();
-        assert!(matches!(error, SettingsError::Syntax { .. }), "{error}");
+        assert_matches!(error, SettingsError::Syntax { .. }, "{error}");
         assert!(!format!("{error} {error:?}").contains("987654"), "{error:?}");
     }
 }

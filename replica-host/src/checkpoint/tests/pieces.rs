@@ -1,5 +1,7 @@
 //! Tests of states that are cut by piece and take chunks from older files.
 
+use std::assert_matches;
+
 use super::*;
 use crate::checkpoint::retention::SCRUBBED_PER_SAVE;
 
@@ -225,7 +227,7 @@ fn a_state_keeps_its_chunks_when_it_is_installed_or_disowned_or_an_older_one_is_
 
     let (other, stable) = (saved(&[1]), ours.stable.unwrap());
     let (store, _) = open(&other);
-    assert!(matches!(store.install(&stable, &whole(4)), Err(CheckpointError::OtherState(_))));
+    assert_matches!(store.install(&stable, &whole(4)), Err(CheckpointError::OtherState(_)));
     store.install_shared(&stable, &queue(4)).unwrap();
     assert_eq!(open(&other).1.newest.unwrap().checkpoint, whole(4));
 }

@@ -1,5 +1,6 @@
 //! The journal survives a failure at every step.
 
+use std::assert_matches;
 use std::io;
 
 use super::fixture::*;
@@ -58,8 +59,9 @@ fn a_disk_that_fails_at_any_step_stops_the_journal_and_loses_nothing_that_was_co
                 let records = instance(*number);
                 let result = records.iter().try_for_each(|record| journal.append(record));
                 if let Err(error) = result.and_then(|()| journal.commit().map(|_| ())) {
-                    assert!(
-                        matches!(&error, JournalError::Disk(disk) if disk.source.kind() == io::ErrorKind::StorageFull)
+                    assert_matches!(
+                        &error,
+                        JournalError::Disk(disk) if disk.source.kind() == io::ErrorKind::StorageFull
                     );
                     return true;
                 }
@@ -68,8 +70,8 @@ fn a_disk_that_fails_at_any_step_stops_the_journal_and_loses_nothing_that_was_co
             });
             assert!(failed.is_some(), "the disk never failed at change {changes}");
             disk.heal();
-            assert!(matches!(journal.append(&voted(1)), Err(JournalError::Stopped)));
-            assert!(matches!(journal.commit(), Err(JournalError::Stopped)));
+            assert_matches!(journal.append(&voted(1)), Err(JournalError::Stopped));
+            assert_matches!(journal.commit(), Err(JournalError::Stopped));
             disk.crash_torn(&mut |_| survive);
             let (_, records, _) = open(&disk);
             assert_eq!(records[..confirmed.len()], confirmed, "change {changes}");
@@ -90,7 +92,7 @@ fn what_a_failed_commit_wrote_is_taken_back_if_the_disk_allows() {
     let error = journal.commit().unwrap_err();
     assert!(error.to_string().starts_with("cannot sync journal-000000.log"), "{error}");
     assert_eq!(content(&disk, 0), before);
-    assert!(matches!(journal.commit(), Err(JournalError::Stopped)));
+    assert_matches!(journal.commit(), Err(JournalError::Stopped));
 }
 
 #[test]

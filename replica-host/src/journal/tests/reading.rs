@@ -1,5 +1,6 @@
 //! What was committed can be read back.
 
+use std::assert_matches;
 use std::sync::Arc;
 
 use super::fixture::*;
@@ -67,7 +68,7 @@ fn a_position_that_names_more_than_the_segment_holds_is_damage_and_makes_space_f
     for length in [bytes - offset - HEAD_BYTES as u32 + 1, RECORD_BYTES_MAX as u32, u32::MAX] {
         // A read beyond the end would be a fault of the disk.
         let error = segment.read(Position { segment: 0, offset, length }).unwrap_err();
-        assert!(matches!(error, JournalError::Damaged { .. }), "{length}: {error}");
+        assert_matches!(error, JournalError::Damaged { .. }, "{length}: {error}");
     }
 }
 
@@ -219,8 +220,9 @@ fn a_body_that_was_journalled_twice_is_served_and_one_that_never_was_is_named() 
     );
     for _ in 0..2 {
         let error = reader.read_decisions(InstanceId(3), usize::MAX, 1).unwrap_err();
-        assert!(
-            matches!(error, JournalError::BodyMissing { instance: InstanceId(3), digest: found } if found == digest(9))
+        assert_matches!(
+            error,
+            JournalError::BodyMissing { instance: InstanceId(3), digest: found } if found == digest(9)
         );
     }
 }
@@ -254,7 +256,7 @@ fn what_is_too_large_is_refused_and_the_journal_goes_on() {
     let (mut journal, ..) = open(&disk);
     append(&mut journal, &[body(1)]);
     let huge = Record::Body(request(2, RECORD_BYTES_MAX));
-    assert!(matches!(journal.append(&huge), Err(JournalError::TooLarge { .. })));
+    assert_matches!(journal.append(&huge), Err(JournalError::TooLarge { .. }));
     commit(&mut journal, &[body(3)]);
     assert_eq!(open(&disk).1, [body(1), body(3)]);
 }
@@ -265,7 +267,7 @@ fn another_groups_journal_and_another_version_are_refused() {
     let (mut journal, ..) = open(&disk);
     commit(&mut journal, &instance(1));
     let other = Journal::open(Arc::new(disk.clone()), GroupId([8; 32]), JournalOptions::default(), InstanceId(0));
-    assert!(matches!(other, Err(JournalError::OtherGroup { segment: 0, found: GROUP, .. })));
+    assert_matches!(other, Err(JournalError::OtherGroup { segment: 0, found: GROUP, .. }));
     let mut bytes = content(&disk, 0);
     bytes[11] = 3;
     plant(&disk, 0, &bytes);

@@ -1,5 +1,6 @@
 //! Truncation loses nothing that is needed.
 
+use std::assert_matches;
 use std::io;
 use std::sync::Arc;
 
@@ -84,7 +85,7 @@ fn what_a_decision_needs_is_not_kept_is_told_apart_from_what_was_lost() {
         let read = |from, count| journal.reader().read_decisions(InstanceId(from), usize::MAX, count);
         for lost in [1, 3, 4] {
             let error = read(lost, 9).unwrap_err();
-            assert!(matches!(error, JournalError::NotKept { first: 1 }), "{lost}: {error}");
+            assert_matches!(error, JournalError::NotKept { first: 1 }, "{lost}: {error}");
             assert!(!error.is_damage());
         }
         assert_eq!(read(2, 9).unwrap().len(), 1, "a body that was written again is found, and the end is no error");
@@ -137,7 +138,7 @@ fn a_lost_segment_is_not_taken_for_a_truncated_one() {
         let disk = disk.duplicate();
         disk.remove(&segment::name(lost)).unwrap();
         let error = try_open(&disk, JournalOptions::default(), 0).unwrap_err();
-        assert!(matches!(error, JournalError::SegmentMissing { segment } if segment == lost), "{error}");
+        assert_matches!(error, JournalError::SegmentMissing { segment } if segment == lost, "{error}");
         assert!(error.is_damage());
     }
     disk.remove("journal.start").unwrap();
@@ -167,7 +168,7 @@ fn any_damage_of_the_start_is_found_and_named() {
     }
     disk.plant("journal.start", &bytes);
     let other = Journal::open(Arc::new(disk), mod_smart::GroupId([8; 32]), JournalOptions::default(), InstanceId(0));
-    assert!(matches!(other, Err(JournalError::StartOfOtherGroup { .. })));
+    assert_matches!(other, Err(JournalError::StartOfOtherGroup { .. }));
 }
 
 #[test]
@@ -184,9 +185,9 @@ fn a_journal_in_the_last_segment_there_can_be_opens_again_and_says_when_it_is_fu
     let (mut journal, _) = try_open(&disk, small_segments(900), 0).unwrap();
     let full =
         (4..100).find_map(|number| journal.append(&mark(number)).and_then(|()| journal.commit().map(drop)).err());
-    assert!(matches!(full, Some(JournalError::Full)), "{full:?}");
+    assert_matches!(full, Some(JournalError::Full));
     assert!(replayed(&disk).len() > 3, "what it has taken stays");
-    assert!(matches!(set_aside(&disk, GROUP), Err(JournalError::Full)), "no other journal can follow");
+    assert_matches!(set_aside(&disk, GROUP), Err(JournalError::Full), "no other journal can follow");
 }
 
 #[test]
@@ -213,7 +214,7 @@ fn a_scrub_finds_that_the_start_file_is_gone() {
     assert!(journal.truncator().truncate(InstanceId(6)).unwrap() > 0);
     scrubbed(&journal).unwrap();
     disk.remove("journal.start").unwrap();
-    assert!(matches!(scrubbed(&journal), Err(JournalError::StartDamaged { .. })));
+    assert_matches!(scrubbed(&journal), Err(JournalError::StartDamaged { .. }));
 }
 
 #[test]
@@ -224,6 +225,6 @@ fn a_scrub_finds_an_older_segment_that_is_cut_at_any_byte() {
     let file = disk.open(&segment::name(0)).unwrap();
     for length in (0..whole.len() as u64).rev() {
         file.truncate(length).unwrap();
-        assert!(matches!(scrubbed(&journal), Err(JournalError::Damaged { segment: 0, .. })), "{length}");
+        assert_matches!(scrubbed(&journal), Err(JournalError::Damaged { segment: 0, .. }), "{length}");
     }
 }

@@ -1,5 +1,6 @@
 //! Tests of what a mesh writes to the log.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use mod_smart::ReplicaId;
@@ -49,7 +50,7 @@ async fn the_last_line_about_a_link_that_has_come_back_at_once_says_that_it_stan
     world.limits.silence_max = Duration::from_secs(3600);
     let mut nodes = world.all().await;
     drop(nodes.pop());
-    assert!(matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1))));
+    assert_matches!(nodes[0].event().await, MeshEvent::Disconnected(ReplicaId(1)));
     let _again = world.start(1).await;
     nodes[0].connected([1]).await;
     {

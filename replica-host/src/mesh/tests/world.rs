@@ -1,5 +1,6 @@
 //! The loopback network in which the mesh's tests run.
 
+use std::assert_matches;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -353,7 +354,7 @@ impl FakeListener {
         let (stream, _) = timeout(DEADLINE, self.tcp.accept()).await.unwrap().unwrap();
         let stream = timeout(DEADLINE, tls::accept(stream, Arc::clone(&self.tls))).await.unwrap().unwrap();
         let mut fake = Fake::over(FakeStream::Right(Box::new(stream)));
-        assert!(matches!(fake.receive().await, Some(frame::MeshFrame::Hello(_))));
+        assert_matches!(fake.receive().await, Some(frame::MeshFrame::Hello(_)));
         fake.say(self.hello.clone()).await;
         fake
     }

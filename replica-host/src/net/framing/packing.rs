@@ -150,6 +150,7 @@ impl Unpacking {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
     use std::io::Cursor;
 
     use super::*;
@@ -229,7 +230,7 @@ mod tests {
         let payload = certificate(1, 800).repeat(100);
         acceptor.reader.allow(80_000);
         assert!(dialer.write(&mut acceptor, &payload).await < 2000);
-        assert!(matches!(acceptor.reader.read_frame().await, Err(FrameError::TooLong { length: 80_001, .. })));
+        assert_matches!(acceptor.reader.read_frame().await, Err(FrameError::TooLong { length: 80_001, .. }));
         acceptor.reader.allow(80_001);
         assert_eq!(acceptor.reader.read_frame().await.unwrap().unwrap().payload, payload);
         dialer.send(&mut acceptor, &payload).await;
@@ -270,7 +271,7 @@ mod tests {
             end.reader.io.get_mut().extend(encode_frame(PACKED, &[packed]));
             end.reader.read_frame().await.unwrap_err()
         };
-        assert!(matches!(read(&[0, 0]).await, FrameError::Empty));
-        assert!(matches!(read(&[100, 1, 2, 9, 0]).await, FrameError::Packed(UnpackError::Undefined(9))));
+        assert_matches!(read(&[0, 0]).await, FrameError::Empty);
+        assert_matches!(read(&[100, 1, 2, 9, 0]).await, FrameError::Packed(UnpackError::Undefined(9)));
     }
 }

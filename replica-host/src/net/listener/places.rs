@@ -273,6 +273,8 @@ const IDLE_AFTER: Duration = Duration::from_secs(10);
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     fn peer(priority: Priority, number: u8) -> Peer {
@@ -306,7 +308,7 @@ mod tests {
         let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert!(matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_)));
+        assert_matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_));
     }
 
     #[test]

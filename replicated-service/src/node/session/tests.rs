@@ -1,6 +1,7 @@
 //! What the connections of clients hold at a member whose service takes no job.
 #![allow(clippy::unwrap_used)]
 
+use std::assert_matches;
 use std::io::{self, Read};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -174,7 +175,7 @@ async fn a_running_member_tells_its_clients_that_it_does_not_serve_while_it_is_f
     until("it serves another state than the image's", || reading() != before && lone.node.is_serving()).await;
     let mut link = Link::visit(&lone.member, &lone.user).await.unwrap();
     let told = link.ask(&ToMember::Ping { membership: 0, awaited: None }).await.unwrap();
-    assert!(matches!(told, ToClient::Status(status) if status.is_serving));
+    assert_matches!(told, ToClient::Status(status) if status.is_serving);
 
     let closed = lone.gate.lock().await;
     execution.send(Job::Restore(image, None));

@@ -1,5 +1,6 @@
 //! What the guard says where its knowledge is partial, where a flaw is old, and to changes that no seed makes.
 
+use std::assert_matches;
 use std::time::SystemTime;
 
 use bytes::Bytes;
@@ -55,7 +56,7 @@ fn a_revocation_does_not_count_on_a_key_that_no_node_has_shown() {
     let wrong = model.nodes[4].signs_as.pem.clone();
     model.config = model.edited(|tree| name_identity(tree, 4, &wrong));
     let waits = model.judge(&revoking(&model, &[2]), &signers);
-    assert!(matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("of consenter 4,")), "{waits:?}");
+    assert_matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("of consenter 4,"));
     assert!(model.judge(&revoking(&model, &[4]), &signers).is_ok(), "the wrong certificate itself");
     assert!(model.judge(&revoking(&model, &[]), &model.signers(&[])).is_ok(), "it takes no signer");
 }
@@ -159,10 +160,10 @@ fn only_an_update_that_concerns_the_signers_waits_until_enough_are_known() {
     assert_eq!(model.judge(&harmless, &model.signers(&[])), Ok(Vec::new()));
     let listing_nobody = revoking(&model, &[]);
     let waits = model.judge(&listing_nobody, &model.signers(&[1, 2]));
-    assert!(matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("consenters 3 and 4")), "{waits:?}");
+    assert_matches!(&waits, Err(Refusal::Undecided(why)) if why.contains("consenters 3 and 4"));
     assert_eq!(model.judge(&listing_nobody, &model.signers(&[1, 2, 4])), Ok(Vec::new()));
     let no_writer = model.edited(|tree| set_policy(group(tree, &[]), "Writers", implicit(Rule::Any, "Admins")));
-    assert!(matches!(model.judge(&no_writer, &model.signers(&[1, 2, 4])), Err(Refusal::Undecided(_))));
+    assert_matches!(model.judge(&no_writer, &model.signers(&[1, 2, 4])), Err(Refusal::Undecided(_)));
     assert!(stops(model.judge(&no_writer, &model.all_signers())).contains("/Channel/Writers"));
 }
 
@@ -246,7 +247,7 @@ fn a_change_to_type_bft_must_name_the_keys_that_the_nodes_have() {
     model.config = model.edited(make_raft);
     assert_eq!(model.judge(&right, &model.all_signers()), Ok(Vec::new()));
     assert!(stops(model.judge(&wrong, &model.all_signers())).contains("gives consenters 1 and 2 another key"));
-    assert!(matches!(model.judge(&wrong, &model.signers(&[4])), Err(Refusal::Undecided(_))));
+    assert_matches!(model.judge(&wrong, &model.signers(&[4])), Err(Refusal::Undecided(_)));
 }
 
 #[test]

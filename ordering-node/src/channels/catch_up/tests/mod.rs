@@ -7,6 +7,7 @@ mod takeover;
 mod verified_chain;
 pub(crate) mod world;
 
+use std::assert_matches;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -353,7 +354,7 @@ async fn what_is_cut_meanwhile_waits_and_follows_when_nothing_is_missing() {
         ledger.append(number, encoded(&truth, number)).unwrap();
     }
     assert_eq!(ledger.height(), 1);
-    assert!(matches!(ledger.append(130, encoded(&truth, 119)), Err(LedgerError::WrongNumber { .. })));
+    assert_matches!(ledger.append(130, encoded(&truth, 119)), Err(LedgerError::WrongNumber { .. }));
     assert!(node.start(tip));
     // The runtime has one thread, so the fetch cannot have ended.
     assert!(node.start(tip), "again, while it is in progress");
@@ -520,10 +521,10 @@ async fn a_ledger_of_another_history_is_a_fault_of_this_node() {
     let mut node = world.node(Arc::clone(&ledger), vec![world.source(1, &truth, Manners::Honest)]);
     assert!(node.start(truth.tip().unwrap()));
     let fault = tokio::time::timeout(TIMEOUT, node.fault.recv()).await.unwrap().unwrap();
-    assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
+    assert_matches!(fault, Fault::Diverged { number: 1, .. }, "{fault}");
     let first = Tip { number: 1, header_hash: truth.read(1).unwrap().unwrap().header.hash() };
     let refused = node.catch_up.start(&channel(), &ledger, style(0), (0, first));
-    assert!(matches!(refused, Err(Fault::Ledger(LedgerError::Fork { number: 1 }))));
+    assert_matches!(refused, Err(Fault::Ledger(LedgerError::Fork { number: 1 })));
 }
 
 /// A wrong first block was joined, and nothing here could tell before the others' chain came.
@@ -542,7 +543,7 @@ async fn a_channel_of_another_history_can_be_given_up_alone() {
     let span = (0, truth.tip().unwrap());
     assert!(node.catch_up.start_or_refuse(&channel(), &ledger, style(0), span, refuse).unwrap());
     let fault = tokio::time::timeout(TIMEOUT, refusal.recv()).await.unwrap().unwrap();
-    assert!(matches!(fault, Fault::Diverged { number: 1, .. }), "{fault}");
+    assert_matches!(fault, Fault::Diverged { number: 1, .. }, "{fault}");
     until("the fetch ends", || node.catch_up.report().channels.is_empty()).await;
     assert!(node.fault.try_recv().is_err(), "the node goes on");
 }

@@ -1,5 +1,6 @@
 //! A group of four with a chain of signed blocks, served by honest or malicious nodes.
 
+use std::assert_matches;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
@@ -365,8 +366,9 @@ impl Node {
         let mut heights = self.ledger.watch();
         while heights.borrow_and_update().height < height {
             let grown = tokio::time::timeout(TIMEOUT, heights.changed()).await;
-            assert!(
-                matches!(grown, Ok(Ok(()))),
+            assert_matches!(
+                grown,
+                Ok(Ok(())),
                 "only {} of {height} blocks, {:?}",
                 self.ledger.height(),
                 self.catch_up.report()
