@@ -105,7 +105,10 @@ mod tests {
     #[test]
     fn a_message_that_quotes_a_key_is_no_key_file() {
         let folder = tempfile::tempdir().unwrap();
-        let (file, key) = (folder.path().join("out"), rcgen::KeyPair::generate().unwrap().serialize_pem());
+        let (file, key) = (
+            folder.path().join("out"),
+            rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+        );
         write(&file, format!("\x08\x02\n{key}").as_bytes()).unwrap();
         write(&file, key.as_bytes()).unwrap();
         write(&file, b"other").unwrap_err();

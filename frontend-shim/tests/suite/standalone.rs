@@ -344,7 +344,10 @@ async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() 
 #[tokio::test]
 async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_ready() {
     for other in ["", "[[listen]]\nunix = 'clients.sock'\n", "[[listen]]\ntcp = '127.0.0.1:0'\n"] {
-        let (world, key) = (world(&(listener_with("client") + other)).await, KeyPair::generate().unwrap());
+        let (world, key) = (
+            world(&(listener_with("client") + other)).await,
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         let mut params = CertificateParams::default();
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
         world.write("client.crt", params.signed_by(&key, &authority().1).unwrap().pem());
@@ -361,7 +364,7 @@ async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_read
 
 #[tokio::test]
 async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
-    let ((root, issuer), key) = (authority(), KeyPair::generate().unwrap());
+    let ((root, issuer), key) = (authority(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let msp = MspMaterial {
         msp_id: "Org1MSP".to_owned(),
         root_certs: vec![root.clone()],
@@ -397,7 +400,8 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
 async fn a_frontend_says_when_no_listener_has_an_authority_of_the_channel_and_keeps_its_clients() {
     for (listeners, is_refused) in [(&["foreign"][..], true), (&["foreign", "2"][..], false)] {
         let listen: Vec<_> = listeners.iter().copied().map(listener_with).collect();
-        let (world, key) = (world(&listen.concat()).await, KeyPair::generate().unwrap());
+        let (world, key) =
+            (world(&listen.concat()).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         world.write("foreign.crt", leaf(&key, &authority().1, "tls"));
         world.write("foreign.key", key.serialize_pem());
         let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
@@ -425,7 +429,7 @@ async fn a_frontend_warns_when_handshakes_fail_and_no_peer_has_come() {
 
 #[tokio::test]
 async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_network() {
-    let ((root, issuer), key) = (authority(), KeyPair::generate().unwrap());
+    let ((root, issuer), key) = (authority(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     let msp = MspMaterial {
         msp_id: "Org1MSP".to_owned(),
         root_certs: vec![root.clone()],

@@ -106,7 +106,9 @@ fn what_cannot_be_used_is_refused_by_name() {
         assert_eq!(private_key(&archive).unwrap_err(), CredentialError::Pkcs12);
         assert_eq!(certificates(&archive).unwrap_err(), CredentialError::Pkcs12);
     }
-    let request = rcgen::CertificateParams::default().serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let request = rcgen::CertificateParams::default()
+        .serialize_request(&rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap())
+        .unwrap();
     assert!(certificates(request.pem().unwrap().as_bytes()).unwrap_err().to_string().contains("certificate request"));
     assert!(certificates(&key).unwrap_err().to_string().ends_with("holds a private key"));
     assert!(private_key(&certificate).unwrap_err().to_string().ends_with("holds a certificate"));

@@ -153,9 +153,9 @@ async fn connections_of_strangers_give_way_and_that_of_a_client_stays() {
 async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of_nobody() {
     descriptors::raise_limit();
     let node = Node::start(&[1, 2, 3, 4], "").await;
-    let made = rcgen::generate_simple_self_signed(["nobody".to_owned()]).unwrap();
-    let nobody =
-        TlsIdentity::from_pem(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let certificate = rcgen::CertificateParams::default().self_signed(&key).unwrap();
+    let nobody = TlsIdentity::from_pem(certificate.pem().as_bytes(), key.serialize_pem().as_bytes()).unwrap();
     let dialled = stream::iter(0..1_030).map(|_| node.dial(Some(&nobody), ALPN_FRONTEND));
     let _held: Vec<_> = dialled.buffer_unordered(16).collect().await;
     node.caller().reading().await;

@@ -78,7 +78,10 @@ mod tests {
     use super::*;
 
     fn self_signed(name: &str, until: i32) -> TlsIdentity {
-        let (mut params, key) = (CertificateParams::new([name.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+        let (mut params, key) = (
+            CertificateParams::new([name.to_owned()]).unwrap(),
+            KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
+        );
         (params.is_ca, params.not_after) =
             (IsCa::Ca(BasicConstraints::Unconstrained), rcgen::date_time_ymd(until, 1, 1));
         TlsIdentity::from_pem(params.self_signed(&key).unwrap().der(), &key.serialize_der()).unwrap()

@@ -117,7 +117,8 @@ mod tests {
 
     #[test]
     fn a_voucher_that_is_copied_forged_or_cut_leaves_a_certificate_with_its_own_key() {
-        let [owner, delegated, thief] = [(); 3].map(|()| KeyPair::generate().unwrap());
+        let [owner, delegated, thief] =
+            [(); 3].map(|()| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         let voucher = |signer: &KeyPair, vouched: &KeyPair| {
             let mut voucher = Writer::default();
             voucher.bytes(spki(&owner).der());

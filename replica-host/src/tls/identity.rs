@@ -264,8 +264,9 @@ mod tests {
     use super::*;
 
     fn pem_pair() -> (String, String) {
-        let pair = rcgen::generate_simple_self_signed(vec!["localhost".to_owned()]).unwrap();
-        (pair.cert.pem(), pair.signing_key.serialize_pem())
+        let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+        let certificate = rcgen::CertificateParams::new(["localhost".to_owned()]).unwrap().self_signed(&key).unwrap();
+        (certificate.pem(), key.serialize_pem())
     }
 
     #[test]

@@ -36,7 +36,8 @@ fn a_key_is_never_overwritten_and_one_of_another_kind_is_refused() {
     key.save(&path).unwrap();
     assert!(SecretKey::generate().unwrap().save(&path).is_err());
     assert_eq!(SecretKey::load(&path).unwrap().public(), key.public());
-    std::fs::write(&path, rcgen::KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    std::fs::write(&path, rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem())
+        .unwrap();
     assert!(SecretKey::load(&path).unwrap_err().to_string().contains("no Ed25519 key"));
 }
 

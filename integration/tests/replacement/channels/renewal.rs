@@ -31,7 +31,11 @@ pub fn renew(keys: &CryptoFolder, id: u16) {
 
 /// Replaces a node's TLS key with its certificate, as cert-manager does by default.
 pub fn renew_tls_key(keys: &CryptoFolder, id: u16) {
-    fs::write(keys.orderer(id.into()).join("tls/server.key"), KeyPair::generate().unwrap().serialize_pem()).unwrap();
+    fs::write(
+        keys.orderer(id.into()).join("tls/server.key"),
+        KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem(),
+    )
+    .unwrap();
     renew_tls(keys, id);
 }
 
@@ -59,7 +63,8 @@ pub fn expire_tls(keys: &CryptoFolder, id: u16) {
 /// Gives a node a valid TLS certificate from an intermediate that has ended, and that only its file has.
 pub fn expire_tls_authority(keys: &CryptoFolder, id: u16) {
     let (tls, root) = (keys.orderer(id.into()).join("tls"), authority(keys.orderers_msp().parent().unwrap(), "tlsca"));
-    let (mut params, key, now) = (named("intermediate"), KeyPair::generate().unwrap(), SystemTime::now());
+    let (mut params, key, now) =
+        (named("intermediate"), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), SystemTime::now());
     (params.not_before, params.not_after, params.is_ca) =
         (now.into(), now.into(), IsCa::Ca(BasicConstraints::Unconstrained));
     params.use_authority_key_identifier_extension = true;

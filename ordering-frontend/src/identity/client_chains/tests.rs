@@ -16,7 +16,8 @@ struct Made {
 }
 
 fn made(issuer: Option<&Made>, change: impl Fn(&mut CertificateParams)) -> Made {
-    let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+    let (mut params, key) =
+        (CertificateParams::default(), KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     params.distinguished_name.push(rcgen::DnType::CommonName, hex::encode(&key.public_key_raw()[1..9]));
     params.is_ca = IsCa::ExplicitNoCa;
     change(&mut params);

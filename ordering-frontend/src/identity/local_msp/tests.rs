@@ -205,7 +205,8 @@ fn an_expired_certificate_is_taken_and_known_to_have_expired() {
 
 /// An authority of this name, under another or under itself.
 fn authority(name: &str, above: Option<&Issuer>) -> (String, Issuer) {
-    let (mut params, key) = (rcgen::CertificateParams::default(), rcgen::KeyPair::generate().unwrap());
+    let (mut params, key) =
+        (rcgen::CertificateParams::default(), rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
     params.distinguished_name.push(rcgen::DnType::CommonName, name);
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let certificate = above.map_or_else(|| params.self_signed(&key), |above| params.signed_by(&key, above));
@@ -251,7 +252,7 @@ fn an_identity_has_a_key_on_any_curve_or_an_ed25519_key_but_no_rsa_key() {
 fn bundles_are_read_in_any_order_and_encoding() {
     let (root, above) = authority("root", None);
     let (middle, issuer) = authority("middle", Some(&above));
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let (own, secret) = (issue(&issuer, &key), key.serialize_pem());
     let der = |pem: &str| match credentials::certificates(pem.as_bytes()) {
         Ok(certificates) => certificates.iter().flat_map(|der| der.to_vec()).collect(),
@@ -278,7 +279,7 @@ fn bundles_are_read_in_any_order_and_encoding() {
 #[test]
 fn an_encrypted_key_and_a_damaged_certificate_are_refused_with_their_cause() {
     let (root, issuer) = authority("root", None);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let (own, secret) = (issue(&issuer, &key), key.serialize_pem());
     let error = refusal(folder_of(&root, &own, secret.replace("PRIVATE", "ENCRYPTED PRIVATE")).path());
     assert!(error.contains("keystore/file: the private key is encrypted"), "{error}");
@@ -289,7 +290,7 @@ fn an_encrypted_key_and_a_damaged_certificate_are_refused_with_their_cause() {
 #[test]
 fn an_authority_beside_its_renewal_is_refused_with_the_remedy() {
     let (root, issuer) = authority("root", None);
-    let key = rcgen::KeyPair::generate().unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let dir = folder_of(root, issue(&issuer, &key), key.serialize_pem());
     let mut renewed = rcgen::CertificateParams::default();
     renewed.distinguished_name.push(rcgen::DnType::CommonName, "root");

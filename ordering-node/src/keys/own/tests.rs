@@ -59,7 +59,8 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let (pair, root) = (rcgen::KeyPair::generate().unwrap(), tempfile::tempdir().unwrap());
+        let (pair, root) =
+            (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), tempfile::tempdir().unwrap());
         fs::create_dir(root.path().join("msp")).unwrap();
         let offered = Secret { value: [1; 32], origin: SecretSource::Derived };
         Self { pair, stored: Arc::default(), offered, objection: None, root }
@@ -160,7 +161,7 @@ fn a_new_group_stores_no_secret_that_would_displace_that_of_another() {
 
     // The groups of a former key do not count, with or without bindings.
     node.lose_binding(1);
-    (node.pair, node.stored) = (rcgen::KeyPair::generate().unwrap(), Arc::default());
+    (node.pair, node.stored) = (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), Arc::default());
     assert_ne!(node.enter(2, KeyIn::Token).unwrap(), voted);
 }
 
@@ -184,7 +185,7 @@ fn a_secret_in_a_file_outlives_the_disk_and_a_change_of_the_token() {
     assert!(node.enter(0, KeyIn::Token).unwrap_err().contains("two vote secrets"));
 
     // Another key with the same folders has a secret of its own.
-    (node.pair, node.stored) = (rcgen::KeyPair::generate().unwrap(), Arc::default());
+    (node.pair, node.stored) = (rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), Arc::default());
     assert_ne!(node.enter(1, KeyIn::Token).unwrap(), voted);
 }
 

@@ -45,7 +45,7 @@ impl Authority {
 
     /// The same with a limit on the path length.
     pub fn constrained(msp_id: &'static str, name: &str, parent: Option<&Self>, limit: BasicConstraints) -> Self {
-        let (key, mut params) = (KeyPair::generate().unwrap(), named(name));
+        let (key, mut params) = (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), named(name));
         params.is_ca = IsCa::Ca(limit);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.key_identifier_method = identifier(&key);
@@ -58,7 +58,7 @@ impl Authority {
 
     /// An identity with a new key.
     pub fn enrol(&self, unit: &str) -> Holder {
-        self.certify(Arc::new(KeyPair::generate().unwrap()), unit)
+        self.certify(Arc::new(KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()), unit)
     }
 
     /// Another certificate for the same key.

@@ -118,7 +118,7 @@ fn a_token_that_stores_nothing_has_a_secret_only_if_it_derives() {
 
 #[test]
 fn a_key_that_moves_from_a_file_into_a_token_keeps_its_secret() {
-    let pem = rcgen::KeyPair::generate().unwrap().serialize_pem();
+    let pem = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap().serialize_pem();
     let file = || SigningKey::from_pem(pem.as_bytes()).unwrap();
     let device = Arc::new(Fake { derives: true, ..Fake::default() });
     let in_token = |also| SigningKey::in_token(key_of(&device, TIMES), file().spki_der(), also);

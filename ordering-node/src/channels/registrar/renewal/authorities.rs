@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_chain_ends_with_its_first_authority_that_was_not_issued_anew() {
-        let key = KeyPair::generate().unwrap();
+        let key = KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let named = |name: &str, year| {
             let mut params = CertificateParams::default();
             params.distinguished_name.push(DnType::CommonName, name);
