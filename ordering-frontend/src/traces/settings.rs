@@ -223,7 +223,7 @@ fn program() -> String {
 fn headers(variable: Variable<'_>) -> Result<HeaderMap, String> {
     let mut headers = HeaderMap::new();
     for (at, (name, value)) in pairs(variable)?.into_iter().enumerate() {
-        let header = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+        let header = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let added = header.and_then(|(name, value)| headers.try_append(name, value).ok());
         added.ok_or_else(|| format!("{}: entry {} is no valid header", variable.name, at + 1))?;
     }

@@ -94,6 +94,12 @@ fn only_an_endpoint_turns_traces_on() {
 }
 
 #[test]
+fn a_header_may_have_letters_beyond_ascii() {
+    let collector = resolve("_ENDPOINT=http://a _HEADERS=tenant=Z%C3%BCrich").unwrap().unwrap().collector;
+    assert_eq!(collector.headers["tenant"].as_bytes(), "Zürich".as_bytes());
+}
+
+#[test]
 fn an_unusable_value_is_named_without_its_secret() {
     for (variables, why) in [
         ("_PROTOCOL=http/json", "PROTOCOL is \"http/json\", and must be http/protobuf or grpc"),
