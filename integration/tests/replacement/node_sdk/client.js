@@ -24,7 +24,8 @@ async function main(settings) {
     const user = User.createUser('user', '', settings.mspId, read(settings.certificate), read(settings.key));
     const client = Client.newClient('client');
     const channel = client.newChannel(settings.channel);
-    const endpoint = (url) => client.newEndpoint({ url, pem: read(settings.tlsCa) });
+    // The SDK would send the IP address as the server's name, which Node.js refuses.
+    const endpoint = (url) => client.newEndpoint({ url, pem: read(settings.tlsCa), 'ssl-target-name-override': 'localhost' });
     const identity = () => client.newIdentityContext(user).calculateTransactionId();
 
     const committer = client.newCommitter('orderer', settings.mspId);
