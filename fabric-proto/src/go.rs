@@ -1,8 +1,8 @@
 //! Protobuf decoding that behaves like Go's.
 //!
 //! Go treats a known field with the wrong wire type as an unknown field. The generated decoder refuses such a message,
-//! except for a map field, whose wire type it ignores. Code that must reach the same verdict as a peer decodes with
-//! this module.
+//! though prost 0.14.4, which a user of this crate may have, ignores the wire type of a map field. Code that must reach the
+//! same verdict as a peer decodes with this module.
 
 use std::borrow::Cow;
 
@@ -24,7 +24,7 @@ pub fn decode<M: Message + Default + Name>(bytes: impl Buf + AsRef<[u8]> + Clone
     }
     match shape.map(|shape| shape.fit(bytes.as_ref(), 0)) {
         Some(Ok(Cow::Owned(fitting))) => M::decode(&fitting[..]),
-        // Field number zero is invalid, so this produces the error. Decoding a map would have hidden it.
+        // Field number zero is invalid, so this produces the error. Decoding a map might have hidden it.
         Some(Err(Malformed)) => M::decode(&[0][..]),
         _ => M::decode(bytes),
     }
