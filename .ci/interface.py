@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Any, NamedTuple, TypeAlias
 
 # The versions of rustdoc's JSON on which the tests have passed.
-FORMATS = {57}
+FORMATS = {61}
 TYPES = {"struct", "enum", "union", "trait", "type_alias"}
 HIDDEN = {"other": "#[doc(hidden)]"}
 AUTOMATIC_TRAITS = {"Send", "Sync", "Unpin", "UnwindSafe", "RefUnwindSafe"}
