@@ -209,7 +209,7 @@ fn no_folder_is_crowded() {
     );
 }
 
-/// Imports between a module and its own submodules do not count.
+/// Imports between a module and its own submodules do not count, nor do the re-exports that keep released paths.
 #[test]
 fn imports_form_no_cycle() {
     let modules: BTreeMap<_, _> = files(".rs").into_iter().filter_map(|path| Some((module_of(&path)?, path))).collect();
@@ -217,7 +217,9 @@ fn imports_form_no_cycle() {
     for (module, path) in &modules {
         let text = fs::read_to_string(path).unwrap();
         // Imports of tests are indented.
-        let statements = text.split("\nuse ").skip(1).filter_map(|rest| rest.split(';').next());
+        let after = |keywords| text.split(keywords).skip(1).filter_map(|rest: &str| rest.split(';').next());
+        let exports = ["\npub use ", "\npub(crate) use ", "\npub(super) use "].into_iter().flat_map(after);
+        let statements = after("\nuse ").chain(exports.filter(|export| !export.contains("deprecated::")));
         for mut imported in statements.flat_map(|statement| imported_paths(module, statement)) {
             while !modules.contains_key(&imported) && imported.pop().is_some() {}
             if !imported.starts_with(module) && !module.starts_with(&imported) {
