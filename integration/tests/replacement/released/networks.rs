@@ -72,15 +72,20 @@ async fn a_weighted_network_that_was_killed_opens_and_orders_on_either_level() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and_orders_on_its_level() {
+    go_on_from_level_4(4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and_orders_on_either_level() {
-    let tar = LEVEL_4.decompress();
-    let run = async |level| {
-        let network = open(&LEVEL_4, &tar, Some(level)).await;
-        order_on(&network).await;
-        assert_status_stands(&network).await;
-    };
-    tokio::join!(run(4), run(5));
+async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and_orders_on_the_next_level() {
+    go_on_from_level_4(5).await;
+}
+
+async fn go_on_from_level_4(level: u16) {
+    let network = open(&LEVEL_4, &LEVEL_4.decompress(), Some(level)).await;
+    order_on(&network).await;
+    assert_status_stands(&network).await;
 }
 
 /// The keys and types that `status --json` printed for node 2.
