@@ -131,6 +131,10 @@ fn corpus_expiry_decides_at_admission_only() {
 #[test]
 #[ignore = "not a test: changes files of this repository"]
 fn repack() {
+    // `--include-ignored corpus` selects it too.
+    if std::env::var_os("UPDATE_CORPUS").is_none() {
+        return println!("nothing is written: set UPDATE_CORPUS=1");
+    }
     let source = folder::folder().expect("FABRIC_CORPUS is not set");
     let write = |name: &str, bytes: Vec<u8>, unreadable: &[String]| {
         assert!(unreadable.is_empty(), "{unreadable:?}");
