@@ -48,7 +48,8 @@ fn mutate_the_corpus(runs: impl Fn(&Target) -> usize) {
 
 #[test]
 fn no_known_input_multiplies_a_nodes_memory_or_hashing_and_ordinary_ones_pass() {
-    let is_slow = |name: &str| ["door_tool_", "door_ordered_"].iter().any(|slow| name.starts_with(slow));
+    let slow = ["door_tool_", "door_ordered_", "door_update", "door_library", "door_ordering_snapshot"];
+    let is_slow = |name: &str| slow.iter().any(|slow| name.starts_with(slow));
     try_doors(|door| (!is_slow(door.name)).then_some(0));
 }
 

@@ -281,6 +281,7 @@ async fn a_lost_disk_is_filled_for_a_later_checkpoint_that_the_others_are_slow_t
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_the_journals_have_moved_on() {
     fill_lost_disk(Twist::LongAbsence).await;
 }

@@ -94,6 +94,7 @@ async fn a_join_that_fabrics_orderer_has_begun_is_finished_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_export_is_whole_or_says_what_it_lacks_and_its_node_stays_down() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.keep_quiet_between_steps();

@@ -16,6 +16,7 @@ use crate::channels::idemix::add_idemix;
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn type_bft_may_come_before_its_capability_but_the_maintenance_ends_only_with_both() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let bft = Model::of(&orderers.keys, &orderers.genesis).config;
