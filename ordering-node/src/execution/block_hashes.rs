@@ -18,7 +18,7 @@ pub(super) fn start(execution: &Execution<'_>) -> impl Future<Output = Vec<[u8; 
         spawn_blocking(move || stage.within(|| Vec::from_iter(part.into_iter().map(data_hash))))
     };
     let jobs = Vec::from_iter(parts(&sizes, *PROCESSORS).into_iter().enumerate().map(start));
-    // If the runtime is going down, the execution computes them.
+    // If a part panics, the execution computes them.
     async move { futures::future::try_join_all(jobs).await.unwrap_or_default().concat() }
 }
 

@@ -213,7 +213,6 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
         match spawn_blocking(keep).await {
             Ok(Ok(())) => {}
             Ok(Err(fault)) => return faults.report(fault),
-            Err(error) if error.is_cancelled() => return,
             Err(_) => return faults.report(Fault::Ended("ledger")),
         }
     }

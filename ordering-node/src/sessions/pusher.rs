@@ -232,12 +232,7 @@ impl Pusher {
             let _turn = turn;
             ledger.read(number)
         };
-        match spawn_blocking(read).await {
-            Ok(read) => read,
-            Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
-            // The runtime is ending.
-            Err(_) => std::future::pending().await,
-        }
+        spawn_blocking(read).await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()))
     }
 
     fn log_unreadable(&self, number: u64, error: &LedgerError) {
