@@ -238,6 +238,18 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
     Ok(())
 }
 
+/// Bounds a whole loop. A deadline for each turn does not: a node that keeps sending something else would hold the test
+/// for ever.
+///
+/// # Panics
+/// It takes several times the [`PATIENCE`].
+#[doc(hidden)]
+pub async fn in_time<T>(what: &str, waiting: impl Future<Output = T>) -> T {
+    let limit = 5 * PATIENCE;
+    let ended = tokio::time::timeout(limit, waiting).await;
+    ended.unwrap_or_else(|_| panic!("after {} s it is not so that {what}", limit.as_secs()))
+}
+
 /// How long a test waits for what should take a second or two.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 

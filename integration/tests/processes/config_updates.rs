@@ -13,7 +13,7 @@ use integration::dev_network::DevNetwork;
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use integration::ports::free_ports;
-use integration::site::{NodeId, PATIENCE, wait_until};
+use integration::site::{NodeId, PATIENCE, in_time, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 use tokio::time::timeout;
 
@@ -108,13 +108,16 @@ async fn reading(network: &DevNetwork, id: NodeId, reader: &EnvelopeFactory, fro
 /// The numbers of the blocks that are given before the reader is told that it may not read.
 async fn read_until_refused(mut stream: DeliverClient) -> Vec<u64> {
     let mut given = Vec::new();
-    loop {
-        match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the reader is refused") {
-            Ok(block) => given.push(block.unwrap().header.unwrap().number),
-            Err(ClientError::Status { status, .. }) if status == "FORBIDDEN" => return given,
-            Err(error) => panic!("{error}"),
+    in_time("the reader is refused", async {
+        loop {
+            match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the reader is refused") {
+                Ok(block) => given.push(block.unwrap().header.unwrap().number),
+                Err(ClientError::Status { status, .. }) if status == "FORBIDDEN" => return given,
+                Err(error) => panic!("{error}"),
+            }
         }
-    }
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -15,8 +15,7 @@ use integration::client::{Load, LoadPlan, broadcast};
 use integration::folder;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
 use integration::network::{CHANNEL, Filler, Network, output_of, verify_archive};
-use integration::site::PATIENCE;
-use integration::site::{NodeId, wait_until};
+use integration::site::{NodeId, PATIENCE, in_time, wait_until};
 use orderer_node::client::{ClientError, Content, DeliverClient, Position, Seek};
 use prost::Message as _;
 use tokio::time::timeout;
@@ -256,14 +255,17 @@ fn check_statement(path: &Path, first: u64) {
 async fn deliver(network: &Network, id: NodeId, seek: Seek) -> (Vec<Block>, String) {
     let connection = network.endpoint(id).unwrap().connect().await.unwrap();
     let (mut stream, mut blocks) = (DeliverClient::open(&connection, network.user(), seek).await.unwrap(), Vec::new());
-    loop {
-        match timeout(PATIENCE, stream.next()).await.unwrap() {
-            Ok(Some(block)) => blocks.push(block),
-            Ok(None) => return (blocks, "SUCCESS".to_owned()),
-            Err(ClientError::Status { status, .. }) => return (blocks, status),
-            Err(error) => panic!("node {id}: {error}"),
+    in_time("the range ends", async {
+        loop {
+            match timeout(PATIENCE, stream.next()).await.unwrap() {
+                Ok(Some(block)) => blocks.push(block),
+                Ok(None) => return (blocks, "SUCCESS".to_owned()),
+                Err(ClientError::Status { status, .. }) => return (blocks, status),
+                Err(error) => panic!("node {id}: {error}"),
+            }
         }
-    }
+    })
+    .await
 }
 
 fn configure(network: &Network, id: NodeId, change: impl FnOnce(&mut toml::Table)) {

@@ -12,7 +12,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use integration::client::{broadcast, one_chain};
 use integration::material::{self, Cutting};
 use integration::network::Network;
-use integration::site::wait_until;
+use integration::site::{in_time, wait_until};
 use integration::standalone::StandaloneFrontend;
 use mod_smart::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX};
 use mod_smart::{Answer, Client, Request, RequestId, Sequence, SessionId};
@@ -99,14 +99,18 @@ impl NodeDoor {
         writer.write_frame(ToNode::Hello(hello).encode()).await?;
         writer.write_frame(ToNode::Submit(request.bytes().clone()).encode()).await?;
         writer.flush().await?;
-        loop {
-            let frame = reader.read_frame().await?.ok_or_else(|| anyhow::anyhow!("the node has closed the session"))?;
-            match ToFrontend::decode(frame)? {
-                ToFrontend::Answer(answer) if answer.sequence == id.sequence => return Ok(answer.answer),
-                ToFrontend::Refused(reason) => anyhow::bail!("refused: {reason}"),
-                _ => {}
+        in_time("the node answers", async {
+            loop {
+                let frame =
+                    reader.read_frame().await?.ok_or_else(|| anyhow::anyhow!("the node has closed the session"))?;
+                match ToFrontend::decode(frame)? {
+                    ToFrontend::Answer(answer) if answer.sequence == id.sequence => return Ok(answer.answer),
+                    ToFrontend::Refused(reason) => anyhow::bail!("refused: {reason}"),
+                    _ => {}
+                }
             }
-        }
+        })
+        .await
     }
 }
 

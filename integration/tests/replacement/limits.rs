@@ -28,7 +28,7 @@ use integration::crypto_folder::CryptoFolder;
 use integration::material::{self, Cutting};
 use integration::ports::free_ports;
 use integration::process::tail;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{PATIENCE, in_time, wait_until};
 use integration::standalone::StandaloneFrontend;
 use replica_host::net::descriptors;
 use replica_host::net::framing::{FRAME_BYTES_MAX, FrameReader};
@@ -196,7 +196,10 @@ async fn what_a_lying_node_pushes_does_not_stay_in_memory() {
     let welcome = Welcome { version: VERSION, replica: node.group().replica_of(2).unwrap(), channels: Vec::new() };
     say(&mut session, ToFrontend::Welcome(welcome).encode()).await;
     let mut reader = FrameReader::new(reading, FRAME_BYTES_MAX);
-    while !matches!(ToNode::decode(reader.read_frame().await.unwrap().unwrap()), Ok(ToNode::Subscribe { .. })) {}
+    in_time("the frontend subscribes", async {
+        while !matches!(ToNode::decode(reader.read_frame().await.unwrap().unwrap()), Ok(ToNode::Subscribe { .. })) {}
+    })
+    .await;
     let body = Bytes::from(vec![7; 4 * MIB]);
     for number in 2..80 {
         let push = Push {
@@ -332,15 +335,18 @@ impl Node {
     async fn session_with_node_2(&self) -> impl Io + use<> {
         let listener = TcpListener::bind(self.0.address(2)).await.unwrap();
         let config = tls::server_config(&identity_of(2), &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
-        loop {
-            let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
-            if let Ok(mut session) = tls::accept(stream, config.clone()).await
-                && let Ok(Some(first)) = FrameReader::new(&mut session, FRAME_BYTES_MAX).read_frame().await
-                && let Ok(ToNode::Hello(_)) = ToNode::decode(first)
-            {
-                return session;
+        in_time("the frontend says hello", async {
+            loop {
+                let (stream, _) = timeout(PATIENCE, listener.accept()).await.unwrap().unwrap();
+                if let Ok(mut session) = tls::accept(stream, config.clone()).await
+                    && let Ok(Some(first)) = FrameReader::new(&mut session, FRAME_BYTES_MAX).read_frame().await
+                    && let Ok(ToNode::Hello(_)) = ToNode::decode(first)
+                {
+                    return session;
+                }
             }
-        }
+        })
+        .await
     }
 }
 

@@ -18,7 +18,7 @@ use fabric_proto::etcdraft::{ConfigMetadata, Consenter, Options};
 use fabric_proto::orderer::ConsensusType;
 use integration::client::answer;
 use integration::material::{self, Cutting};
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{PATIENCE, in_time, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, EnvelopeFactory, Seek};
 use prost::Message as _;
 
@@ -206,13 +206,16 @@ pub fn with_tree(mut block: Block, tree: ConfigTree) -> Bytes {
 /// How many blocks a stream still brings, and the status that ends it.
 async fn end_of(mut stream: DeliverClient) -> (usize, String) {
     let mut blocks = 0;
-    loop {
-        match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the stream should end") {
-            Ok(Some(_)) => blocks += 1,
-            Err(ClientError::Status { status, .. }) => return (blocks, status),
-            other => panic!("{other:?}"),
+    in_time("the stream ends", async {
+        loop {
+            match tokio::time::timeout(PATIENCE, stream.next()).await.expect("the stream should end") {
+                Ok(Some(_)) => blocks += 1,
+                Err(ClientError::Status { status, .. }) => return (blocks, status),
+                other => panic!("{other:?}"),
+            }
         }
-    }
+    })
+    .await
 }
 
 const UNAVAILABLE: &str = "SERVICE_UNAVAILABLE";

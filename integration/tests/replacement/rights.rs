@@ -13,7 +13,7 @@ use integration::crypto_folder::CryptoFolder;
 use integration::material::{self, Cutting};
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
-use integration::site::wait_until;
+use integration::site::{in_time, wait_until};
 use tempfile::TempDir;
 use tokio::time::timeout;
 
@@ -184,11 +184,14 @@ impl Network {
 
 /// The number of the next block that is pushed; `None` if the session ends before.
 async fn next_block(session: &mut Call) -> Option<u64> {
-    loop {
-        if let ToFrontend::Push(push) = session.hear().await? {
-            return Some(push.number);
+    in_time("a block is pushed", async {
+        loop {
+            if let ToFrontend::Push(push) = session.hear().await? {
+                return Some(push.number);
+            }
         }
-    }
+    })
+    .await
 }
 
 fn subscribe(channel: &str) -> Bytes {

@@ -5,8 +5,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::process::Command;
 
 use integration::crypto_folder::PEER_MSP_ID;
-use integration::site::PATIENCE;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, in_time, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Seek};
@@ -265,7 +264,10 @@ async fn a_lone_consenter_that_has_begun_a_second_chain_warns_of_a_peer_that_is_
     let said = orderers.command(1, &["check", "--channel", CHANNEL]).unwrap_err();
     assert!(said.contains("nothing was sent, because a peer is ahead") && !said.contains("one envelope"), "{said}");
 
-    while orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await <= height {}
+    in_time("the chain passes the peer's", async {
+        while orderers.check_chain_at(&[1], &orderers.order(1, 5).await).await <= height {}
+    })
+    .await;
     orderers.wait_until_ready(1).await;
     let words = format!("asked for the blocks from {height} on, while the height here was 1.");
     let status = orderers.command(1, &["status"]).unwrap();

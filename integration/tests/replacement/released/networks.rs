@@ -8,7 +8,7 @@ use bytes::Bytes;
 use fabric_proto::common::Block;
 use integration::binary;
 use integration::client::broadcast;
-use integration::site::{PATIENCE, wait_until};
+use integration::site::{PATIENCE, in_time, wait_until};
 use integration::verifier::Verifier;
 use orderer_node::client::{Content, DeliverClient, Position, Seek};
 use prost::Message as _;
@@ -194,11 +194,14 @@ async fn order_on(network: &Network) {
 async fn chain_up_to(network: &Network, id: u16, channel: &str, mut awaited: BTreeSet<Bytes>) -> Vec<Block> {
     let mut blocks = deliver(network, id, channel, Seek::from(0)).await;
     let mut chain = Vec::new();
-    while !awaited.is_empty() {
-        let block = next(&mut blocks).await;
-        awaited.retain(|envelope| !block.entries().contains(envelope));
-        chain.push(block);
-    }
+    in_time("all envelopes are delivered", async {
+        while !awaited.is_empty() {
+            let block = next(&mut blocks).await;
+            awaited.retain(|envelope| !block.entries().contains(envelope));
+            chain.push(block);
+        }
+    })
+    .await;
     chain
 }
 
