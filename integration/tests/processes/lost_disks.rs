@@ -46,10 +46,20 @@ async fn starts_silent(network: &mut Network, id: NodeId) {
     wait_until(&format!("node {id} is silent"), is_so).await.unwrap();
 }
 
-/// Waits until a node votes again.
+/// Waits until a node votes again. That needs the next checkpoint, which a busy machine reaches late. So the limit is
+/// in decisions, and time counts only while there are none.
 async fn speaks_again(network: &Network, id: NodeId) {
-    let is_so = async || Ok(is_silent(network, id).await == Some(false));
-    wait_until(&format!("node {id} speaks"), is_so).await.unwrap();
+    let (mut delivered, mut is_silent) = (0, true);
+    while is_silent {
+        assert!(delivered <= u64::from(2 * LONG_INTERVAL), "node {id} is silent after {delivered} decisions");
+        let goes_on = async || {
+            let Ok(report) = network.ordering(id).await else { return Ok(false) };
+            let before = std::mem::replace(&mut delivered, report.delivered);
+            is_silent = report.is_silent;
+            Ok(!is_silent || delivered > before)
+        };
+        wait_until(&format!("node {id} speaks, or delivers"), goes_on).await.unwrap();
+    }
 }
 
 fn together(outcomes: impl IntoIterator<Item = Outcome>) -> Outcome {
@@ -122,7 +132,7 @@ async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_t
 async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_one_that_lost_its_disk() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     // A state transfer could skip all proofs that hold the forgotten votes.
-    network.set("ordering", toml::toml! { checkpoint_interval = 1000 }).unwrap();
+    network.set("ordering", toml::toml! { checkpoint_interval = LONG_INTERVAL }).unwrap();
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     let ids = network.ids();
@@ -258,5 +268,7 @@ const LOAD: LoadPlan = LoadPlan { rate_per_s: 50, data_bytes: 200 };
 const RESTORED: NodeId = 4;
 const FOUND_AGAIN: NodeId = 3;
 const GONE: NodeId = 4;
+/// The most decisions between two checkpoints in these tests.
+const LONG_INTERVAL: u32 = 1000;
 /// Long enough for the members of a new group to have begun to vote.
 const STANDSTILL: Duration = Duration::from_secs(5);

@@ -141,7 +141,9 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     // Its policy is weak, which the metric leaves out.
     orderers.genesis = orderers.raft_genesis(&[1, 2, 3, 4]);
-    orderers.set(1..=1, "ORDERER_GENERAL_MAXSENDMSGSIZE", "20000");
+    // The first block must fit, since a node that joins late may ask for it.
+    let size_max = orderers.genesis.len() + 5_000;
+    orderers.set(1..=1, "ORDERER_GENERAL_MAXSENDMSGSIZE", &size_max.to_string());
     orderers.set(1..=1, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "1");
     orderers.set(2..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4294967295");
     orderers.start_and_join(&[1, 2, 3, 4]).await;
@@ -149,7 +151,7 @@ async fn a_node_warns_of_a_block_that_it_may_not_send_and_of_checkpoints_that_no
     orderers.wait_for_page(1, "/metrics", "ordering_warnings 0").await;
     let warns = async |words: &str| orderers.section(1, "warnings").await.to_string().contains(words);
 
-    orderers.order_from(&orderers.user, 1, (1, 30_000)).await;
+    orderers.order_from(&orderers.user, 1, (1, size_max + 5_000)).await;
     let remedy = "raise General.MaxSendMsgSize above that";
     let is_refused = async || Ok(orderers.blocks(1).await.is_none() && warns(remedy).await);
     wait_until("it warns of the block", is_refused).await.unwrap();

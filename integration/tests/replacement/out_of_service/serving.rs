@@ -620,11 +620,13 @@ impl Orderers {
     }
 }
 
-/// Each write to the ledger takes 0.2 s, for as long as the result lives. None if the node cannot be traced.
+/// Each write to the ledger takes 2 s, for as long as the result lives. None if the node cannot be traced.
+///
+/// The group must be faster than that even on a busy machine, where it cuts only one or two blocks a second.
 async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
     // The second file begins when the new network has risen to its level.
     let files = [0, 1].map(|number| orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-00000{number}.seg")));
-    delay(orderers, id, (WRITES, Duration::from_millis(200)), &files).await
+    delay(orderers, id, (WRITES, Duration::from_secs(2)), &files).await
 }
 
 /// The same for any system calls: those on these files, or all if none is named.
