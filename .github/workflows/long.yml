@@ -20,8 +20,8 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          [suite, slow, serving, idle-machine, optimised, campaigns, upgrade, seeds, mutants, lives, fuzz, install, packages, image,
-           arm64, semver, generated, doc, oldest-rust, advisories]
+          [suite, slow, serving, idle-machine, optimised, campaigns, recovery, upgrade, seeds, mutants, lives, fuzz, install,
+           packages, image, arm64, semver, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -82,7 +82,12 @@ jobs:
 
       # Each scheduled run tries seeds that no earlier one has.
       - name: Run the part
+        if: matrix.part != 'recovery'
         run: FIRST_SEED=$((GITHUB_RUN_NUMBER * 10000)) .ci/long "$PART"
+
+      - name: Run the part as root
+        if: matrix.part == 'recovery'
+        run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" .ci/long "$PART"
 
       - name: Keep the inputs on which a fuzz target has failed
         if: failure() && matrix.part == 'fuzz'

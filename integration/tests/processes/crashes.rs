@@ -107,7 +107,7 @@ async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_ch
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
+#[ignore = "long tier: recovery"]
 async fn four_nodes_on_one_disk_go_on_by_themselves_after_it_was_full_and_lose_nothing() {
     if let Err(error) = LoopDisk::make() {
         return say_skipped(&format!("four nodes on a full disk: no disk can be made here: {error:#}"));
