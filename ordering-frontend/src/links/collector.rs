@@ -31,6 +31,7 @@ use frontend_client::tally::{Certified, Tally};
 use mod_smart::{FrontendId, ReplicaId, Voters};
 use replica_host::log::pace::LogPace;
 use replica_host::stages::Stage;
+use replica_host::work_pool::blocking::spawn_blocking;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -157,7 +158,7 @@ impl Collector {
                         let stored = Stage::Collect.within(|| self.store_while_ready(ready, &stop));
                         (self, stored)
                     };
-                    let (collector, stored) = on_blocking_thread(trip).await?;
+                    let (collector, stored) = spawn_blocking(trip).await.map_err(|_| CollectorError::Ended)?;
                     self = collector;
                     self.inbox.extend_credit();
                     stored
@@ -437,36 +438,3 @@ const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
 const TRIP_BYTES: usize = WINDOW_BYTES / 8;
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);
-
-/// Runs work on the ledger. A runtime that shuts down cancels such work, which is no failure of the channel: the
-/// collector then waits to be dropped.
-async fn on_blocking_thread<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Result<T, CollectorError> {
-    match tokio::task::spawn_blocking(work).await {
-        Ok(result) => Ok(result),
-        Err(error) if error.is_cancelled() => std::future::pending().await,
-        Err(_) => Err(CollectorError::Ended),
-    }
-}
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use std::assert_matches;
-
-    use futures::FutureExt as _;
-
-    use super::*;
-
-    #[test]
-    fn a_process_that_stops_reports_no_failure_of_the_ledger() {
-        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        assert_eq!(runtime.block_on(on_blocking_thread(|| 7)).unwrap(), 7);
-        let panicked = runtime.block_on(on_blocking_thread::<()>(|| panic!("on purpose")));
-        assert_matches!(panicked, Err(CollectorError::Ended));
-
-        let handle = runtime.handle().clone();
-        drop(runtime);
-        let _entered = handle.enter();
-        assert!(on_blocking_thread(|| 7).now_or_never().is_none());
-    }
-}

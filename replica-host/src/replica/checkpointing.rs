@@ -13,6 +13,7 @@ use crate::application::Application;
 use crate::checkpoint::{CheckpointError, CheckpointStore, SharedCheckpoint};
 use crate::fault::{Faults, HostFault};
 use crate::journal::Truncator;
+use crate::work_pool::blocking::spawn_blocking;
 
 /// Stores checkpoints and truncates the journal before them, in background tasks.
 #[derive(Debug)]
@@ -170,7 +171,7 @@ async fn blocking<T: Send + 'static, F: From<HostFault>>(
     work: impl FnOnce() -> Result<T, HostFault> + Send + 'static,
     faults: &Faults<F>,
 ) -> Option<T> {
-    let fault = match tokio::task::spawn_blocking(work).await {
+    let fault = match spawn_blocking(work).await {
         Ok(Ok(done)) => return Some(done),
         Ok(Err(fault)) => fault,
         Err(_) => HostFault::Ended("checkpoint"),
@@ -182,6 +183,9 @@ async fn blocking<T: Send + 'static, F: From<HostFault>>(
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
+    use futures::FutureExt as _;
     use mod_smart::GroupId;
 
     use super::*;
@@ -204,6 +208,20 @@ mod tests {
             assert_eq!(store.is_outgrown(), mib > 1);
         }
         assert_eq!(store.instances(), [InstanceId(20)]);
+    }
+
+    #[test]
+    fn a_panic_while_a_checkpoint_is_stored_is_a_fault_and_the_end_of_the_runtime_is_none() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let (faults, mut reported) = Faults::<HostFault>::channel();
+        assert_eq!(runtime.block_on(blocking::<(), _>(|| panic!("on purpose"), &faults)), None);
+        assert_matches!(reported.try_recv(), Ok(HostFault::Ended("checkpoint")));
+
+        let handle = runtime.handle().clone();
+        drop(runtime);
+        let _entered = handle.enter();
+        assert_eq!(blocking(|| Ok(()), &faults).now_or_never().flatten(), None);
+        assert_matches!(reported.try_recv(), Err(_));
     }
 
     struct WriteOnly;

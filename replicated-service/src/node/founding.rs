@@ -11,6 +11,7 @@ use bytes::Bytes;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use mod_smart::Manifest;
 use mod_smart::checkpoint::ChunkedState;
+use replica_host::work_pool::blocking::spawn_blocking;
 use service_protocol::executor::Image;
 use service_protocol::membership::Member;
 use service_protocol::message::{ToClient, ToMember};
@@ -99,7 +100,7 @@ impl Download {
         let image = execution.ask(Job::Image).await?;
         let digests = manifest.digests().iter().copied().collect();
         let search = move || Some(ChunkedState::new(&Bytes::new(), &image.encode(), None).ok()?.find(&digests));
-        let found = tokio::task::spawn_blocking(search).await.map_err(Error::node)?.unwrap_or_default();
+        let found = spawn_blocking(search).await.map_err(Error::node)?.unwrap_or_default();
         let mut download = Self::default();
         for (index, digest) in (0..).zip(manifest.digests()) {
             match found.get(digest) {

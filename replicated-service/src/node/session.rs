@@ -18,6 +18,7 @@ use replica_host::net::framing::{COALESCE_BYTES, FrameReader, HELLO_FRAME_BYTES_
 use replica_host::net::listener::{Accepted, Socket};
 use replica_host::net::outbox::write_frames;
 use replica_host::net::restart::keep_running;
+use replica_host::work_pool::blocking::spawn_blocking;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 use service_protocol::command::validate;
 use service_protocol::identity::{Caller, Introduction, Peer};
@@ -194,7 +195,7 @@ impl Session<'_> {
             }
             ToMember::FetchChunk { membership, index } => {
                 let founding = self.founding(membership);
-                let chunk = tokio::task::spawn_blocking(move || founding?.chunk(index)).await?;
+                let chunk = spawn_blocking(move || founding?.chunk(index)).await?;
                 self.send(&ToClient::Chunk(chunk));
             }
         }

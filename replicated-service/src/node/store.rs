@@ -19,6 +19,7 @@ use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
 use replica_host::disk::{DirDisk, Disk, presence, unknown_format};
 use replica_host::journal::{Format, JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
+use replica_host::work_pool::blocking::spawn_blocking;
 use service_protocol::executor::Image;
 use service_protocol::folder::{Folder, FolderId};
 use service_protocol::membership::Membership;
@@ -263,7 +264,7 @@ impl Store {
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let store = self.clone();
-        tokio::task::spawn_blocking(move || work(&store)).await.map_err(Error::node)?
+        spawn_blocking(move || work(&store)).await.map_err(Error::node)?
     }
 }
 
