@@ -439,12 +439,14 @@ fn readers_and_the_writer_do_not_disturb_each_other() {
     let dir = dir();
     let ledger = Arc::new(small(dir.path()));
     fill(&ledger, 1);
+    let began = std::time::Instant::now();
     let readers: Vec<_> = (0..4)
         .map(|_| {
             let ledger = Arc::clone(&ledger);
             std::thread::spawn(move || {
                 let mut next = 0;
                 while next < 200 {
+                    assert!(began.elapsed().as_secs() < 300, "block {next} should be certified");
                     if next < ledger.certified_height() {
                         let block = ledger.read(next).unwrap().unwrap();
                         assert!(block.number == next && block.certified);

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::ensure;
 use block_store::ledger::Ledger;
@@ -47,10 +47,11 @@ async fn starts_silent(network: &mut Network, id: NodeId) {
 }
 
 /// Waits until a node votes again. That needs the next checkpoint, which a busy machine reaches late. So the limit is
-/// in decisions, and time counts only while there are none.
+/// in decisions, and that in time is generous while there are any.
 async fn speaks_again(network: &Network, id: NodeId) {
-    let (mut delivered, mut is_silent) = (0, true);
+    let (mut delivered, mut is_silent, since) = (0, true, Instant::now());
     while is_silent {
+        assert!(since.elapsed() < 20 * PATIENCE, "node {id} is still silent, at decision {delivered}");
         assert!(delivered <= u64::from(2 * LONG_INTERVAL), "node {id} is silent after {delivered} decisions");
         let goes_on = async || {
             let Ok(report) = network.ordering(id).await else { return Ok(false) };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use orderer_node::config::{Statsd, StatsdNetwork};
 use orderer_node::operations::{Observed, Operations, Snapshot, push};
@@ -46,8 +46,10 @@ async fn a_server_over_udp_is_told_everything_under_fabrics_names_and_of_counts_
     // A report begins with the version.
     let begins = |line: &String| line.starts_with("orderer1.fabric.version.1_2_3:1|g");
     let mut reports: Vec<Vec<String>> = Vec::new();
+    let since = Instant::now();
     // The last one may not have come in full.
     while reports.len() < 6 {
+        assert!(since.elapsed() < 6 * TIMEOUT, "six reports should begin with the version");
         let lines = next_datagram(&socket).await;
         if lines.iter().any(begins) {
             if reports.len() == 2 {

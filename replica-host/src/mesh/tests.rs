@@ -388,7 +388,9 @@ async fn a_peer_that_does_not_read_costs_a_bounded_queue_and_the_oldest_messages
     }
     assert_eq!(numbers(&friend.messages(100).await[&0]), (0..100).collect::<Vec<_>>(), "others are not affected");
     let mut heard = Vec::new();
+    let since = std::time::Instant::now();
     while heard.last() != Some(&(last - 1)) {
+        assert!(since.elapsed() < DEADLINE, "the last message should come");
         match asleep.receive().await {
             Some(MeshFrame::Consensus { message, .. }) => heard.extend(numbers(&[message])),
             Some(_) => {}
@@ -490,7 +492,10 @@ async fn a_link_without_sign_of_life_ends_in_either_direction() {
         while link.receive().await.expect("the link stands") != MeshFrame::Ping {}
     }
     advance(world.limits.silence_max).await;
-    while link.receive().await.is_some() {}
+    let since = std::time::Instant::now();
+    while link.receive().await.is_some() {
+        assert!(since.elapsed() < DEADLINE, "the silent link should be dropped");
+    }
     assert_matches!(node.event().await, MeshEvent::Disconnected(ReplicaId(1)));
     // Dialled by us: our pings are answered, and once they stop the link is dropped.
     let mut fake = world.join_as(1, 0).await;

@@ -308,7 +308,10 @@ async fn asked_of(world: &mut World, replicas: &[usize], number: u64) -> usize {
     let nodes = world.nodes.iter_mut().enumerate().filter(|(replica, _)| replicas.contains(replica));
     let asked = nodes.map(|(replica, node)| {
         Box::pin(async move {
-            while node.next_fetch().await != number {}
+            let since = Instant::now();
+            while node.next_fetch().await != number {
+                assert!(since.elapsed() < 2 * network::TIMEOUT, "block {number} should be fetched");
+            }
             replica
         })
     });

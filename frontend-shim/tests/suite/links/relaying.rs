@@ -234,7 +234,9 @@ async fn a_channel_whose_request_was_ignored_shares_no_request_with_another() {
 
 /// Passes over what was sent again in the session of `earlier`.
 async fn next_in_later_session(node: &mut FakeNode<DuplexStream>, earlier: &Sealed<Request>) -> Sealed<Request> {
+    let since = std::time::Instant::now();
     loop {
+        assert!(since.elapsed() < 2 * TIMEOUT, "a later session should begin");
         let request = node.next_request().await;
         if request.value().id.session > earlier.value().id.session {
             return request;

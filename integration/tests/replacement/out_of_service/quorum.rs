@@ -61,7 +61,9 @@ async fn a_strict_stream_outlasts_one_node_and_ends_an_election_timeout_after_th
         orderers.wait_until_ready(id).await;
     }
     orderers.kill(1);
+    let killed = Instant::now();
     while let Ok(next) = timeout(ELECTION_TIMEOUT * 3 / 2, strict.next()).await {
+        assert!(killed.elapsed() < 5 * PATIENCE, "the blocks should come to an end");
         assert_matches!(next, Ok(Some(_)), "the stream should go on waiting");
     }
 
