@@ -44,7 +44,7 @@ fn build(target: &Path, profile: &str, triple: Option<&str>) -> anyhow::Result<(
         build.env(COMMIT, git(&["describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"])?);
     }
     run(build.args(["--locked", "--profile", profile]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
-    run(cargo(target, "package").args(["--locked", "--allow-dirty"]).args(LIBRARIES.map(|name| format!("-p{name}"))))?;
+    pack_libraries(target)?;
     let (programs, out) = (target.join(triple.unwrap_or_default()).join(profile), target.join("package"));
     println!("{}", archive(&programs, &out)?.display());
     match has_dpkg() {
@@ -56,6 +56,15 @@ fn build(target: &Path, profile: &str, triple: Option<&str>) -> anyhow::Result<(
         false => println!("skipped: the image needs mmdebstrap and umoci"),
     }
     Ok(())
+}
+
+/// Cargo checks each crate against the others from a registry in its build folder, and never unpacks the same
+/// version of a registry's crate again. Without a new folder, a run would check against the crates of the first.
+fn pack_libraries(target: &Path) -> anyhow::Result<()> {
+    let folder = tempfile::tempdir_in(target)?;
+    let mut package = cargo(target, "package");
+    package.env("CARGO_BUILD_BUILD_DIR", folder.path()).args(["--locked", "--allow-dirty"]);
+    run(package.args(LIBRARIES.map(|name| format!("-p{name}")))).map(drop)
 }
 
 fn install_newest(target: &Path) -> anyhow::Result<()> {
