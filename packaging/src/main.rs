@@ -99,3 +99,20 @@ const LIBRARIES: [&str; 7] = [
     "service-protocol",
     "replicated-service",
 ];
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trial_refuses_the_options_of_a_build_and_the_other_trial() {
+        let is_taken = |line: &str| Arguments::try_parse_from(line.split(' ')).is_ok();
+        assert!(is_taken("package --profile release --target aarch64-unknown-linux-gnu"));
+        for trial in ["--try-newest", "--try-library"] {
+            assert!(is_taken(&format!("package {trial}")));
+            assert!(!is_taken(&format!("package {trial} --profile release")));
+            assert!(!is_taken(&format!("package {trial} --target aarch64-unknown-linux-gnu")));
+        }
+        assert!(!is_taken("package --try-newest --try-library"));
+    }
+}

@@ -14,10 +14,11 @@ use crate::{complain, files, walk};
 #[test]
 fn a_target_is_tested_exactly_if_it_has_tests() {
     let mut complaints = Vec::new();
-    for Target { name, kind, src_path, test, doctest } in targets() {
+    for Target { name, kind, src_path, test, doctest, .. } in targets() {
         let (is_library, mut sources) = (kind == ["lib"], Vec::new());
         if is_library {
             walk(src_path.parent().unwrap(), ".rs", &mut sources);
+            sources.retain(|path| *path != src_path.with_file_name("main.rs"));
         } else if kind == ["bin"] {
             sources.push(src_path);
         } else {
@@ -32,6 +33,20 @@ fn a_target_is_tested_exactly_if_it_has_tests() {
         }
     }
     complain("Cargo.toml should say", &complaints);
+}
+
+/// `cargo test` builds a program only for its own tests or for a test program of its crate, and the gate lints what
+/// that builds. `.ci/long generated` lints the one that needs a feature.
+#[test]
+fn the_gate_compiles_every_program() {
+    let mut complaints = Vec::new();
+    for Package { targets } in packages() {
+        if targets.iter().all(|target| target.kind != ["test"]) {
+            let left_out = targets.into_iter().filter(|it| it.kind == ["bin"] && !it.test && it.features.is_empty());
+            complaints.extend(left_out.map(|target| target.name));
+        }
+    }
+    complain("these programs need a test", &complaints);
 }
 
 /// Cargo finds a program in `tests/NAME.rs` and `tests/NAME/main.rs`, but a `mod.rs` must be declared.
@@ -85,12 +100,16 @@ fn has_example(source: &Path) -> bool {
 }
 
 fn targets() -> Vec<Target> {
+    packages().into_iter().flat_map(|package| package.targets).collect()
+}
+
+fn packages() -> Vec<Package> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["metadata", "--no-deps", "--offline", "--format-version=1"]).current_dir(workspace());
     let output = cargo.output_in_time().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let metadata: Metadata = serde_json::from_slice(&output.stdout).unwrap();
-    metadata.packages.into_iter().flat_map(|package| package.targets).collect()
+    metadata.packages
 }
 
 #[derive(Deserialize)]
@@ -110,4 +129,6 @@ struct Target {
     src_path: PathBuf,
     test: bool,
     doctest: bool,
+    #[serde(default, rename = "required-features")]
+    features: Vec<String>,
 }
