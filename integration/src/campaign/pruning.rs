@@ -68,7 +68,7 @@ async fn drive(network: &mut Network, plan: &PruningPlan, figures: &mut Figures)
         check_archive(network, id).await.with_context(|| format!("the archive of node {id}"))?;
     }
     let late = fast_forward(network, random.u32(2..=4)).await?;
-    remove_consenter(network).await?;
+    remove_consenter(network, from).await?;
     load.wait_for_more(50).await?;
     let outcome = load.stop().await?;
     let height = network.check_ordered_since(from, &STAYING, &outcome).await?;
@@ -158,10 +158,11 @@ async fn fast_forward(network: &mut Network, id: NodeId) -> anyhow::Result<Durat
     Ok(took)
 }
 
-/// The three that stay are pruned as far as they allow, and the new group needs the vote of each.
-async fn remove_consenter(network: &Network) -> anyhow::Result<()> {
+/// The three that stay are pruned as far as they allow, and the new group needs the vote of each. They keep the blocks
+/// of the load, which begin at `from` and are checked in the end.
+async fn remove_consenter(network: &Network, from: u64) -> anyhow::Result<()> {
     for id in STAYING {
-        network.prune(id, network.highest_first_block(id)?, None)?;
+        network.prune(id, network.highest_first_block(id)?.min(from), None)?;
     }
     let (administrator, sender) = ((material::orderer_administrator_msp(), ORDERER_MSP_ID), material::user_msp());
     let update =
