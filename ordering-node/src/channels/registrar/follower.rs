@@ -266,6 +266,12 @@ impl Follower {
             };
             let failure = match self.pull((source, *last), &turns, &mut position).await {
                 _ if position.next() < self.ledger.first() => continue,
+                // Only a block without a certificate is pulled again.
+                Err(PullEnd::Ledger(LedgerError::Fork { number })) => anyhow::bail!(
+                    "the chain has forked: the consenters have certified another block {number} than this node has. \
+                     If the channel was recovered without this node, stop it, and see \
+                     docs/disaster-recovery.md#a-higher-block-turns-up"
+                ),
                 Err(PullEnd::Ledger(error)) if !self.outlasts(&error) => return Err(error.into()),
                 pulled => pulled.err(),
             };
