@@ -134,6 +134,11 @@ impl Block {
         self.chain().find(|block| block.tip.number == number)
     }
 
+    /// The number of the newest block up to this one that has the envelope.
+    pub fn holding(self: &Rc<Self>, envelope: &Bytes) -> Option<u64> {
+        self.chain().find(|block| block.data.contains(envelope)).map(|block| block.tip.number)
+    }
+
     pub fn follows(self: &Rc<Self>, tip: Tip) -> bool {
         self.at(tip.number).is_some_and(|block| block.tip == tip)
     }

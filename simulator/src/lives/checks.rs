@@ -1,7 +1,7 @@
 //! A model peer for each channel, and what must hold whenever the operator has finished a procedure.
 //!
 //! A group and an instance have one decision, ever. Every certified block extends the model peer's chain, has no
-//! envelope twice, and has none that was sent for another chain of the name. What `f + 1` nodes have acknowledged gets
+//! envelope twice unless its first block is pruned, and has none that was sent for another chain of the name. What `f + 1` nodes have acknowledged gets
 //! into a certified block. No node deletes the chain that its operator has joined. After each procedure every node has
 //! every block and votes in each of its groups that can work, and every channel orders an envelope.
 
@@ -28,11 +28,23 @@ pub(super) struct Peer {
     sent: BTreeSet<Bytes>,
     /// Acknowledged, and not committed yet.
     owed: BTreeSet<Bytes>,
+    /// Committed, with an entry for each copy that may follow.
+    repeatable: Vec<Bytes>,
 }
 
 impl Peer {
     pub fn new(genesis: &Rc<Block>) -> Self {
-        Self { newest: Rc::clone(genesis), sent: BTreeSet::new(), owed: BTreeSet::new() }
+        Self { newest: Rc::clone(genesis), sent: BTreeSet::new(), owed: BTreeSet::new(), repeatable: Vec::new() }
+    }
+
+    /// Lets the chain have one more copy.
+    pub fn allow_repeat(&mut self, envelope: Bytes) {
+        self.repeatable.push(envelope);
+    }
+
+    /// Whether the chain may have this envelope now.
+    fn commit(&mut self, envelope: &Bytes) -> bool {
+        self.sent.remove(envelope) || self.repeatable.extract_if(.., |it| it == envelope).next().is_some()
     }
 }
 
@@ -86,11 +98,11 @@ impl World {
         }
         let parent = std::mem::replace(&mut peer.newest, Rc::clone(block));
         peer.owed.retain(|envelope| !block.data.contains(envelope));
-        if block.era.number != number && !block.data.iter().all(|envelope| peer.sent.remove(envelope)) {
-            self.violate(
-                "validity",
-                format!("block {number} of {id} has an envelope of another chain, or one a second time"),
-            );
+        if block.era.number != number
+            && let Some(envelope) = block.data.iter().find(|envelope| !peer.commit(envelope))
+        {
+            let origin = parent.holding(envelope).map_or("another chain".to_owned(), |it| format!("block {it}"));
+            self.violate("validity", format!("block {number} of {id} has an envelope of {origin}"));
         }
         // The later blocks under a configuration have the same signers.
         if parent.era.number == parent.tip.number

@@ -64,6 +64,13 @@ impl World {
         };
         let Ok(mut due) = search.not_ordered(vec![left.envelope.clone()], &mut Seen::default(), read);
         let Some(envelope) = due.pop() else { return Some(()) };
+        // The documented limit: the search cannot see a first copy from before the move once its block is pruned
+        // (docs/internals/pruning.md#what-must-stay).
+        let first_copy = ledger.at(next.founded_at.number).and_then(|last| last.holding(&envelope));
+        if first_copy.is_some_and(|number| number < ledger.first) {
+            self.count("envelopes repeated because their block was pruned");
+            self.peers.get_mut(id).into_iter().for_each(|peer| peer.allow_repeat(envelope.clone()));
+        }
         left.submission = Some(self.submit(&route, route.envelopes(left.sequence, envelope)));
         None
     }

@@ -56,6 +56,15 @@ fn a_hundred_worlds_of_channels_go_on_and_reach_the_rare_branches() {
     assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());
 }
 
+/// Few seeds in 10,000 reach these branches, so the test does not insist on them: any change of the worlds loses them.
+#[test]
+fn channels_go_on_after_a_replay_repeats_a_pruned_envelope_or_an_abandoned_block() {
+    for seed in [140_369, 143_939] {
+        let summary = WORLDS.series(seed..seed + 1, 1, 1, false);
+        assert!(summary.failures.is_empty(), "{}", summary.report());
+    }
+}
+
 #[test]
 fn a_world_of_channels_runs_alike_twice() {
     let summary = WORLDS.series(100..102, 2, 1, true);

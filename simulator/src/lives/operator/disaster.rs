@@ -40,10 +40,10 @@ impl World {
         if self.random.bool() {
             self.start_before_apply(signers)?;
         }
-        for (certified, block) in recoveries {
-            self.apply(&certified, &block, signers);
+        for (certified, block) in &recoveries {
+            self.apply(certified, block, signers);
             absent.iter().for_each(|place| {
-                if !self.ledger(*place, block.era.channel()).leads_to(&block) {
+                if self.has_abandoned_blocks(*place, block) {
                     self.count("nodes restored because a recovery had left their blocks out");
                     self.lose_disk(*place, drawer);
                 }
@@ -56,7 +56,24 @@ impl World {
             self.start(place);
             self.pause();
         }
-        absent.iter().try_for_each(|place| ids.iter().try_for_each(|id| self.join_with_config(*place, id)))
+        for &place in absent {
+            // The journal may have a decision whose block had not reached the ledger, and the start has executed it.
+            if let Some((_, block)) = recoveries.iter().find(|(_, block)| self.has_abandoned_blocks(place, block)) {
+                self.count("nodes that made an abandoned block again");
+                self.wait_for("serving", "the node says that it is stuck", |world| {
+                    matches!(world.verdict(place, block.era.channel()), Some(Verdict::Stuck(_)))
+                })?;
+                self.lose_disk(place, drawer);
+                self.start(place);
+            }
+            ids.iter().try_for_each(|id| self.join_with_config(place, id))?;
+        }
+        Ok(())
+    }
+
+    fn has_abandoned_blocks(&self, place: Place, recovery_block: &Rc<Block>) -> bool {
+        let ledger = self.ledger(place, recovery_block.era.channel());
+        !ledger.leads_to(recovery_block) && !ledger.has(recovery_block.tip)
     }
 
     /// A channel's only consenter loses its journal, and is started on its notes and a copy of its ledger, which may
