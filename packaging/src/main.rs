@@ -67,9 +67,13 @@ fn pack_libraries(target: &Path) -> anyhow::Result<()> {
     run(package.args(LIBRARIES.map(|name| format!("-p{name}")))).map(drop)
 }
 
+/// `cargo install --git` takes the crates that it has built from one commit for those of any other. So it gets a new
+/// build folder too.
 fn install_newest(target: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(target)?;
+    let folder = tempfile::tempdir_in(target)?;
     let (root, commit) = (tempfile::tempdir()?, git(&["rev-parse", "HEAD"])?);
-    let mut install = cargo(target, "install");
+    let mut install = cargo(folder.path(), "install");
     install.arg(format!("--git=file://{}", tree().display())).args(["--rev", &commit, "orderer-node", "--root"]);
     run(install.arg(root.path()).env_remove(COMMIT))?;
     let programs = root.path().join("bin");
