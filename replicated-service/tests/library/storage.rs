@@ -287,16 +287,19 @@ async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_the_journals_have_mov
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_membership() {
     fill_lost_disk(Twist::ChangeOfMembers).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_lost_disk_is_filled_for_a_later_checkpoint_when_a_byzantine_member_spoils_each_copy() {
     fill_lost_disk(Twist::FalseOffer).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_member_listens_while_the_replay_of_its_journal_waits_for_a_fill() {
     const INTERVAL: u64 = 100;
     let (mut world, mut disks) = (World::unstarted(4, |it| it.checkpoint_interval(INTERVAL)), Vec::new());

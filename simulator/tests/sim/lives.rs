@@ -58,6 +58,7 @@ fn a_hundred_worlds_of_channels_go_on_and_reach_the_rare_branches() {
 
 /// Few seeds in 10,000 reach these branches, so the test does not insist on them: any change of the worlds loses them.
 #[test]
+#[ignore = "long tier: slow"]
 fn channels_go_on_after_a_replay_repeats_a_pruned_envelope_or_an_abandoned_block() {
     for seed in [140_369, 143_939] {
         let summary = WORLDS.series(seed..seed + 1, 1, 1, false);
