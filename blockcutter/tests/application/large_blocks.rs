@@ -22,6 +22,7 @@ fn large(number: u64, data_bytes: u32) -> Vec<Bytes> {
 }
 
 #[test]
+#[ignore = "long tier: slow"]
 fn a_cut_that_outgrows_a_message_is_split_but_at_earlier_levels_only_if_no_release_could_store_it() {
     for (level, mib, expected) in
         [(Level::GROUP_MARKS, 1, &[3][..]), (Level::GROUP_MARKS, 2, &[2, 1]), (Level::GUARDED, 1, &[2, 1])]

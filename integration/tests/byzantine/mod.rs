@@ -23,6 +23,7 @@ use lies::Lie;
 use crate::processes::chains::chain_after;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn wrong_block_signatures_are_not_counted_and_their_sender_is_named() {
     let (network, _byzantine) = with_byzantine_node(Manners::Pushes(Lie::Signature)).await;
     let load = begin(&network).await;

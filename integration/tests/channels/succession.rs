@@ -53,6 +53,7 @@ async fn a_consenter_is_removed_and_comes_back_under_load_and_nothing_is_lost_or
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn channels_that_make_the_same_moves_share_a_group_again() {
     let nodes = Nodes::start(&[1, 2, 3, 4]).await;
     for channel in ["first", "second"] {

@@ -121,6 +121,7 @@ async fn read_until_refused(mut stream: DeliverClient) -> Vec<u64> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn of_two_updates_that_race_both_come_into_force() {
     let network = DevNetwork::start(&["--base-port", &free_ports(4).unwrap().to_string()]).await.unwrap();
     let office = Administration::of(&network);

@@ -101,6 +101,7 @@ async fn a_node_is_restored_from_an_older_copy_of_its_blocks_without_its_groups(
 
 /// Two members are no quorum, as when a third has pruned the blocks and a fourth withholds its signatures.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_them() {
     let mut network = Network::start(&Cutting::default()).await.unwrap();
     let load = Load::start(&network, &[1], LOAD).unwrap();

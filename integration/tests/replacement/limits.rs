@@ -113,6 +113,7 @@ async fn an_envelope_behind_a_hundred_mebibytes_of_garbage_does_not_wait_for_it(
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn silent_streams_give_way_to_a_client_of_the_same_address() {
     let node = Node::alone().await;
     let mut held = Vec::new();
@@ -150,6 +151,7 @@ async fn connections_of_strangers_give_way_and_that_of_a_client_stays() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_consenter_comes_in_past_a_thousand_connections_under_a_certificate_of_nobody() {
     descriptors::raise_limit();
     let node = Node::start(&[1, 2, 3, 4], "").await;
@@ -257,6 +259,7 @@ async fn open_ten_thousand_streams(at_once: usize) {
 
 /// Those that wait for capacity share the window of their connection with those that have it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn more_long_messages_of_one_gateway_than_there_is_capacity_for_do_not_stop_each_other() {
     let node = Node::alone().await;
     let gateway = node.client().await;

@@ -78,6 +78,7 @@ async fn a_join_whose_group_cannot_start_leaves_nothing_behind() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_that_a_channel_has_left_does_not_warn_of_members_that_are_gone() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=1, "FABRIC_LOGGING_SPEC", "debug");

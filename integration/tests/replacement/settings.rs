@@ -67,6 +67,7 @@ async fn bounds_on_clients_and_a_statsd_server_are_taken_from_the_environment() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_client_that_shows_a_certificate_unasked_is_throttled_and_the_log_names_the_gap() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=1, "ORDERER_GENERAL_THROTTLING_RATE", "10");

@@ -59,6 +59,7 @@ fn a_run_that_would_leave_no_figures_is_refused_before_it_begins() {
 }
 
 #[tokio::test]
+#[ignore = "long tier: slow"]
 async fn the_library_is_measured_and_bft_smart_is_skipped_without_its_folder() {
     // The members draw their ports from a range that includes the fixed ones of Fabric's chain in the test data.
     let _alone = alone().await;

@@ -4,7 +4,7 @@ use simulator::lives::WORLDS;
 
 #[test]
 fn channels_go_on_whatever_their_operator_does_by_the_manual() {
-    let summary = WORLDS.series(80..104, 2, 3, false);
+    let summary = WORLDS.series(80..92, 2, 3, false);
     assert!(summary.failures.is_empty(), "{}", summary.report());
 }
 

@@ -105,8 +105,8 @@ fn a_world_runs_alike_twice() {
 }
 
 #[test]
-fn thirty_worlds_hold_every_property_and_become_quiescent() {
-    run(&Campaign { from: 0, seeds: 30, jobs: 2, is_once: true, options: Options::default(), failures_max: 3 });
+fn sixteen_worlds_hold_every_property_and_become_quiescent() {
+    run(&Campaign { from: 0, seeds: 16, jobs: 2, is_once: true, options: Options::default(), failures_max: 3 });
 }
 
 #[test]

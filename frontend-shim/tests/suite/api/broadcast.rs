@@ -417,6 +417,7 @@ async fn what_is_not_ours_is_refused_in_the_words_of_grpc_and_http() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier: slow"]
 async fn a_storm_of_cancelled_streams_leaves_the_connection_alone() {
     let server = Server::new(1, Arc::new(Accepting));
     let client = server.tcp_client().await;

@@ -284,6 +284,7 @@ async fn an_expired_creator_is_refused_by_broadcast_unless_the_operator_takes_it
 
 /// A thousand readers of one channel, and each configuration has them all checked again.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier: slow"]
 async fn many_streams_are_judged_again_while_others_are_served() {
     let server = Server::new(5, Arc::new(Accepting));
     let client = server.tcp_client().await;

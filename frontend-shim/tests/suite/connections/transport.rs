@@ -46,6 +46,7 @@ pub async fn until(what: &str, condition: impl Fn() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "long tier: slow"]
 async fn ten_thousand_broadcast_streams_of_one_connection_are_answered() {
     const STREAMS: usize = 10_000;
     const WAVE: usize = 500;

@@ -74,6 +74,7 @@ async fn an_envelope_that_the_old_chain_has_ordered_is_new_to_the_next() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_chain_goes_on_as_long_as_one_member_holds_it() {
     let mut orderers = first_chain().await;
     orderers.keep_quiet_between_steps();

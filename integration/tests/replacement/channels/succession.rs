@@ -148,6 +148,7 @@ async fn a_node_that_reaches_no_endpoint_for_clients_follows_and_becomes_a_conse
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_second_consenter_of_an_etcdraft_channel_may_join_afterwards_if_it_runs_with_the_named_keys() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.genesis = orderers.raft_genesis(&[1]);

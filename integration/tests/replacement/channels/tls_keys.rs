@@ -67,6 +67,7 @@ async fn below_level_5_an_unnamed_tls_key_is_missed_while_a_member_may_have_gone
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_unnamed_tls_key_stays_fine_when_a_channel_of_level_5_moves_without_a_member() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     renew_tls_key(&orderers.keys, 1);

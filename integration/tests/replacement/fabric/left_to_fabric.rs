@@ -196,6 +196,7 @@ async fn a_node_is_restored_on_an_export_from_a_backup_from_before_the_return() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_that_is_joined_after_a_failed_takeover_of_an_export_stops_no_restart() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.start_and_join(&[1, 2, 3, 4]).await;

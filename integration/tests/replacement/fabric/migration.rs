@@ -79,6 +79,7 @@ async fn a_tls_key_that_the_channel_does_not_name_is_an_obstacle_on_etcdraft_alo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_join_that_fabrics_orderer_has_begun_is_finished_once() {
     let mut orderers = prepare(|id, length| if id == 1 { 0 } else { length }).await;
     let pending = orderers.data(1).join("pendingops/join");
@@ -381,6 +382,7 @@ async fn a_repeated_export_keeps_a_block_whose_archived_copy_has_changed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_repeated_export_keeps_the_certificates_of_another_node_unless_they_are_damaged() {
     let (orderers, to) = exported_among(&[1, 2, 3, 4], 4).await;
     let chain = Path::new(&to).join("chains").join(CHANNEL);
@@ -563,6 +565,7 @@ async fn an_export_leaves_no_acknowledged_envelope_behind_unasked() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn an_export_does_not_take_an_old_backup_for_the_whole_chain() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.keep_quiet_between_steps();
@@ -624,6 +627,7 @@ async fn killed_with_envelopes_that_wait() -> Orderers {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn marks_become_portable_only_at_level_5() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_LEVEL", "4");

@@ -51,6 +51,7 @@ fn a_recovery_takes_block_0_from_no_single_source(orderers: &Orderers, genesis: 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_chain_that_was_of_type_solo_and_kafka_comes_and_goes() {
     let orderers = Orderers::prepare_with_spare_keys(1).await;
     let mut chain = vec![Block::decode(orderers.genesis.clone()).unwrap()];

@@ -124,6 +124,7 @@ async fn verify_has_no_warning_for_a_healthy_follower() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_ledger_that_is_gone_or_cut_short_fails_verify_and_raises_the_alert() {
     let (mut orderers, mut sent) = four_with_blocks().await;
     for id in [2, 3] {
@@ -233,6 +234,7 @@ async fn a_lone_node_orders_in_every_channel_whose_newest_blocks_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_ledger_that_cannot_be_opened_for_a_lost_file_counts_as_damaged_until_it_opens() {
     let (mut orderers, _) = lone().await;
     order_blocks(&orderers, 1, 1).await;
@@ -252,6 +254,7 @@ async fn a_ledger_that_cannot_be_opened_for_a_lost_file_counts_as_damaged_until_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_channel_without_its_newest_blocks_fails_alone_and_keeps_what_was_ordered_behind_them() {
     let (mut orderers, second) = lone().await;
     let has_risen = async || Ok(orderers.section(1, "levels").await[0]["level"] == 5);

@@ -17,6 +17,7 @@ use crate::orderers::Orderers;
 
 /// A limit on the size of files meets the same places as a full disk, and needs no rights.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_cannot_write_ends_with_a_clear_line_the_others_go_on_and_it_catches_up_once_it_can() {
     let mut orderers = started().await;
     let mut sent = orderers.order(1, 20).await;
@@ -88,6 +89,7 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_more() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.keep_quiet_between_steps();

@@ -13,6 +13,7 @@ use crate::upgrades::levels::LEVEL;
 
 /// Each member votes with a key bound by its TLS key, consents to a level with it, and has a frontend under it.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn consenters_of_etcdraft_are_known_by_tls_keys_of_any_kind() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     Maker::Library.reissue(&orderers.keys, &[(P384, Rsa), (P256, P384), (P256, P521), (P256, Ed25519)]);

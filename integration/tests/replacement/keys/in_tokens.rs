@@ -210,6 +210,7 @@ async fn a_standalone_frontend_signs_config_updates_with_a_token() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn tokens_with_the_restrictions_of_vendors_serve_a_bft_channel() {
     let Some(softhsm) = SoftHsm::find(TOKENS) else { return };
     for (like, usage, codes, files_and_objects) in [

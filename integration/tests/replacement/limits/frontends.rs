@@ -14,6 +14,7 @@ use super::{MIB, Node};
 use crate::caller::new_name;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn requests_that_come_faster_than_they_are_verified_wait_at_their_frontend() {
     const VALID: usize = 4_000;
     let (node, key) = (Node::alone().await, new_name());

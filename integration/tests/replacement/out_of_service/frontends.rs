@@ -194,6 +194,7 @@ async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_join_block_of_another_chain_costs_no_stored_block() {
     let mut orderers = four_nodes().await;
     orderers.keep_quiet_between_steps();
@@ -220,6 +221,7 @@ async fn a_join_block_of_another_chain_costs_no_stored_block() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_configured_block_of_another_chain_is_undone_by_the_right_one() {
     let mut orderers = four_nodes().await;
     orderers.keep_quiet_between_steps();
@@ -278,6 +280,7 @@ async fn a_follower_serves_clients_before_and_after_it_is_a_consenter() {
 
 /// No node collects certificates here, so a frontend that comes late needs the signatures of both.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn one_of_two_consenters_gives_its_signatures_after_its_removal_and_after_a_restart() {
     let mut orderers = Orderers::prepare_with_spare_keys(1).await;
     orderers.genesis = orderers.bft_genesis(&[1, 2]);

@@ -244,6 +244,7 @@ async fn an_id_that_means_another_node_in_each_channel_is_refused_and_the_addres
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_step_with_the_wrong_journal_folder_or_join_block_does_no_harm() {
     let (mut orderers, _) = after_a_disaster().await;
     let folder = orderers.file("recovery");

@@ -53,6 +53,7 @@ const LEVEL_4: Archive = Archive {
 };
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_plain_network_opens_and_orders_past_its_next_checkpoint_on_either_level() {
     let tar = PLAIN.decompress();
     let run = async |level| {

@@ -50,6 +50,7 @@ async fn a_new_network_rises_although_it_is_restarted_right_after_the_join() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_node_that_joins_a_new_network_late_goes_along_to_the_highest_level() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     for id in 1..=3 {
@@ -65,6 +66,7 @@ async fn a_node_that_joins_a_new_network_late_goes_along_to_the_highest_level() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "8");

@@ -31,6 +31,7 @@ const POLL_PAUSE: Duration = Duration::from_millis(10);
 type Conduct = fn(u32, Request) -> Option<Reply>;
 
 #[tokio::test]
+#[ignore = "long tier: slow"]
 async fn a_master_that_calls_each_new_transaction_closed_is_replaced() {
     is_served_in_the_end(|member, _| Some(if member == 1 { Status::Closed.into() } else { answer(None) })).await;
 }

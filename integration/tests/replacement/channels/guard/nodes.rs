@@ -23,6 +23,7 @@ use crate::faults::operators::{Recovery, joining};
 use crate::orderers::Orderers;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderers_is_refused() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let administrator = Authority::of_orderers(&orderers.keys).enrol("admin");
@@ -56,6 +57,7 @@ async fn the_advised_policy_works_without_node_ous_and_one_that_asks_for_orderer
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn the_only_endpoint_of_a_channel_may_stop_only_if_that_may_pause() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let mut model = Model::of(&orderers.keys, &orderers.genesis);
@@ -213,6 +215,7 @@ async fn an_added_consenter_that_every_block_needs_is_refused_with_its_reason_un
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
 async fn superseded_certificates_are_revoked_only_after_the_channel_names_their_renewals() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     let mut model = Model::of(&orderers.keys, &orderers.genesis);
