@@ -554,7 +554,8 @@ async fn a_frontend_makes_no_ledger_in_the_data_folder_of_another() {
 fn a_misspelt_level_does_not_silence_the_log() {
     let folder = tempfile::tempdir().unwrap();
     for (spec, is_doubtful) in [("inof", true), ("frontend_shim=inof", true), ("", false), ("warn", false)] {
-        let mut program = std::process::Command::new(std::env::var_os("CARGO_BIN_EXE_frontend-shim").unwrap());
+        let mut program =
+            std::process::Command::new(std::env::var_os("CARGO_BIN_EXE_frontend-shim").expect("cargo test sets it"));
         program.env("RUST_LOG", spec).arg("--config").arg(folder.path().join("missing.toml"));
         let log = String::from_utf8(program.output_in_time().unwrap().stderr).unwrap();
         assert_eq!(log.contains("RUST_LOG may be misspelt"), is_doubtful, "{spec:?}: {log}");

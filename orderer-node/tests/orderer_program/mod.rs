@@ -180,7 +180,7 @@ fn a_consenter_with_two_addresses_gets_a_warning_in_both_forms_of_the_configurat
     let section = |port| format!("[[node]]\nname = 'o2:7050'\naddress = '127.0.0.1:{port}'\n");
     let toml = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
     std::fs::write(dir.path().join("node.toml"), format!("{toml}{}{}", section(1), section(2))).unwrap();
-    let mut of_toml = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").unwrap());
+    let mut of_toml = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").expect("cargo test sets it"));
     of_toml.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
 
     let yaml = "General: {ListenPort: 0, LocalMSPDir: '.', TLS: {Enabled: true, Certificate: pem, PrivateKey: pem}}\n\
@@ -202,7 +202,7 @@ fn a_misspelt_level_in_the_toml_file_does_not_silence_the_log() {
     let rest = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
     for (spec, is_doubtful) in [("inof", true), ("orderer_node=inof", true), ("", false), ("warn", false)] {
         std::fs::write(dir.path().join("node.toml"), format!("log = '{spec}'\n{rest}")).unwrap();
-        let mut program = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").unwrap());
+        let mut program = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").expect("cargo test sets it"));
         program.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
         let (_, text) = told(&program.output_in_time().unwrap());
         assert_eq!(text.contains("`log` may be misspelt"), is_doubtful, "{spec:?}: {text}");
