@@ -7,6 +7,7 @@ mod reference;
 mod skipping;
 mod targets;
 mod words;
+mod wrapper;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;
