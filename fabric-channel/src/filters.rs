@@ -179,14 +179,6 @@ fn begin_with(
 }
 
 impl Unverified {
-    fn new(creator: Result<Identity, IdentityError>, envelope: &Envelope) -> Self {
-        let signer = creator.map(|creator| {
-            let verification = creator.begin_verifying(envelope.payload(), envelope.signature());
-            (creator, verification)
-        });
-        Self { signer }
-    }
-
     /// The claimed signer, if the channel's MSPs can deserialise it.
     #[must_use]
     pub fn creator(&self) -> Option<&Identity> {

@@ -10,6 +10,11 @@ const CONFIG: &str = "data_dir = 'data'\nstatus_socket = 'status.sock'\n\
                       [identity]\ncertificate = 'tls.crt'\nprivate_key = 'tls.key'\n\
                       [admin]\nlisten_address = '127.0.0.1:0'\n[[listen]]\nunix = 'clients.sock'\n";
 
+const MSP: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/../integration/tests/data/crypto/ordererOrganizations/orderer.example.com/orderers/o1.orderer.example.com/msp"
+);
+
 #[tokio::test]
 async fn a_panic_of_any_task_is_counted_and_the_status_names_its_place_but_not_its_message() {
     let (dir, made) =
@@ -17,7 +22,7 @@ async fn a_panic_of_any_task_is_counted_and_the_status_names_its_place_but_not_i
     let (file, socket) = (dir.path().join("frontend.toml"), dir.path().join("status.sock"));
     std::fs::write(dir.path().join("tls.crt"), made.cert.pem()).unwrap();
     std::fs::write(dir.path().join("tls.key"), made.signing_key.serialize_pem()).unwrap();
-    std::fs::write(&file, CONFIG).unwrap();
+    std::fs::write(&file, format!("{CONFIG}[msp]\ndir = '{MSP}'\nid = 'OrdererMSP'\n")).unwrap();
     let running = StandaloneBuilder::from_toml(&file).unwrap().start().await.unwrap();
     assert!(!status::fetch(&socket).await.unwrap().sections.contains_key("panics"), "a library sets no hook");
 

@@ -78,15 +78,6 @@ impl StandaloneFrontend {
         self.process.take().map(Process::kill).transpose().map(drop)
     }
 
-    /// SIGKILL if it runs, and a new start without the identity that lets it pull blocks.
-    #[doc(hidden)]
-    pub fn restart_without_msp(&mut self) -> anyhow::Result<()> {
-        self.kill()?;
-        let file = self.file("frontend.toml");
-        fs::write(&file, fs::read_to_string(&file)?.replace("[msp]\ndir", "#").replace("\nid =", "#"))?;
-        self.restart()
-    }
-
     pub(crate) fn restart_by(&mut self, program: &Path) -> anyhow::Result<()> {
         self.kill()?;
         let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));

@@ -8,6 +8,8 @@ use anyhow::{Context as _, ensure};
 use blockcutter::Verification;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningIdentity;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::config::Config;
 use orderer_node::dev::{ChannelEntry, NetworkFile, NodeEntry, ProcessEntry};
@@ -55,6 +57,8 @@ pub(crate) struct Inside {
     pub(crate) genesis: Vec<Bytes>,
     /// A certificate that the nodes let in as a frontend's.
     pub(crate) identity: TlsIdentity,
+    /// An identity that may read the channels.
+    pub(crate) enrolment: SigningIdentity,
     /// What the nodes share.
     pub(crate) settings: GroupSettings,
 }
@@ -157,7 +161,9 @@ impl Inside {
         };
         let genesis = channels(&network, named)?.into_iter().map(read).collect::<anyhow::Result<_>>()?;
         let identity = identity.context("no node has a certificate for TLS")?;
-        Ok(Self { genesis, identity, settings: network.ordering })
+        let node = network.nodes.first().context("a network without nodes")?;
+        let enrolment = LocalMsp::load(&node.msp_dir, &node.msp_id)?.identity().clone();
+        Ok(Self { genesis, identity, enrolment, settings: network.ordering })
     }
 }
 

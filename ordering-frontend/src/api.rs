@@ -7,6 +7,7 @@ pub mod client;
 pub mod deliver;
 mod grpc_frame;
 mod handshakes;
+pub mod read_permit;
 pub mod received;
 mod refusals;
 pub mod service;

@@ -177,8 +177,8 @@ impl Node {
         let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
         let mut listeners = vec![listener.start(self.security(trusted.clone())?, acceptors, limits)];
         if let Some(cluster) = cluster {
-            let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
-            let security = Security::Tls(tls::server_config(&self.mesh_identity, &protocols, ClientAuth::Requested)?);
+            let security =
+                Security::Tls(tls::server_config(&self.mesh_identity, &tls::ALPN_PRIVATE, ClientAuth::Requested)?);
             listeners.push(cluster.start(security, private, limits));
         }
         spawn(mesh_acceptor.clone().run(accepted_mesh));
@@ -239,6 +239,7 @@ impl Node {
             journal_dir: config.journal_dir.clone(),
             durability: config.durability,
             verification: config.verification,
+            authentication: config.authentication,
             limits: config.limits.clone(),
             settings: config.group_settings.clone(),
             // One thread is always free of large jobs.
@@ -320,7 +321,7 @@ impl Node {
     fn security(&self, trusted: Option<Arc<TrustedClients>>) -> anyhow::Result<Security> {
         let Some(identity) = &self.tls else { return Ok(Security::Plain) };
         let client_auth = trusted.map_or(ClientAuth::Requested, ClientAuth::Required);
-        let protocols = [tls::ALPN_GRPC, tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND_2, tls::ALPN_FRONTEND];
+        let protocols = [&[tls::ALPN_GRPC][..], &tls::ALPN_PRIVATE[..]].concat();
         Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
     }
 }

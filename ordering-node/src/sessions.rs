@@ -33,6 +33,7 @@ use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
 use channel_life::life::Departures;
 use mod_smart::{Event, GroupId, ReplicaId, View};
+use ordering_frontend::admission::authentication::Timing;
 use ordering_frontend::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
 use replica_host::log::pace::LogPace;
 use replica_host::net::directory::Directory;
@@ -41,6 +42,7 @@ use replica_host::replica::observation::ProtocolMetrics;
 use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::settings::handshake::HandshakeParameters;
+use replica_host::tls::ConnectionBinding;
 use replica_host::work_pool::WorkPool;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
@@ -77,6 +79,8 @@ pub struct SessionHost {
     pub(crate) configured: watch::Sender<u64>,
     /// Admits frontends.
     pub(crate) keyring: Arc<NodeKeyring>,
+    /// Says whether the certificate of a reader has expired.
+    pub(crate) timing: Timing,
     /// Stores the credentials of admitted frontends.
     pub(crate) credentials: Arc<CredentialStore>,
     pub(crate) faults: Faults,
@@ -139,7 +143,8 @@ pub enum Caller {
     Embedded,
 }
 
-/// Serves one session, with the host of the group that its hello names, until either side ends it.
+/// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no TLS,
+/// so the caller can prove no enrolment identity.
 ///
 /// # Errors
 /// Why it ended, if not in good order.
@@ -147,7 +152,7 @@ pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Re
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {
-    serve_among(|_| hosts.to_vec(), Greeting::read(io).await?, caller).await
+    serve_among(|_| hosts.to_vec(), Greeting::read(io).await?, caller, None).await
 }
 
 /// A connection with its first frame.
@@ -167,11 +172,12 @@ impl<IO: AsyncRead + AsyncWrite> Greeting<IO> {
 }
 
 /// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
-/// no other group from ending.
+/// no other group from ending. `connection` is what the caller must sign to prove an enrolment identity.
 pub(crate) async fn serve_among<IO>(
     hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
     Greeting { first, mut reader, mut writer }: Greeting<IO>,
     caller: Caller,
+    connection: Option<ConnectionBinding>,
 ) -> Result<(), SessionEnd>
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -191,7 +197,7 @@ where
     let named = hosts.iter().find(|host| host.view.group() == hello.group).or_else(of_members).or(hosts.first());
     let Some(host) = named.cloned() else { return Err(SessionEnd::NoHello) };
     drop(hosts);
-    let (owner, caller) = match host.admit(&hello, &caller).await {
+    let (owner, caller) = match host.admit(&hello, &caller, connection).await {
         Ok(admitted) => admitted,
         Err(reason) => return refuse(&mut writer, reason).await,
     };
@@ -216,7 +222,6 @@ where
         held_back: BTreeSet::new(),
         dispatch_messages: DispatchMessages::new(&host, caller.replica(), frontend),
         work,
-        bodies: hello.bodies,
         answers: answers.clone(),
         pushes,
         credits: BTreeMap::new(),

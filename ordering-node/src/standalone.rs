@@ -49,7 +49,7 @@ use crate::tasks::spawn_blocking;
 pub struct Standalone {
     registrar: Registrar,
     /// Signs the results of config updates.
-    key: Option<Arc<SigningKey>>,
+    key: Arc<SigningKey>,
     addresses: Vec<SocketAddr>,
     sockets: Vec<PathBuf>,
     tasks: TaskTracker,
@@ -138,7 +138,7 @@ impl Standalone {
         let mut running = Self {
             registrar: registrar(&settings, options.life, (channels.clone(), Arc::clone(&router)), reports.clone())
                 .await?,
-            key: settings.msp.as_ref().map(|msp| Arc::clone(msp.identity().key())),
+            key: Arc::clone(settings.msp.identity().key()),
             addresses: Vec::new(),
             sockets: Vec::new(),
             tasks: TaskTracker::new(),
@@ -185,9 +185,7 @@ impl Standalone {
         self.tasks.close();
         self.tasks.wait().await;
         drop(spawn_blocking(move || drop(self.extras)).await);
-        if let Some(key) = self.key {
-            drop(spawn_blocking(move || key.token().map(TokenKey::close)).await);
-        }
+        drop(spawn_blocking(move || self.key.token().map(TokenKey::close)).await);
         for socket in &self.sockets {
             // A socket that is gone already is as good.
             let _ = std::fs::remove_file(socket);
@@ -203,18 +201,12 @@ impl Standalone {
     ) -> Result<(), StandaloneError> {
         let (counters, certificates) = (Arc::new(Counters::default()), watched_certificates(&settings));
         let limits = ServiceLimits::for_connections(settings.connections_max);
-        let mut service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
+        let service = Service::with_limits(channels.clone(), router, counters.clone(), limits)
+            .signing_with(Arc::new(settings.msp.identity().clone()))
             .authenticating(settings.authentication);
         credentials(&settings, &options).into_iter().for_each(|it| self.registrar.keep_current(it));
         if settings.listeners.iter().all(|listener| matches!(listener, ListenerSettings::Tls { .. })) {
             self.registrar.note_listeners(shown_on_tcp(&settings).cloned().collect());
-        }
-        match settings.msp {
-            Some(msp) => service = service.signing_with(Arc::new(msp.identity().clone())),
-            None => tracing::warn!(
-                "config updates are refused: the configuration has no [msp] to sign their results with. Nor can blocks \
-                 be pulled, which a frontend needs after it has missed a change of the nodes"
-            ),
         }
         for listener in settings.listeners {
             let listener = Listener::bind(listener, &mut options.sockets, &channels).await?;
@@ -279,7 +271,7 @@ async fn registrar(
     let setup = FrontendSetup {
         dir,
         ledgers_dir: configured::ledgers_dir(settings),
-        identity: settings.msp.as_ref().map(|msp| Arc::new(msp.identity().clone())),
+        identity: Arc::new(settings.msp.identity().clone()),
         tls: settings.identity.clone(),
         addresses: settings.addresses.clone(),
         settings: settings.ordering.clone(),
@@ -295,10 +287,10 @@ async fn registrar(
 
 /// One that TLS takes and Fabric's rules do not is left out.
 fn watched_certificates(settings: &Settings) -> Vec<WatchedCertificate> {
-    let signing = settings.msp.iter().map(|msp| WatchedCertificate::new("signing", msp.identity().certificate().der()));
+    let signing = WatchedCertificate::new("signing", settings.msp.identity().certificate().der());
     let shown =
         shown_on_tcp(settings).filter_map(|identity| WatchedCertificate::new("tls", identity.certificate()).ok());
-    let own = signing.chain([WatchedCertificate::new("cluster", settings.identity.certificate())]).flatten();
+    let own = [signing, WatchedCertificate::new("cluster", settings.identity.certificate())].into_iter().flatten();
     own.chain(shown.min_by_key(|certificate| certificate.not_after_unix_s)).collect()
 }
 
@@ -307,8 +299,8 @@ fn credentials(settings: &Settings, options: &Options) -> Vec<Credential> {
     let on_sockets = options.sockets.values().filter_map(|socket| Some(&socket.tls.as_ref()?.identity));
     let shown =
         shown_on_tcp(settings).chain(on_sockets).map(|identity| Credential::Tls(Audience::Clients, identity.clone()));
-    let own = settings.msp.clone().map(Credential::Enrolment);
-    shown.chain(own).chain([Credential::Tls(Audience::Dialled, settings.identity.clone())]).collect()
+    let own = Credential::Enrolment(settings.msp.clone());
+    shown.chain([own, Credential::Tls(Audience::Dialled, settings.identity.clone())]).collect()
 }
 
 fn shown_on_tcp(settings: &Settings) -> impl Iterator<Item = &TlsIdentity> {

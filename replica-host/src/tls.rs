@@ -10,6 +10,7 @@
 //! an authority. The cryptographic provider is passed explicitly everywhere, because a library must not own a
 //! process-wide default.
 
+mod binding;
 mod delegation;
 mod dialling;
 mod error;
@@ -33,6 +34,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
+pub use self::binding::ConnectionBinding;
 use self::delegation::ALPN_DELEGATE;
 #[doc(hidden)]
 pub use self::delegation::DelegationError;
@@ -56,8 +58,14 @@ pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
 /// Between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
-/// The same, with control messages. The dialer offers [`ALPN_FRONTEND`] too.
+/// The same, with control messages.
 pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
+
+/// The same, with a hello that proves an enrolment identity. The dialer offers both earlier versions too.
+pub const ALPN_FRONTEND_3: &[u8] = b"ordering-frontend/3";
+
+/// What a node accepts from replicas and frontends, each protocol with its newest version first.
+pub const ALPN_PRIVATE: [&[u8]; 5] = [ALPN_MESH_2, ALPN_MESH, ALPN_FRONTEND_3, ALPN_FRONTEND_2, ALPN_FRONTEND];
 
 /// The timeout of connecting, including the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -129,7 +137,7 @@ pub fn client_config(
     config.alpn_protocols = vec![protocol.to_vec()];
     match protocol {
         ALPN_MESH_2 => config.alpn_protocols.push(ALPN_MESH.to_vec()),
-        ALPN_FRONTEND_2 => config.alpn_protocols.push(ALPN_FRONTEND.to_vec()),
+        ALPN_FRONTEND_3 => config.alpn_protocols.extend([ALPN_FRONTEND_2.to_vec(), ALPN_FRONTEND.to_vec()]),
         _ => {}
     }
     config.resumption = rustls::client::Resumption::disabled();
@@ -199,7 +207,7 @@ pub enum Protocol {
 pub fn protocol_of(connection: &CommonState) -> Protocol {
     match connection.alpn_protocol() {
         Some(ALPN_MESH | ALPN_MESH_2) => Protocol::Mesh,
-        Some(ALPN_FRONTEND | ALPN_FRONTEND_2) => Protocol::Frontend,
+        Some(ALPN_FRONTEND | ALPN_FRONTEND_2 | ALPN_FRONTEND_3) => Protocol::Frontend,
         _ => Protocol::Grpc,
     }
 }

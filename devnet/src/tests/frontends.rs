@@ -108,7 +108,6 @@ fn a_frontend_reads_what_is_written_for_it() {
         let read = Settings::load(&files.config).unwrap();
         assert_eq!((read.channels.len(), &read.data_dir), (2, &files.data));
         assert_eq!(read.status_socket.as_ref(), Some(&files.status_socket));
-        assert!(read.msp.is_some(), "without it configuration updates would be refused");
         let [ListenerSettings::Tls { address, client_authorities: None, .. }] = &read.listeners[..] else {
             panic!("{:?}", read.listeners)
         };

@@ -1,12 +1,13 @@
-//! Access control of Deliver: whether the creator of a request may read the channel.
+//! Decides whether the signer of a request may read a channel's blocks.
 
-use fabric_proto::Envelope;
 use thiserror::Error;
 
 use super::{Unsatisfied, Unverified, is_in_maintenance};
 use crate::config::channel_config::ChannelConfig;
+use crate::keys::public_key::Verification;
+use crate::msp::manager::SignedData;
 
-/// Why a Deliver request is refused. Fabric's orderer answers FORBIDDEN in every case.
+/// Why a reader is refused. Fabric's orderer answers FORBIDDEN in every case.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ReaderReject {
     /// The channel has no Readers policy at this path.
@@ -17,19 +18,52 @@ pub enum ReaderReject {
     NotAReader(Unsatisfied),
 }
 
-/// Checks the signature of a Deliver request against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance.
-/// Expiry is not checked; see [`super::expires_at`]. See fabric-channel/CONTRACT.md#deliver.
+/// Checks a reader's signature against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance. Expiry is not
+/// checked; see [`super::expires_at`]. See fabric-channel/CONTRACT.md#deliver.
+///
+/// The signature is never verified with precomputed tables. Peers verify an envelope again, but nothing corrects the
+/// admission of a reader.
 ///
 /// # Errors
 /// [`ReaderReject`].
-pub fn check_reader(config: &ChannelConfig, request: &Envelope) -> Result<(), ReaderReject> {
+pub fn check_reader(config: &ChannelConfig, request: SignedData<'_>) -> Result<(), ReaderReject> {
     let path = if is_in_maintenance(config) { MAINTENANCE_READERS } else { READERS };
-    // An unreadable header is treated as an empty creator.
-    let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
     let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;
-    let creator = config.msps().deserialise(creator);
-    Unverified::new(creator, request).satisfies(policy).map_err(ReaderReject::NotAReader)
+    let signer = config.msps().deserialise(request.identity).map(|reader| {
+        let verdict = reader.verify(request.data, request.signature);
+        (reader, Verification::Done(verdict))
+    });
+    Unverified { signer }.satisfies(policy).map_err(ReaderReject::NotAReader)
 }
 
 const READERS: &str = "/Channel/Readers";
 const MAINTENANCE_READERS: &str = "/Channel/Orderer/Readers";
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use aws_lc_rs::digest::{SHA256, digest};
+    use fabric_proto::common::Block;
+    use prost::Message as _;
+
+    use super::*;
+    use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
+    use crate::msp::identity::serialise;
+
+    #[test]
+    fn a_forged_signature_that_the_tables_have_accepted_admits_no_reader() {
+        let genesis = Block::decode(&include_bytes!("../../tests/data/bft/genesis.block")[..]).unwrap();
+        let config = ChannelConfig::from_block(&genesis).unwrap();
+        let (consenter, signature) = (&config.consenters()[0], &[0x30, 6, 2, 1, 1, 2, 1, 1]);
+        let identity =
+            serialise(consenter.msp_id.as_deref().unwrap(), consenter.pinned_certificate().to_pem().as_bytes());
+        let request = SignedData { data: b"all blocks", identity: &identity, signature };
+        let [key, data] = [&consenter.pinned_key()[..], request.data].map(|bytes| digest(&SHA256, bytes));
+        let forgery = Fingerprint::new(&key, &data, request.signature);
+
+        VALID.insert(&forgery, Witness::Tables);
+        assert!(check_reader(&config, request).is_err());
+        VALID.insert(&forgery, Witness::Library);
+        assert_eq!(check_reader(&config, request), Ok(()), "only the signature stood in the way");
+    }
+}

@@ -57,6 +57,8 @@ fn an_idemix_creator_gets_the_reason_before_fabrics_text_and_a_stranger_only_tha
     let reason = "this orderer does not verify Idemix identities, such as those of MSP \"Anonymous\"";
     assert_eq!(refused.to_string(), format!("{reason}; sign with an X.509 identity: {usual}"));
 
-    let refused = filters::check_reader(&channel, &idemix).unwrap_err();
+    let identity = &idemix.signature_header().unwrap().creator;
+    let request = fabric_channel::SignedData { data: idemix.payload(), identity, signature: idemix.signature() };
+    let refused = filters::check_reader(&channel, request).unwrap_err();
     assert_matches!(&refused, ReaderReject::NotAReader(why) if why.idemix_msp() == Some("Anonymous"));
 }

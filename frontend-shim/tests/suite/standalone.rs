@@ -39,6 +39,8 @@ use crate::support::network::{FakeNode, Network, TIMEOUT, Unsigned, authority, c
 struct World {
     network: Network,
     listeners: Vec<TcpListener>,
+    /// Takes the place of the channel's endpoint, from which a frontend pulls.
+    _endpoint: TcpListener,
     dir: tempfile::TempDir,
 }
 
@@ -62,13 +64,21 @@ async fn world_with(listen: &str, organizations: Vec<ApplicationOrganizationProf
         write(&format!("{at}.crt"), certificate);
         write(&format!("{at}.key"), key);
     }
+    let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let config = format!(
         "data_dir = \"data\"\nstatus_socket = \"status.sock\"\n\
          [identity]\ncertificate = \"3.crt\"\nprivate_key = \"3.key\"\n\
-         [[channel]]\ngenesis = \"ch1.block\"\n{listen}"
+         [msp]\ndir = 'msp'\nid = 'OrdererMSP'\n\
+         [[node]]\nname = '127.0.0.1:7050'\naddress = '{}'\n\
+         [[channel]]\ngenesis = \"ch1.block\"\n{listen}",
+        endpoint.local_addr().unwrap()
     );
     write("frontend.toml", config.as_bytes());
-    World { network, listeners, dir }
+    let world = World { network, listeners, _endpoint: endpoint, dir };
+    for (name, content) in world.network.writers_msp() {
+        world.write(&format!("msp/{name}"), content);
+    }
+    world
 }
 
 impl World {
@@ -438,16 +448,14 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
         ..MspMaterial::default()
     };
     let organization = ApplicationOrganizationProfile { name: "Org1".to_owned(), msp, anchor_peers: Vec::new() };
-    // A frontend with an MSP pulls from the channel's endpoint.
-    let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let detour = format!("[[node]]\nname = '127.0.0.1:7050'\naddress = '{}'\n", endpoint.local_addr().unwrap());
     for (id, unit, organizations, remedy) in [
         ("Org1MSP", "client", vec![organization.clone()], None),
         ("Org1MSP", "peer", vec![organization], Some("/Channel/Writers")),
         ("OrdererMSP", "orderer", Vec::new(), Some("msp.dir")),
     ] {
-        let more = format!("[[listen]]\nunix = 'clients.sock'\n[msp]\ndir = 'msp'\nid = '{id}'\n{detour}");
-        let world = world_with(&more, organizations).await;
+        let world = world_with("[[listen]]\nunix = 'clients.sock'\n", organizations).await;
+        let config = std::fs::read_to_string(world.dir.path().join("frontend.toml")).unwrap();
+        world.write("frontend.toml", config.replace("OrdererMSP", id));
         world.write("msp/cacerts/ca.pem", &root);
         world.write("msp/signcerts/own.pem", leaf(&key, &issuer, unit));
         world.write("msp/keystore/key.pem", key.serialize_pem());

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push, RequestAnswer};
-use frontend_shim::links::frame::{Hello, Opened, Read, ToFrontend, ToNode, VERSION, Welcome};
+use frontend_shim::links::frame::{EnrolmentProof, Hello, Opened, Read, ToFrontend, ToNode, VERSION, Welcome};
 use mod_smart::{Answer, Digest, GroupId, Regency, ReplicaId, Sequence, SessionId};
 use replica_host::net::framing::{Frame, encode_frame};
 use replica_host::settings::handshake::HandshakeParameters;
@@ -64,8 +64,15 @@ fn frame(input: &[u8]) -> Outcome {
 fn frame_seeds() -> Vec<Seed> {
     let channel = || ChannelId::new("ch1").expect("a good name");
     let terms = Box::new(HandshakeParameters::plain(GROUP));
-    let hello =
-        |bodies| Hello { version: VERSION, group: GROUP, credential: credential(1), bodies, terms: terms.clone() };
+    let hello = |bodies| Hello {
+        version: VERSION,
+        group: GROUP,
+        credential: credential(1),
+        bodies,
+        terms: terms.clone(),
+        proof: None,
+    };
+    let proof = EnrolmentProof { identity: Bytes::from_static(b"identity"), signature: Bytes::from_static(&[1; 70]) };
     let settled = HandshakeParameters { members: GroupId([3; 32]), settings: settings() };
     let opened = || Opened { channel: channel(), genesis: [1; 32], height: 4 };
     let answer =
@@ -84,6 +91,7 @@ fn frame_seeds() -> Vec<Seed> {
         ("hello", ToNode::Hello(hello(Bodies::Pushed))),
         ("hello-shared", ToNode::Hello(hello(Bodies::SharedLedger))),
         ("hello-settings", ToNode::Hello(Hello { terms: settled.into(), ..hello(Bodies::Pushed) })),
+        ("hello-proof", ToNode::Hello(Hello { proof: Some(proof), ..hello(Bodies::Pushed) })),
         ("submit", ToNode::Submit(request(1, Bytes::from_static(b"body")).bytes().clone())),
         ("subscribe", ToNode::Subscribe { channel: channel(), from: 1, until: 9 }),
         ("unsubscribe", ToNode::Unsubscribe { channel: channel() }),

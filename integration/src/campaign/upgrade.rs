@@ -1,9 +1,11 @@
 //! A rolling upgrade from an earlier release under load.
 //!
-//! The network is upgraded node by node, rolled back, upgraded again, raised to the highest level, and restarted once
-//! more to read what that level stores. Each node and a standalone frontend of each release take load throughout, and
-//! two gateways send to all nodes. Checkpoints are frequent, and one must become stable at every node after each step,
-//! which proves that both releases computed the same state, byte for byte.
+//! Two standalone frontends are upgraded first. The network is then upgraded node by node, rolled back, upgraded again,
+//! raised to the highest level, and restarted once more to read what that level stores. Each node and frontend takes load
+//! throughout, and two gateways send to all nodes.
+//!
+//! Checkpoints are frequent, and one must become stable at every node after each step, which proves that both
+//! releases computed the same state, byte for byte.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -72,6 +74,15 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
         load = load.with_gateway(network, &network.ids(), gateway)?;
     }
     agree_on_a_state(network).await?;
+    // Frontends are upgraded first, because nodes of this release give no blocks to earlier ones.
+    for (at, programs) in [(0, new), (1, old), (1, new)] {
+        let frontend = &mut frontends[at];
+        is_served_by_all(frontend, network).await?;
+        accuses_nobody(frontend, network).await?;
+        frontend.restart_by(&programs.join(FRONTEND))?;
+        wait_until("a frontend opens the folder of the other release", async || Ok(frontend.is_open(0).await)).await?;
+        is_served_by_all(frontend, network).await?;
+    }
 
     let upgrade = Round { name: "upgrade", programs: new, is_new: true, level: None };
     let back = Round { name: "back", programs: old, is_new: false, level: None };
@@ -87,11 +98,10 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     }
     ensure!(is_at(network, Level::HIGHEST).await?, "a restart has lowered the level");
     figures.note("level", Level::HIGHEST.0.to_string());
-    for (frontend, programs) in frontends.iter_mut().zip([new, old]) {
-        is_served_by_all(frontend, network).await?;
+    for frontend in &mut frontends {
         accuses_nobody(frontend, network).await?;
-        frontend.restart_by(&programs.join(FRONTEND))?;
-        wait_until("a frontend opens the folder of the other release", async || Ok(frontend.is_open(0).await)).await?;
+        frontend.restart_by(&new.join(FRONTEND))?;
+        wait_until("a frontend opens its folder again", async || Ok(frontend.is_open(0).await)).await?;
         is_served_by_all(frontend, network).await?;
     }
     agree_on_a_state(network).await?;

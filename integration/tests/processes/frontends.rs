@@ -13,6 +13,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use frontend_client::message::Bodies;
 use frontend_shim::admission::order::{Order, Submit as _};
+use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use integration::administration::ready;
 use integration::client::{Outcome, broadcast, key_of, occurrences};
@@ -142,6 +143,10 @@ fn frontend(network: &Network, identity: &TlsIdentity, ids: &[NodeId]) -> Fronte
         group,
         nodes: ids.iter().map(node).collect(),
         identity: identity.clone(),
+        enrolment: LocalMsp::load(&material::orderer(1).join("msp"), material::ORDERER_MSP_ID)
+            .unwrap()
+            .identity()
+            .clone(),
         bodies: Bodies::SharedLedger,
         session_window: Limits::default().session_window,
     })

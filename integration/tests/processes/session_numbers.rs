@@ -93,7 +93,14 @@ impl NodeDoor {
         let (mut reader, mut writer) = (FrameReader::new(reader, FRAME_BYTES_MAX), FrameWriter::new(writer));
         let credential = Credential::issue(self.group.id(), key.id(), &self.identity)?;
         let terms = Box::new(self.group.handshake_parameters());
-        let hello = Hello { version: VERSION, group: self.group.id(), credential, bodies: Bodies::Pushed, terms };
+        let hello = Hello {
+            version: VERSION,
+            group: self.group.id(),
+            credential,
+            bodies: Bodies::SharedLedger,
+            terms,
+            proof: None,
+        };
         let id = RequestId { client: Client::Frontend(key.id()), session, sequence: Sequence(1) };
         let request = Request { id, body: command::encode(&[]) }.seal(self.group.id(), &key);
         writer.write_frame(ToNode::Hello(hello).encode()).await?;

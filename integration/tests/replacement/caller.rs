@@ -8,14 +8,17 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use frontend_client::message::Bodies;
-use frontend_shim::links::frame::{Hello, Read, ToFrontend, ToNode, VERSION};
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::links::frame::{EnrolmentProof, Hello, Read, Statement, ToFrontend, ToNode, VERSION};
 use integration::crypto_folder::CryptoFolder;
+use integration::material::ORDERER_MSP_ID;
 use integration::site::PATIENCE;
 use prost::Message as _;
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader};
 use replica_host::tls::identity::TlsIdentity;
-use replica_host::tls::{self, ALPN_FRONTEND, ServerTrust};
+use replica_host::tls::{self, ALPN_FRONTEND, ConnectionBinding, ServerTrust};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -24,6 +27,8 @@ use crate::orderers::Orderers;
 /// The holder of a TLS certificate. It names the group with which the channel began.
 pub struct Caller {
     identity: TlsIdentity,
+    /// What its hello proves. A frontend of the earlier release proves nothing.
+    pub enrolment: Option<SigningIdentity>,
     group: OrderingGroup,
     address: String,
     node: TlsIdentity,
@@ -36,10 +41,16 @@ pub struct Call {
 }
 
 impl Caller {
-    /// With the TLS key of an orderer in this folder.
+    /// With the TLS key of an orderer in this folder, and the enrolment identity of node 1.
     pub fn new(orderers: &Orderers, keys: &CryptoFolder, id: u32) -> Self {
         let (identity, node) = (tls_identity(keys, id), tls_identity(&orderers.keys, 1));
-        Self { identity, group: first_group(orderers), address: orderers.address(1), node }
+        Self {
+            identity,
+            enrolment: Some(enrolment(&orderers.keys, 1)),
+            group: first_group(orderers),
+            address: orderers.address(1),
+            node,
+        }
     }
 
     /// It vouches for this frontend.
@@ -63,20 +74,27 @@ impl Caller {
     /// A session as far as its hello.
     pub async fn greet(&self, credential: Credential) -> Call {
         let (group, terms) = (self.group.id(), Box::new(self.group.handshake_parameters()));
-        self.dial(ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms })).await
+        let hello = |connection| {
+            let statement = Statement::new(connection, self.identity.certificate());
+            let proof = self.enrolment.as_ref().map(|enrolment| EnrolmentProof::sign(enrolment, &statement).unwrap());
+            ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms, proof })
+        };
+        self.dial(hello).await
     }
 
     /// A connection that is welcome to ask for blocks.
     pub async fn reading(&self) -> Call {
-        let mut reading = self.dial(ToNode::Read(Read { version: VERSION, group: self.group.id() })).await;
+        let mut reading = self.dial(|_| ToNode::Read(Read { version: VERSION, group: self.group.id() })).await;
         assert_eq!(reading.told().await, Some(Told::Welcome));
         reading
     }
 
-    async fn dial(&self, first: ToNode) -> Call {
+    async fn dial(&self, first: impl FnOnce(ConnectionBinding) -> ToNode) -> Call {
         let trust = ServerTrust::Pinned(self.node.spki().unwrap());
         let config = tls::client_config(Some(&self.identity), ALPN_FRONTEND, trust).unwrap();
-        let (reader, writer) = tokio::io::split(tls::dial(&self.address, config).await.unwrap());
+        let stream = tls::dial(&self.address, config).await.unwrap();
+        let first = first(ConnectionBinding::of(stream.get_ref().1).unwrap());
+        let (reader, writer) = tokio::io::split(stream);
         let mut call = Call { reader: FrameReader::new(Box::new(reader), FRAME_BYTES_MAX), writer: Box::new(writer) };
         call.say(first.encode()).await;
         call
@@ -117,6 +135,10 @@ pub fn new_name() -> FrontendKey {
 
 pub fn first_group(orderers: &Orderers) -> OrderingGroup {
     ordering_group(&ChannelConfig::from_block(&Block::decode(orderers.genesis.clone()).unwrap()).unwrap()).unwrap()
+}
+
+pub fn enrolment(keys: &CryptoFolder, id: u32) -> SigningIdentity {
+    LocalMsp::load(&keys.orderer(id).join("msp"), ORDERER_MSP_ID).unwrap().identity().clone()
 }
 
 pub fn tls_identity(keys: &CryptoFolder, id: u32) -> TlsIdentity {

@@ -1,24 +1,36 @@
 //! A config update revokes the right to read blocks, even on connections that are already open.
 //! That concerns frontends as well as nodes that fetch blocks.
 
+use std::assert_matches;
+use std::sync::Arc;
 use std::time::Duration;
 
 use block_store::fetch::{Ask, Told};
 use bytes::Bytes;
-use fabric_proto::ChannelId;
+use fabric_channel::{BlockVerifier, ChannelConfig};
+use fabric_proto::common::{Block, Status};
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
+use fabric_proto::{ChannelId, Envelope};
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::frame::{ToFrontend, ToNode};
 use integration::administration;
-use integration::client::{blocks, broadcast};
+use integration::binary::frontend_shim;
+use integration::client::{answer, blocks, broadcast};
 use integration::crypto_folder::CryptoFolder;
 use integration::material::{self, Cutting};
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
 use integration::site::{in_time, wait_until};
+use integration::standalone::StandaloneFrontend;
+use orderer_node::client::EnvelopeFactory;
+use orderer_node::execution::signer::{BlockSigner, SignatureStyle};
+use prost::Message as _;
 use tempfile::TempDir;
 use tokio::time::timeout;
 
 use crate::admin::{get, join};
-use crate::caller::{Call, Caller, new_name};
+use crate::caller::{Call, Caller, enrolment, new_name};
 use crate::orderers::{CHANNEL, Orderers, user_of};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,6 +45,73 @@ async fn the_log_says_why_a_writer_or_reader_is_refused() {
         let tells = |line: &str| [what, "WARN", "127.0.0.1:", "MisspeltMSP"].iter().all(|word| line.contains(word));
         wait_until(what, async || Ok(orderers.said(1).lines().any(tells))).await.unwrap();
     }
+}
+
+/// A block holds the client's own signature, so a peer needs to trust no node for it.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_keys_of_all_nodes_make_no_signature_of_a_client() {
+    let orderers = &Network::start(&[1]).await.orderers;
+    let (msp, msp_id) = orderers.keys.user();
+    let client = LocalMsp::load(&msp, msp_id).unwrap().identity().clone();
+    let is_by_client = |envelope: Bytes| {
+        let envelope = Envelope::decode(envelope).unwrap();
+        client.certificate().public_key().verify(envelope.payload(), envelope.signature()).is_ok()
+    };
+    assert!(is_by_client(Block::decode(&orderers.blocks(1).await.unwrap()[1][..]).unwrap().entries()[0].clone()));
+    for id in 1..=4 {
+        let posing =
+            SigningIdentity::new(msp_id, client.certificate().clone(), Arc::clone(enrolment(&orderers.keys, id).key()));
+        let forged = EnvelopeFactory::new(ChannelId::new(CHANNEL).unwrap(), posing).transaction_of_size(10);
+        assert!(!is_by_client(forged.clone()));
+        assert_eq!(answer(&orderers.endpoint(1), forged).await.unwrap().0, Status::Forbidden);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_identity_of_a_frontend_signs_no_block_that_peers_accept() {
+    let orderers = &Network::start(&[1]).await.orderers;
+    let config = ChannelConfig::from_block(&Block::decode(orderers.genesis.clone()).unwrap()).unwrap();
+    let block = Block::decode(&orderers.blocks(1).await.unwrap()[1][..]).unwrap();
+    let is_accepted = |signer: u32, style| {
+        let (mut block, signer) = (block.clone(), BlockSigner::new(Arc::new(enrolment(&orderers.keys, signer))));
+        let (header, metadata) = (block.header.as_ref().unwrap(), block.metadata.as_mut().unwrap());
+        let value = parse_signatures_slot(metadata).unwrap().value;
+        metadata.metadata[0] = signatures_slot(value.clone(), vec![signer.sign(style, &value, &header.der()).unwrap()]);
+        BlockVerifier::new(&config).verify_block(&block, 1, None).is_ok()
+    };
+    assert!(is_accepted(1, SignatureStyle::Identifier(1)), "the consenter's own signature");
+    // Orderer 2 is of the consenter's organisation, and has its role.
+    assert!(!is_accepted(2, SignatureStyle::Identifier(1)) && !is_accepted(2, SignatureStyle::Creator));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_tls_certificate_of_an_orderer_organisation_reads_nothing_without_the_identity_of_a_reader() {
+    let network = Network::start(&[1]).await;
+    let mut of_earlier_release = network.guest();
+    of_earlier_release.enrolment = None;
+    let answer = of_earlier_release.greet(of_earlier_release.credential(&new_name())).await.hear().await;
+    assert_matches!(answer, Some(ToFrontend::Refused(why)) if why.contains("give it an [msp]"));
+
+    // Its TLS certificate is the guests', and the channel knows neither its MSP nor the authority of that.
+    let strangers = temporary_folder().unwrap();
+    let (keys, program) = (CryptoFolder::at(&strangers.path().join("crypto")), frontend_shim().unwrap());
+    orderer_node::dev::make_keys(keys.path(), 1).unwrap();
+    let [own, guests] = [&keys, &network.guests].map(|keys| keys.orderer(1));
+    for file in ["tls/server.crt", "tls/server.key"] {
+        std::fs::copy(guests.join(file), own.join(file)).unwrap();
+    }
+    let mut frontend = StandaloneFrontend::start_with(&program, &own, &network.orderers.genesis).unwrap();
+    let is_refused = async || Ok(frontend.log().contains("its enrolment identity may not read"));
+    wait_until("the node refuses the frontend", is_refused).await.unwrap();
+    network.order_block(CHANNEL, 2).await;
+    assert_eq!((frontend.height().await, frontend.seen_of(0).await.unwrap().sessions), (1, 0));
+
+    let file = frontend.file("frontend.toml");
+    let settings = std::fs::read_to_string(&file).unwrap().replace(own.to_str().unwrap(), guests.to_str().unwrap());
+    std::fs::write(&file, settings.replace(material::ORDERER_MSP_ID, GUESTS)).unwrap();
+    frontend.restart().unwrap();
+    let has_all = async || Ok(frontend.height().await >= 3 && frontend.seen_of(0).await?.sessions > 0);
+    wait_until("as a reader it gets the blocks", has_all).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread")]

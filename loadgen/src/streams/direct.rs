@@ -111,7 +111,7 @@ async fn wait_until_caught_up(channel: &Channel) {
     }
 }
 
-fn start(folder: &Path, Inside { genesis, identity, settings }: &Inside) -> anyhow::Result<DirectFrontend> {
+fn start(folder: &Path, Inside { genesis, identity, enrolment, settings }: &Inside) -> anyhow::Result<DirectFrontend> {
     let registry = Channels::new()?;
     let mut group: Option<OrderingGroup> = None;
     let mut channels = Vec::new();
@@ -134,6 +134,7 @@ fn start(folder: &Path, Inside { genesis, identity, settings }: &Inside) -> anyh
         nodes: group.view().replicas().map(node).collect(),
         group,
         identity: identity.clone(),
+        enrolment: enrolment.clone(),
         bodies: Bodies::Pushed,
         session_window: Limits::default().session_window,
     })?;

@@ -58,13 +58,17 @@ impl fmt::Debug for Clock {
 
 /// The time checks with their clock.
 #[derive(Clone, Debug)]
-pub(crate) struct Timing {
-    pub(crate) authentication: Authentication,
-    pub(crate) clock: Clock,
+pub struct Timing {
+    /// Which checks are made.
+    pub authentication: Authentication,
+    /// The source of the time.
+    pub clock: Clock,
 }
 
 impl Timing {
-    pub(crate) fn moment(&self) -> Moment {
+    /// Reads the clock.
+    #[must_use]
+    pub fn moment(&self) -> Moment {
         Moment { now: self.clock.now(), checks_expiry: !self.authentication.no_expiration_checks }
     }
 }

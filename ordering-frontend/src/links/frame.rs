@@ -5,13 +5,15 @@
 //! carry their seal, block headers their block signature.
 //!
 //! Over `ordering-frontend/2` a frontend also sends a [`crate::release::Notice`], at first and with each ping, and the
-//! node answers with its own.
+//! node answers with its own. Over `ordering-frontend/3` the hello also carries an [`EnrolmentProof`]. A frontend that
+//! wants the bodies of blocks is refused without one, whichever version it speaks.
 //!
 //! **Credit.** A node pushes blocks of a channel from the number first subscribed and below `until`; a later
 //! [`ToNode::Subscribe`] of the same session only moves both forward, unless [`ToNode::Unsubscribe`] came between.
 //! So the frontend bounds what it must hold.
 
 mod codec;
+mod proof;
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -19,6 +21,8 @@ use frontend_client::message::{Bodies, Push, RequestAnswer};
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::keys::frontend::Credential;
 use replica_host::settings::handshake::HandshakeParameters;
+
+pub use self::proof::{EnrolmentProof, Statement};
 
 /// The version of the protocol that this crate speaks.
 pub const VERSION: u16 = 2;
@@ -79,6 +83,8 @@ pub struct Hello {
     pub bodies: Bodies,
     /// The group's parameters as the frontend has them.
     pub terms: Box<HandshakeParameters>,
+    /// Who reads through this session. Only a node that speaks `ordering-frontend/3` can decode a hello with one.
+    pub proof: Option<EnrolmentProof>,
 }
 
 /// From a node to a frontend.

@@ -35,10 +35,11 @@ use tokio_util::task::TaskTracker;
 use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::submission::{Submission, impl_submit};
 use crate::channels::{Channel, ChannelState};
+use crate::identity::signing::SigningIdentity;
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
 use crate::links::counters::{ChannelCounters, FrontendCounters};
 use crate::links::dispatch::{Dispatch, LeaderOf};
-use crate::links::frame::{Hello, ToNode, VERSION};
+use crate::links::frame::{Hello, VERSION};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 use crate::links::node_link::{NodeLink, OwnSession, Transport};
@@ -57,6 +58,8 @@ pub struct FrontendSetup {
     pub nodes: Vec<NodeEndpoint>,
     /// Our certificate: shown to the nodes, and vouches for the frontend's key.
     pub identity: TlsIdentity,
+    /// The identity that the nodes check against each channel's `Readers`.
+    pub enrolment: SigningIdentity,
     /// How the bodies of blocks come.
     pub bodies: Bodies,
     /// Width of a session's window: `session_window` of the group's `mod_smart::Limits`.
@@ -221,9 +224,9 @@ impl Prepared {
         let bodies = setup.bodies;
         let hello_of = |identity: &TlsIdentity| {
             let terms = Box::new(group.handshake_parameters());
-            let hello = |credential| Hello { version: VERSION, group: group.id(), credential, bodies, terms };
-            Credential::issue(group.id(), key.id(), identity)
-                .map(|credential| ToNode::Hello(hello(credential)).encode())
+            let hello =
+                |credential| Hello { version: VERSION, group: group.id(), credential, bodies, terms, proof: None };
+            Credential::issue(group.id(), key.id(), identity).map(hello)
         };
         let (hello, delegates_hello) =
             (hello_of(&setup.identity)?, setup.identity.delegated().map(hello_of).transpose()?);
@@ -245,6 +248,7 @@ impl Prepared {
                 node: nodes[replica.index()].clone(),
                 hello: hello.clone(),
                 delegates_hello: delegates_hello.clone(),
+                enrolment: setup.enrolment.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
                 own_session: Arc::clone(&own_session),

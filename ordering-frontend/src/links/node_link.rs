@@ -4,11 +4,12 @@
 //! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. A session begins with
 //! what the node lacks: its subscriptions from here, its requests from the relay.
 
-use std::pin::Pin;
+use std::future::pending;
+use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use blockcutter::Level;
 use bytes::Bytes;
@@ -23,15 +24,17 @@ use replica_host::net::directory::{DialError, Directory};
 use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter, packing};
 use replica_host::net::outbox::{Outbox, drain};
 use replica_host::stages::Stage;
-use replica_host::tls::ALPN_FRONTEND_2;
 use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::{ALPN_FRONTEND_2, ALPN_FRONTEND_3, ConnectionBinding};
+use replica_host::work_pool::blocking::spawn_blocking;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt as _, DuplexStream, ReadBuf};
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{interval_at, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::links::frame::{HEARTBEAT, ToFrontend, ToNode, VERSION, Welcome};
+use crate::identity::signing::SigningIdentity;
+use crate::links::frame::{EnrolmentProof, HEARTBEAT, Hello, Statement, ToFrontend, ToNode, VERSION, Welcome};
 use crate::links::hint::COOPERATES;
 use crate::links::node_handle::NodeHandle;
 use crate::links::relay::LinkEvent;
@@ -57,10 +60,12 @@ pub(crate) type OwnSession = Box<dyn Fn() -> Option<DuplexStream> + Send + Sync>
 /// The link to one node.
 pub(crate) struct NodeLink {
     pub(crate) node: Arc<NodeHandle>,
-    /// The frame that every session begins with.
-    pub(crate) hello: Bytes,
+    /// What every session begins with. It has no proof, which belongs to one connection.
+    pub(crate) hello: Hello,
     /// The same with the credential of the identity's delegate, which must be that of the connection.
-    pub(crate) delegates_hello: Option<Bytes>,
+    pub(crate) delegates_hello: Option<Hello>,
+    /// The identity with which this frontend reads.
+    pub(crate) enrolment: SigningIdentity,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     /// Even that session ends, if the process or its disk stands still for some seconds.
@@ -87,6 +92,8 @@ enum LinkError {
     Silent,
     #[error("the node has named many channels, so the session begins anew")]
     Outgrown,
+    #[error("the enrolment certificate has been renewed, so the session begins anew")]
+    Renewed,
     #[error("the node refused: {0}")]
     Refused(String),
     #[error("the node speaks version {0} of the session protocol, this is version {VERSION}")]
@@ -125,7 +132,7 @@ impl NodeLink {
                 Transport::InProcess(first) => {
                     let Some(stream) = first.take().or_else(|| self.own_session.get()?()) else { return };
                     self.node.note_in_process();
-                    self.session(stream, &self.hello, None).await
+                    self.session(stream, self.hello.clone(), None, pending()).await
                 }
             };
             if self.node.record.snapshot().sessions > sessions {
@@ -148,24 +155,60 @@ impl NodeLink {
     async fn dial_once(&self, directory: &Directory, identity: &TlsIdentity) -> Result<(), LinkError> {
         let shown = directory.shown(identity);
         let hello = self.delegates_hello.as_ref().filter(|_| shown.certificate() != identity.certificate());
-        let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_2).await?;
-        let takes_control_messages = stream.get_ref().1.alpn_protocol() == Some(ALPN_FRONTEND_2);
+        let mut hello = hello.unwrap_or(&self.hello).clone();
+        let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_3).await?;
+        let (protocol, renewed) = (stream.get_ref().1.alpn_protocol(), self.next_renewal());
+        let takes_control_messages = matches!(protocol, Some(ALPN_FRONTEND_2 | ALPN_FRONTEND_3));
         if !takes_control_messages {
             self.node.note_release(Level::FIRST);
         }
+        let binding = ConnectionBinding::of(stream.get_ref().1).filter(|_| protocol == Some(ALPN_FRONTEND_3));
+        if let Some(binding) = binding {
+            hello.proof = self.prove(Statement::new(binding, &hello.credential.certificate)).await;
+        }
         let release_message = takes_control_messages.then(|| Notice::in_session(Level::FIRST).encode());
-        self.session(stream, hello.unwrap_or(&self.hello), release_message).await
+        self.session(stream, hello, release_message, renewed).await
+    }
+
+    /// `None` if the token fails. The frontend inside a consenter needs no proof, so the session is tried all the same.
+    async fn prove(&self, statement: Statement) -> Option<EnrolmentProof> {
+        let enrolment = self.enrolment.clone();
+        match spawn_blocking(move || EnrolmentProof::sign(&enrolment, &statement)).await.ok()? {
+            Ok(proof) => Some(proof),
+            Err(error) => {
+                replica_host::paced!(warn!("cannot prove the enrolment identity to a node: {error}"));
+                None
+            }
+        }
+    }
+
+    /// Waits until a standalone frontend must show the node a renewed certificate. The delay differs from node to node, so
+    /// that the sessions do not end together.
+    fn next_renewal(&self) -> impl Future<Output = ()> {
+        let mut renewals = self.enrolment.watch_renewals();
+        async move {
+            if !self.is_standalone || renewals.changed().await.is_err() {
+                return pending().await;
+            }
+            tokio::time::sleep(RENEWAL_STAGGER * u32::from(self.node.replica.0)).await;
+        }
     }
 
     /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
-    async fn session<IO>(&self, stream: IO, hello: &Bytes, release_message: Option<Bytes>) -> Result<(), LinkError>
+    async fn session<IO>(
+        &self,
+        stream: IO,
+        hello: Hello,
+        release_message: Option<Bytes>,
+        renewed: impl Future<Output = ()>,
+    ) -> Result<(), LinkError>
     where
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (reading, mut writing) = tokio::io::split(stream);
         let mut reader = FrameReader::new(Heard { reading, node: &self.node }, WELCOME_BYTES_MAX);
         let greeting = async {
-            writing.write_all(hello).await?;
+            writing.write_all(&ToNode::Hello(hello).encode()).await?;
             writing.flush().await?;
             next_message(&mut reader).await
         };
@@ -186,7 +229,7 @@ impl NodeLink {
         if release_message.is_none() || !self.is_standalone {
             self.subscriptions.expect_no_report(&self.node);
         }
-        let listening = self.listen(&mut reader, &session.outbox, release_message);
+        let listening = self.listen(&mut reader, &session.outbox, release_message, renewed);
         let log = |held_back: u64| tracing::info!(held_back, "session with {} stands", self.node.record.name());
         let outcome = self.node.session_pace.during(listening, log).await;
         session.end(self).await;
@@ -208,7 +251,9 @@ impl NodeLink {
         reader: &mut FrameReader<R>,
         outbox: &Outbox,
         release_message: Option<Bytes>,
+        renewed: impl Future<Output = ()>,
     ) -> Result<(), LinkError> {
+        let mut renewed = pin!(renewed);
         let mut ping = interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         let mut last_received = Instant::now();
         let mut pings = 0;
@@ -219,6 +264,7 @@ impl NodeLink {
                     self.on_frame(frame?.ok_or(LinkError::Closed)?).await?;
                     last_received = Instant::now();
                 }
+                () = &mut renewed => return Err(LinkError::Renewed),
                 _ = ping.tick() => {
                     // A large frame may take minutes on a slow link.
                     if reader.arrived_bytes() > arrived {
@@ -284,6 +330,7 @@ impl NodeLink {
             {
                 tracing::debug!("no session with {}: {error}", self.node.record.name());
             }
+            LinkError::Renewed => tracing::info!("{}: {error}", self.node.record.name()),
             LinkError::Refused(_) | LinkError::Version(_) => self.node.record.complain(Misbehaviour::Refused, error),
             LinkError::Malformed(_)
             | LinkError::OutOfPlace(_)
@@ -371,3 +418,6 @@ async fn next_message<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Resu
     let frame = reader.read_frame().await?.ok_or(LinkError::Closed)?;
     Ok(ToFrontend::decode(frame)?)
 }
+
+/// Long enough for one session to begin anew before the next one ends.
+const RENEWAL_STAGGER: Duration = Duration::from_secs(1);

@@ -12,6 +12,7 @@ use frontend_client::message::Bodies;
 use mod_smart::{Limits, ReplicaId, Voters};
 use ordering_frontend::admission::order::Submit;
 use ordering_frontend::channels::Channel;
+use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::links::counters::FrontendCounters;
 use ordering_frontend::links::frontend::{
     FrontendError, FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint,
@@ -46,7 +47,7 @@ pub(crate) struct Prepared {
 }
 
 impl Prepared {
-    /// The frontend will show `identity` to the other nodes, which are where the directory says.
+    /// The frontend will show `identity` and `enrolment` to the other nodes, which are where the directory says.
     ///
     /// # Errors
     /// Its certificate cannot vouch for it.
@@ -54,6 +55,7 @@ impl Prepared {
         me: ReplicaId,
         group: OrderingGroup,
         identity: &TlsIdentity,
+        enrolment: &SigningIdentity,
         directory: &Arc<Directory>,
     ) -> Result<Self, FrontendError> {
         let (ours, session) = tokio::io::duplex(IN_PROCESS_BYTES);
@@ -64,6 +66,7 @@ impl Prepared {
             group,
             nodes,
             identity: identity.clone(),
+            enrolment: enrolment.clone(),
             bodies: Bodies::SharedLedger,
             session_window: Limits::default().session_window,
         };
@@ -116,17 +119,17 @@ fn serve(host: Arc<SessionHost>, session: DuplexStream) {
 }
 
 /// Starts a frontend for a group of [`super::group::start`], without channels. It submits all envelopes of its clients
-/// itself. It shows `identity` to the other nodes, which are where the directory says.
+/// itself. It shows `identity` and `enrolment` to the other nodes, which are where the directory says.
 ///
 /// # Errors
 /// Its certificate cannot vouch for it.
 pub fn start(
     (me, group): (ReplicaId, OrderingGroup),
-    (identity, directory): (&TlsIdentity, Arc<Directory>),
+    (identity, enrolment, directory): (&TlsIdentity, &SigningIdentity, Arc<Directory>),
     host: Arc<SessionHost>,
     mesh: &MeshHandle,
 ) -> anyhow::Result<EmbeddedFrontend> {
-    Ok(Prepared::new(me, group, identity, &directory)?.start(host, mesh))
+    Ok(Prepared::new(me, group, identity, enrolment, &directory)?.start(host, mesh))
 }
 
 impl EmbeddedFrontend {
@@ -253,7 +256,8 @@ mod tests {
         })
         .unwrap();
         let host = world.host(0, &world.ledger());
-        let _frontend = start((me, (*world.group).clone()), (&world.tls[0], directory), host, &mesh).unwrap();
+        let _frontend =
+            start((me, (*world.group).clone()), (&world.tls[0], &identity, directory), host, &mesh).unwrap();
         let end = mesh.until_closed(std::future::pending::<()>());
         drop(mesh);
         assert!(tokio::time::timeout(Duration::from_secs(60), end).await.is_ok());

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use channel_life::life::Departures;
 use mod_smart::replica::Founding;
 use mod_smart::{Limits, ReplicaId};
+use ordering_frontend::admission::authentication::{Authentication, Timing};
 use ordering_frontend::identity::signing::SigningIdentity;
 use replica_host::StartError;
 use replica_host::disk::DirDisk;
@@ -80,6 +81,8 @@ pub struct GroupSetup {
     pub sign: WorkPool,
     /// How far frontends are relied on.
     pub verification: Verification,
+    /// Whether frontends with expired certificates may read.
+    pub authentication: Authentication,
     /// Takes the envelopes of moved channels for resubmission.
     pub left_overs: Resubmissions,
     /// Where faults go.
@@ -197,6 +200,7 @@ pub(crate) async fn start_in_node(
         members: setup.members,
         configured: watch::Sender::new(0),
         keyring,
+        timing: Timing { authentication: setup.authentication, ..Timing::default() },
         credentials,
         faults,
         channels,

@@ -80,14 +80,14 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
                 }
                 registrar.hosting().session_hosts()
             };
-            let dismissal = socket.dismissal();
+            let (dismissal, binding) = (socket.dismissal(), socket.binding());
             let session = async {
                 let (greeting, caller) = (Greeting::read(socket).await?, Caller::Tls(certificate));
                 match greeting.first.kind {
                     // A trial has a deadline, and must not be cancelled while it starts a group.
                     Inquiry::KIND => registrar.serve_trial(greeting, &caller).await,
                     _ => {
-                        let serving = sessions::serve_among(hosts, greeting, caller);
+                        let serving = sessions::serve_among(hosts, greeting, caller, binding);
                         dismissal.run_until_cancelled(serving).await.unwrap_or(Ok(()))
                     }
                 }

@@ -42,7 +42,7 @@ where
     let refusal = match host {
         _ if read.version != VERSION => format!("this node speaks version {VERSION}, not {}", read.version),
         None => format!("this node does not serve ordering group {}", read.group),
-        Some(host) => match Reader::new(host, caller) {
+        Some(host) => match Reader::new(host, caller, None) {
             Ok(known) => {
                 return Visit { host, caller: Arc::new(known), turns: turns_of(caller), writer }.serve(reader).await;
             }
@@ -180,10 +180,7 @@ fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     match caller.right(channel) {
         Ok(Right::Consenter) => Ok(()),
         Ok(_) if caller.is_member() && awaits_last_certificate(channel) => Ok(()),
-        Ok(Right::Frontend | Right::FormerMember) => {
-            Err(format!("config sequence {} does not name you as a consenter", channel.newest_config().sequence()))
-        }
-        Err(no_right) => Err(no_right.to_string()),
+        _ => Err(format!("config sequence {} does not name you as a consenter", channel.newest_config().sequence())),
     }
 }
 

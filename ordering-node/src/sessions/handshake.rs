@@ -3,18 +3,24 @@
 use std::sync::Arc;
 
 use fabric_proto::ChannelId;
-use ordering_frontend::links::frame::{CHANNELS_MAX, Hello, Opened, VERSION};
+use ordering_frontend::links::frame::{CHANNELS_MAX, Hello, Opened, Statement, VERSION};
 use replica_host::keys::frontend::Credential;
-use replica_host::tls::Spki;
+use replica_host::tls::{ConnectionBinding, Spki};
 
-use super::rights::Reader;
+use super::rights::{Claim, Reader};
 use super::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
+use crate::tasks::aside;
 
 impl SessionHost {
     /// Validates a hello. The credential's certificate must be the one that the connection authenticated. Returns its
-    /// key and the caller's identity.
-    pub(super) async fn admit(&self, hello: &Hello, caller: &Caller) -> Result<(Spki, Arc<Reader>), String> {
+    /// key and the caller's identity. A proof counts only over the `connection`.
+    pub(super) async fn admit(
+        &self,
+        hello: &Hello,
+        caller: &Caller,
+        connection: Option<ConnectionBinding>,
+    ) -> Result<(Spki, Arc<Reader>), String> {
         if hello.version != VERSION {
             return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
         }
@@ -28,9 +34,11 @@ impl SessionHost {
         {
             return Err("the credential's certificate is not the one of this connection".to_owned());
         }
-        let reader = Reader::new(self, caller).map_err(|error| error.to_string())?;
-        // The caller is not admitted yet, so it must not learn channel names.
-        self.check_session(&reader).map_err(|_| NO_SESSION)?;
+        let statement = connection.map(|connection| Statement::new(connection, &hello.credential.certificate));
+        let claim = Claim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
+        let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
+        // This can take long, because a wrong proof is verified once for each channel.
+        aside(async { self.check_session(&reader) }).await.map_err(|refusal| refusal.to_string())?;
         self.admit_credential(&hello.credential, caller).await?;
         let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
@@ -66,6 +74,3 @@ pub(super) fn opened(id: &ChannelId, channel: &JoinedChannel) -> Option<Opened> 
     let genesis = channel.served.genesis_hash().ok().flatten()?;
     Some(Opened { channel: id.clone(), genesis, height: channel.ledger.height() })
 }
-
-const NO_SESSION: &str =
-    "no channel of this ordering group names an orderer organisation whose TLS authority issued this certificate";

@@ -9,7 +9,6 @@ use blockcutter::Objection;
 use bytes::Bytes;
 use channel_life::report::FrontendReport;
 use fabric_proto::ChannelId;
-use frontend_client::message::Bodies;
 use mod_smart::FrontendId;
 use mod_smart::id::Sponsor;
 use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
@@ -46,7 +45,6 @@ pub(super) struct Session {
     pub(super) dispatch_messages: Option<DispatchMessages>,
     /// What its owner may have in flight.
     pub(super) work: ClientWork,
-    pub(super) bodies: Bodies,
     pub(super) answers: mpsc::Sender<Bytes>,
     pub(super) pushes: mpsc::Sender<Bytes>,
     pub(super) credits: BTreeMap<ChannelId, watch::Sender<Range<u64>>>,
@@ -94,7 +92,7 @@ impl Session {
         if frame.kind == RELEASE_NOTICE {
             let theirs = Notice::decode(frame.payload).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             let ours = Notice::in_session(self.host.validator.level());
-            if self.reporting.is_none() && self.bodies != Bodies::SharedLedger {
+            if self.reporting.is_none() && self.caller.wants_bodies() {
                 let sending = send_reports(Arc::clone(&self.host), Arc::clone(&self.caller), self.answers.clone());
                 self.reporting = Some(AbortOnDropHandle::new(spawn(sending)));
             }
@@ -199,7 +197,6 @@ impl Session {
             host: Arc::clone(&self.host),
             reader: Arc::clone(&self.caller),
             frontend: self.frontend,
-            bodies: self.bodies,
             channel,
             joined,
             pushes: self.pushes.clone(),

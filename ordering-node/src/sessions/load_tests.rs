@@ -5,9 +5,8 @@ use std::assert_matches;
 use std::sync::Arc;
 use std::time::Duration;
 
-use frontend_client::message::Bodies;
-use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode, VERSION};
-use replica_host::keys::frontend::{Credential, FrontendKey};
+use ordering_frontend::links::frame::{ToFrontend, ToNode};
+use replica_host::keys::frontend::FrontendKey;
 use replica_host::net::framing::FrameReader;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::{CLIENT_BYTES_MAX, LARGE_FRAMES_MAX};
@@ -18,7 +17,8 @@ use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
 use crate::channels::catch_up::tests::world::World;
-use crate::sessions::{self, Caller, SessionHost};
+use crate::sessions::tests::{IN_MEMORY, hello, proven, serve_over};
+use crate::sessions::{Caller, SessionHost};
 use crate::tasks::spawn;
 
 /// The system takes twice as many.
@@ -31,7 +31,7 @@ struct Session {
 }
 
 impl Session {
-    async fn begin(host: &Arc<SessionHost>, identity: &TlsIdentity, key: &FrontendKey) -> Self {
+    async fn begin(world: &World, host: &Arc<SessionHost>, identity: &TlsIdentity, key: &FrontendKey) -> Self {
         // What is in the buffers of sockets is not in the node's memory, and would be counted with it.
         let [listener, near] = [(); 2].map(|()| TcpSocket::new_v4().unwrap());
         listener.set_recv_buffer_size(SOCKET_BYTES).unwrap();
@@ -41,18 +41,12 @@ impl Session {
         let near = near.connect(listener.local_addr().unwrap()).await.unwrap();
         let far = listener.accept().await.unwrap().0;
         let caller = Caller::Tls(CertificateDer::from(identity.certificate().to_vec()));
-        let hosts = [Arc::clone(host)];
-        spawn(async move { sessions::serve(&hosts, far, caller).await });
+        let serving = Arc::clone(host);
+        spawn(async move { serve_over(&serving, far, caller, IN_MEMORY).await });
         let (near, writer) = near.into_split();
         let mut session = Self { reader: FrameReader::new(near, 2 << 20), writer };
-        let hello = Hello {
-            version: VERSION,
-            group: host.view.group(),
-            credential: Credential::issue(host.view.group(), key.id(), identity).unwrap(),
-            bodies: Bodies::SharedLedger,
-            terms: host.parameters.clone().into(),
-        };
-        session.writer.write_all(&ToNode::Hello(hello).encode()).await.unwrap();
+        let hello = proven(hello(host, identity, key), &world.enrolment_of(0), IN_MEMORY);
+        session.writer.write_all(&hello).await.unwrap();
         assert_matches!(session.heard().await, Some(ToFrontend::Welcome(_)));
         session
     }
@@ -102,7 +96,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_b
     let greedy = world.tls_of(0);
     let (mut sessions, mut taken) = (Vec::new(), 0);
     for _ in 0..4 {
-        let mut session = Session::begin(&host, &greedy, &FrontendKey::generate().unwrap()).await;
+        let mut session = Session::begin(&world, &host, &greedy, &FrontendKey::generate().unwrap()).await;
         taken += session.flood(24 << 20).await;
         sessions.push(session);
     }
@@ -110,7 +104,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_b
     let expected = (1 + LARGE_FRAMES_MAX) * (24 << 20);
     assert!((expected..expected + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
 
-    let mut other = Session::begin(&host, &world.tls_of(0), &FrontendKey::generate().unwrap()).await;
+    let mut other = Session::begin(&world, &host, &world.tls_of(0), &FrontendKey::generate().unwrap()).await;
     let taken = other.flood(1 << 20).await;
     assert!((CLIENT_BYTES_MAX..CLIENT_BYTES_MAX + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
     drop(done);
@@ -123,11 +117,11 @@ async fn the_newest_session_of_a_frontend_wins_and_those_of_others_stay() {
     let host = world.host(1, &world.ledger());
     let (identity, other) = (world.tls_of(0), world.tls_of(0));
     let key = FrontendKey::generate().unwrap();
-    let mut lost = Session::begin(&host, &identity, &key).await;
-    let mut beside = Session::begin(&host, &identity, &FrontendKey::generate().unwrap()).await;
-    let mut impostor = Session::begin(&host, &other, &key).await;
+    let mut lost = Session::begin(&world, &host, &identity, &key).await;
+    let mut beside = Session::begin(&world, &host, &identity, &FrontendKey::generate().unwrap()).await;
+    let mut impostor = Session::begin(&world, &host, &other, &key).await;
     assert!(lost.is_answered().await && beside.is_answered().await && impostor.is_answered().await);
-    let mut newest = Session::begin(&host, &identity, &key).await;
+    let mut newest = Session::begin(&world, &host, &identity, &key).await;
     assert!(!lost.is_answered().await);
     assert!(newest.is_answered().await && beside.is_answered().await && impostor.is_answered().await);
     assert_eq!(host.table.count(), 3);

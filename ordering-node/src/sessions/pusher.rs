@@ -12,7 +12,7 @@ use fabric_proto::common::{BlockMetadata, Metadata, MetadataSignature};
 use fabric_proto::metadata::parse_signatures_slot;
 use frontend_client::finality::Finality;
 use frontend_client::limits::{LEDGER_RETRY_AFTER, WINDOW_BLOCKS_MAX};
-use frontend_client::message::{Bodies, Push, body_source};
+use frontend_client::message::{Push, body_source};
 use mod_smart::{FrontendId, Regency};
 use ordering_frontend::links::frame::ToFrontend;
 use prost::Message as _;
@@ -34,7 +34,6 @@ pub(super) struct Pusher {
     pub(super) host: Arc<SessionHost>,
     pub(super) reader: Arc<Reader>,
     pub(super) frontend: FrontendId,
-    pub(super) bodies: Bodies,
     pub(super) channel: ChannelId,
     pub(super) joined: Arc<JoinedChannel>,
     pub(super) pushes: mpsc::Sender<Bytes>,
@@ -102,7 +101,7 @@ impl Pusher {
     fn skip_pruned(&self, number: u64) -> u64 {
         let first = self.joined.ledger.first();
         if number < first
-            && self.bodies == Bodies::Pushed
+            && self.reader.wants_bodies()
             && let Some(held_back) = self.host.pruned_pace.due()
         {
             tracing::warn!(channel = %self.channel, number, first, held_back,
@@ -123,7 +122,7 @@ impl Pusher {
             pushed = pushed.split_off(&height);
             for block in self.joined.served.tentative().from(height.max(from)) {
                 let (number, version) = (block.header.number, (block.regency, block.header_hash));
-                if !self.may_have_bodies()
+                if !self.may_have_new_blocks()
                     || number >= credit.borrow().end
                     || pushed.insert(number, version) == Some(version)
                 {
@@ -146,13 +145,15 @@ impl Pusher {
 
     /// A frontend asks for a block with its body.
     pub(super) async fn push_again(&self, number: u64) {
-        if !self.may_have_bodies() || self.is_of_next_group(number) {
+        if !self.reader.wants_bodies() || !self.may_have_new_blocks() || self.is_of_next_group(number) {
             return;
         }
         if number < self.joined.ledger.height() {
             self.push_once(number, true).await;
         } else if let Some(block) =
             self.joined.served.tentative().from(number).first().filter(|it| it.header.number == number)
+            // Asked again, because the configuration that removes the frontend may have come just before this block.
+            && self.may_have_new_blocks()
             && let Some(push) = self.tentative_push(block, true)
         {
             self.send(push).await;
@@ -164,7 +165,7 @@ impl Pusher {
         self.joined.moved.borrow().is_some_and(|last| number > last.number)
     }
 
-    fn may_have_bodies(&self) -> bool {
+    fn may_have_new_blocks(&self) -> bool {
         matches!(self.reader.right(&self.joined), Ok(Right::Consenter | Right::Frontend))
     }
 
@@ -172,7 +173,7 @@ impl Pusher {
     async fn permits_body(&self, number: u64) -> Option<bool> {
         let right = self.reader.right(&self.joined).ok()?;
         if right != Right::FormerMember {
-            return Some(true);
+            return Some(self.reader.wants_bodies());
         }
         // Which block is the last of this group turns out a moment after its configuration, or after a restart.
         let mut moved = self.joined.moved.subscribe();
@@ -181,7 +182,7 @@ impl Pusher {
     }
 
     fn is_our_turn(&self, number: u64) -> bool {
-        self.bodies == Bodies::Pushed && body_source(self.frontend, number, &self.host.view) == self.host.me
+        self.reader.wants_bodies() && body_source(self.frontend, number, &self.host.view) == self.host.me
     }
 
     fn sent_early(&self) -> MutexGuard<'_, BTreeMap<u64, [u8; 32]>> {
@@ -337,9 +338,9 @@ mod tests {
     fn pusher_of(host: Arc<SessionHost>) -> (Pusher, mpsc::Receiver<Bytes>) {
         let (pushes, queue) = mpsc::channel(1);
         let joined = host.channels.get(&channel()).unwrap();
-        let (frontend, bodies, sent_early) = (FrontendId([0; 32]), Bodies::SharedLedger, Arc::default());
-        let reader = Arc::new(Reader::new(&host, &Caller::Embedded).unwrap());
-        (Pusher { host, reader, frontend, bodies, channel: channel(), joined, pushes, sent_early }, queue)
+        let (frontend, sent_early) = (FrontendId([0; 32]), Arc::default());
+        let reader = Arc::new(Reader::new(&host, &Caller::Embedded, None).unwrap());
+        (Pusher { host, reader, frontend, channel: channel(), joined, pushes, sent_early }, queue)
     }
 
     async fn next_push(queue: &mut mpsc::Receiver<Bytes>) -> Push {

@@ -1,6 +1,8 @@
 //! Tests of read access over real connections.
 #![allow(clippy::unwrap_used)]
 
+mod enrolment;
+
 use std::assert_matches;
 use std::io::Cursor;
 use std::sync::Arc;
@@ -12,84 +14,137 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::message::{Bodies, Push};
 use futures::FutureExt as _;
-use ordering_frontend::links::frame::{HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, ToFrontend, ToNode, VERSION};
+use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::links::frame::{
+    EnrolmentProof, HEARTBEAT, HEARTBEATS_WANTED, Hello, Read, Statement, ToFrontend, ToNode, VERSION,
+};
 use replica_host::keys::frontend::{Credential, FrontendKey};
 use replica_host::net::framing::{FRAME_BYTES_MAX, Frame, FrameReader, FrameWriter};
 use replica_host::net::listener::{Acceptors, Listener, ListenerHandle, ListenerLimits, Security, acceptor};
 use replica_host::tls::identity::TlsIdentity;
-use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, ServerTrust};
-use tokio::io::{ReadHalf, WriteHalf};
+use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, ConnectionBinding, ServerTrust};
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
-use super::{Caller, SessionEnd, SessionHost, serve};
+use super::{Caller, Greeting, SessionEnd, SessionHost, serve, serve_among};
 use crate::channels::catch_up::tests::world::{World, channel, entry};
+
+/// The binding of a stream that has no TLS.
+pub(super) const IN_MEMORY: ConnectionBinding = ConnectionBinding([7; 32]);
+
+/// Serves a stream as the TLS connection with this binding.
+pub(super) async fn serve_over<IO>(
+    host: &Arc<SessionHost>,
+    io: IO,
+    caller: Caller,
+    connection: ConnectionBinding,
+) -> Result<(), SessionEnd>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    serve_among(|_| vec![Arc::clone(host)], Greeting::read(io).await?, caller, Some(connection)).await
+}
+
+/// The hello of a frontend that wants bodies, without a proof.
+pub(super) fn hello(host: &SessionHost, caller: &TlsIdentity, key: &FrontendKey) -> Hello {
+    let (group, terms) = (host.view.group(), Box::new(host.parameters.clone()));
+    let credential = Credential::issue(group, key.id(), caller).unwrap();
+    Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms, proof: None }
+}
+
+/// The frame of a hello that proves this identity on this connection.
+pub(super) fn proven(hello: Hello, enrolment: &SigningIdentity, connection: ConnectionBinding) -> Bytes {
+    let proof = EnrolmentProof::sign(enrolment, &Statement::new(connection, &hello.credential.certificate)).unwrap();
+    ToNode::Hello(Hello { proof: Some(proof), ..hello }).encode()
+}
 
 /// A node that listens, with one group.
 struct Node {
     host: Arc<SessionHost>,
     identity: TlsIdentity,
     listener: ListenerHandle,
+    /// The identity that its frontends prove, unless a test names another.
+    reader: SigningIdentity,
 }
 
 /// A caller's end of a connection.
 struct Connection {
+    binding: ConnectionBinding,
     reader: FrameReader<ReadHalf<TlsStream<TcpStream>>>,
     writer: FrameWriter<WriteHalf<TlsStream<TcpStream>>>,
 }
 
 impl Node {
     async fn start(world: &World, ledger: &Arc<Ledger>) -> Self {
-        let (host, identity) = (world.host(1, ledger), world.tls[1].clone());
+        Self::start_as(world, world.host(1, ledger)).await
+    }
+
+    async fn start_as(world: &World, host: Arc<SessionHost>) -> Self {
+        let identity = world.tls[1].clone();
         let (frontend, mut accepted) = acceptor(16);
         let config = tls::server_config(&identity, &[ALPN_FRONTEND], ClientAuth::Requested).unwrap();
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
         let listener = listener.start(Security::Tls(config), acceptors, ListenerLimits::default());
-        let (hosts, following) = ([Arc::clone(&host)], Arc::clone(&host));
+        let (serving, following) = (Arc::clone(&host), Arc::clone(&host));
         tokio::spawn(async move { following.follow_configurations().await });
         tokio::spawn(async move {
             while let Some(accepted) = accepted.recv().await {
-                let (hosts, caller) = (hosts.clone(), Caller::Tls(accepted.certificates[0].clone()));
-                tokio::spawn(async move { serve(&hosts, accepted.socket, caller).await });
+                let (host, caller) = (Arc::clone(&serving), Caller::Tls(accepted.certificates[0].clone()));
+                let binding = accepted.socket.binding().unwrap();
+                tokio::spawn(async move { serve_over(&host, accepted.socket, caller, binding).await });
             }
         });
-        Self { host, identity, listener }
+        Self { host, identity, listener, reader: world.enrolment_of(0) }
     }
 
-    async fn dial(&self, caller: &TlsIdentity, first: ToNode) -> Connection {
+    /// Sends the first frame, which may depend on the connection.
+    async fn dial(&self, caller: &TlsIdentity, first: impl FnOnce(ConnectionBinding) -> Bytes) -> Connection {
         let trust = ServerTrust::Pinned(self.identity.spki().unwrap());
         let config = tls::client_config(Some(caller), ALPN_FRONTEND, trust).unwrap();
         let stream = tls::dial(&self.listener.address().to_string(), config).await.unwrap();
+        let binding = ConnectionBinding::of(stream.get_ref().1).unwrap();
         let (reading, writing) = tokio::io::split(stream);
         let (reader, writer) = (FrameReader::new(reading, FRAME_BYTES_MAX), FrameWriter::new(writing));
-        let mut connection = Connection { reader, writer };
-        connection.send(first.encode()).await;
+        let mut connection = Connection { binding, reader, writer };
+        connection.send(first(binding)).await;
         connection
     }
 
     /// The session of a frontend that wants bodies, as far as its hello.
     async fn greet(&self, caller: &TlsIdentity) -> Connection {
-        let group = self.host.view.group();
-        let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
-        let terms = Box::new(self.host.parameters.clone());
-        self.dial(caller, ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms }))
-            .await
+        self.greet_as(caller, &self.reader).await
+    }
+
+    /// The same with this enrolment identity.
+    async fn greet_as(&self, caller: &TlsIdentity, enrolment: &SigningIdentity) -> Connection {
+        let hello = hello(&self.host, caller, &FrontendKey::generate().unwrap());
+        self.dial(caller, |connection| proven(hello, enrolment, connection)).await
+    }
+
+    /// A session without a proof, as the earlier release begins it.
+    async fn greet_unproven(&self, caller: &TlsIdentity, bodies: Bodies) -> Connection {
+        let hello = Hello { bodies, ..hello(&self.host, caller, &FrontendKey::generate().unwrap()) };
+        self.dial(caller, |_| ToNode::Hello(hello).encode()).await
     }
 
     /// The session of a frontend that is welcome.
     async fn session(&self, caller: &TlsIdentity) -> Connection {
-        let mut session = self.greet(caller).await;
-        let first = session.receive().await;
-        assert_matches!(first, ToFrontend::Welcome(_));
-        session
+        self.greet(caller).await.welcomed().await
+    }
+
+    /// The session of the frontend inside a member.
+    async fn members_session(&self, member: &TlsIdentity) -> Connection {
+        self.greet_unproven(member, Bodies::SharedLedger).await.welcomed().await
     }
 
     /// A connection of a node that reads blocks.
     async fn reading(&self, caller: &TlsIdentity) -> Connection {
-        let mut reading =
-            self.dial(caller, ToNode::Read(Read { version: VERSION, group: self.host.view.group() })).await;
+        let mut reading = self
+            .dial(caller, |_| ToNode::Read(Read { version: VERSION, group: self.host.view.group() }).encode())
+            .await;
         assert_eq!(reading.told().await, Told::Welcome);
         reading
     }
@@ -106,6 +161,12 @@ impl Node {
 }
 
 impl Connection {
+    async fn welcomed(mut self) -> Self {
+        let first = self.receive().await;
+        assert_matches!(first, ToFrontend::Welcome(_));
+        self
+    }
+
     async fn send(&mut self, frame: Bytes) {
         self.writer.write_frame(frame).await.unwrap();
         self.writer.flush().await.unwrap();
@@ -270,7 +331,7 @@ async fn a_removed_consenter_is_given_signatures_for_what_it_has_ordered_and_not
     let ledger = world.ledger();
     world.grow(&ledger, 9, 0);
     let node = Node::start(&world, &ledger).await;
-    let mut from_before = node.session(&world.tls[3]).await;
+    let mut from_before = node.members_session(&world.tls[3]).await;
     from_before.subscribe(&channel()).await;
     assert_eq!(from_before.pushed_numbers(8).await, [1, 2, 3, 4, 5, 6, 7, 8]);
     let (config, removal) = world.changed(1, |profile| {
@@ -284,7 +345,7 @@ async fn a_removed_consenter_is_given_signatures_for_what_it_has_ordered_and_not
     let last = from_before.pushed().await;
     assert_eq!((last.number, last.body), (9, None));
 
-    let mut late = node.session(&world.tls[3]).await;
+    let mut late = node.members_session(&world.tls[3]).await;
     late.subscribe(&channel()).await;
     for number in 1..10 {
         let push = late.pushed().await;
@@ -408,13 +469,16 @@ async fn fetches_that_wait_for_a_signature_end_with_their_session() {
     let (_done, working) = std::sync::mpsc::channel::<()>();
     assert!(host.sign.run(move || working.recv()).now_or_never().is_none());
 
-    let (group, terms) = (host.view.group(), Box::new(host.parameters.clone()));
-    let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), caller).unwrap();
-    let hello = ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms });
-    let frames = [hello.encode(), ToNode::FetchBlock { channel: channel(), number: 1 }.encode()];
+    let hello = proven(hello(host, caller, &FrontendKey::generate().unwrap()), &world.enrolment_of(0), IN_MEMORY);
+    let frames = [hello, ToNode::FetchBlock { channel: channel(), number: 1 }.encode()];
     let (far, near) = tokio::io::duplex(1);
     let reading = tokio::io::AsyncReadExt::chain(Cursor::new(frames.concat()), near);
-    let serving = serve(&hosts, tokio::io::join(reading, tokio::io::sink()), Caller::Tls(caller.certificate().clone()));
+    let serving = serve_over(
+        host,
+        tokio::io::join(reading, tokio::io::sink()),
+        Caller::Tls(caller.certificate().clone()),
+        IN_MEMORY,
+    );
     let leaving = async {
         while host.sign_turns.available_permits() == super::PUSH_SIGNATURES_MAX {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -454,13 +518,11 @@ async fn a_session_that_is_dropped_leaves_the_table() {
     let ledger = world.ledger();
     world.grow(&ledger, 3, 0);
     let node = Node::start(&world, &ledger).await;
-    let (identity, group, hosts) = (world.tls_of(0), node.host.view.group(), [Arc::clone(&node.host)]);
-    let credential = Credential::issue(group, FrontendKey::generate().unwrap().id(), &identity).unwrap();
-    let terms = Box::new(node.host.parameters.clone());
-    let hello = ToNode::Hello(Hello { version: VERSION, group, credential, bodies: Bodies::Pushed, terms });
+    let identity = world.tls_of(0);
+    let hello = proven(hello(&node.host, &identity, &FrontendKey::generate().unwrap()), &node.reader, IN_MEMORY);
     let (ours, theirs) = tokio::io::duplex(1 << 20);
     let mut writer = FrameWriter::new(ours);
-    writer.write_frame(hello.encode()).await.unwrap();
+    writer.write_frame(hello).await.unwrap();
     writer.flush().await.unwrap();
     let beginning = async {
         while node.host.table.count() == 0 {
@@ -468,7 +530,7 @@ async fn a_session_that_is_dropped_leaves_the_table() {
         }
     };
     tokio::select! {
-        ended = serve(&hosts, theirs, Caller::Tls(identity.certificate().clone())) => panic!("{ended:?}"),
+        ended = serve_over(&node.host, theirs, Caller::Tls(identity.certificate().clone()), IN_MEMORY) => panic!("{ended:?}"),
         begun = timeout(TIMEOUT, beginning) => begun.unwrap(),
     }
     assert_eq!(node.host.table.count(), 0);

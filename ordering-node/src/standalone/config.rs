@@ -41,8 +41,8 @@ pub struct Settings {
     pub stage_times_exact: bool,
     /// The TLS identity towards the nodes.
     pub identity: TlsIdentity,
-    /// What the results of configuration updates are signed with.
-    pub msp: Option<LocalMsp>,
+    /// The identity that reads blocks, and signs the results of configuration updates.
+    pub msp: LocalMsp,
     /// How strictly the times in what clients send are checked.
     pub authentication: Authentication,
     /// What the nodes share besides the channels' configurations.

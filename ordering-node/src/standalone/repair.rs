@@ -1,8 +1,8 @@
 //! Repairs the ledger of a standalone frontend from pushed blocks, at its start (docs/internals/damage.md).
 //!
-//! The registrar repairs by pulling, which needs an MSP and another orderer with certificates. This needs neither: a
-//! ledger in memory begins before the lost blocks and collects them as any other. The nodes give a key one session, so
-//! it cannot run later.
+//! The registrar repairs by pulling, which needs another orderer with certificates. This repair needs none: a ledger in
+//! memory begins before the lost blocks and collects them as any other. The nodes give a key one session, so it cannot
+//! run later.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -25,7 +25,8 @@ pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, settings: &Settings)
     for run in ledger.lost() {
         let collecting = async {
             let (channels, identity) = (Channels::new()?, settings.identity.clone());
-            let relays = Relays::new(channels.clone(), identity, settings.addresses.clone(), Arc::default());
+            let enrolment = settings.msp.identity().clone();
+            let relays = Relays::new(channels.clone(), identity, enrolment, settings.addresses.clone(), Arc::default());
             let collected = collect(ledger, run, (&channels, &relays), settings).await;
             relays.stop().await;
             collected.and_then(|()| Ok(ledger.mend_files()?))

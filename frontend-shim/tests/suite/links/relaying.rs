@@ -11,14 +11,17 @@ use frontend_client::limits::SUBMITTED_BYTES_MAX;
 use frontend_client::message::Bodies;
 use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
 use frontend_shim::channels::{ChannelState, Outage};
-use frontend_shim::links::frame::{Opened, ToFrontend, ToNode};
+use frontend_shim::links::frame::{Opened, Statement, ToFrontend, ToNode};
 use frontend_shim::links::frontend::{
     Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
 };
 use mod_smart::{Answer, Client, Keyring, ReplicaId, Request, Sealed, Signature};
 use replica_host::keys::frontend::verify_frontend;
 use replica_host::net::directory::Directory;
-use replica_host::tls::{self, ALPN_FRONTEND, ClientAuth, Spki, peer_spki, server_config};
+use replica_host::tls::{
+    self, ALPN_FRONTEND, ALPN_FRONTEND_2, ALPN_FRONTEND_3, ClientAuth, ConnectionBinding, Spki, peer_spki,
+    server_config,
+};
 use tokio::io::{AsyncWriteExt as _, DuplexStream};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinHandle;
@@ -383,6 +386,7 @@ async fn a_link_that_breaks_is_made_again_and_what_was_not_acknowledged_is_sent_
         nodes: nodes.collect(),
         group: group.clone(),
         identity: network.tls[2].clone(),
+        enrolment: network.writer(),
         bodies: Bodies::Pushed,
         session_window: 4096,
     };
@@ -419,6 +423,48 @@ async fn a_link_that_breaks_is_made_again_and_what_was_not_acknowledged_is_sent_
 }
 
 #[tokio::test]
+async fn only_a_node_that_can_read_a_proof_gets_one_and_a_renewed_certificate_is_proved_at_once() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let network = Network::new(&[listener.local_addr().unwrap().port()]);
+    let (group, enrolment) = (network.group(), network.writer());
+    let address = NodeAddress::Dial(Arc::new(Directory::of_group(&group)));
+    let setup = FrontendSetup {
+        nodes: vec![NodeEndpoint { replica: ReplicaId(0), address }],
+        group,
+        identity: network.tls[0].clone(),
+        enrolment: enrolment.clone(),
+        bodies: Bodies::Pushed,
+        session_window: 4096,
+    };
+    let frontend = Frontend::start(setup).unwrap();
+    let accept = async |protocol: &[u8]| {
+        let config = server_config(&network.tls[0], &[protocol], ClientAuth::Requested).unwrap();
+        let stream = tls::accept(timeout(TIMEOUT, listener.accept()).await.unwrap().unwrap().0, config).await.unwrap();
+        let statement =
+            Statement::new(ConnectionBinding::of(stream.get_ref().1).unwrap(), network.tls[0].certificate());
+        (FakeNode::welcome(stream, 0, Vec::new()).await, statement)
+    };
+    assert_eq!(accept(ALPN_FRONTEND_2).await.0.hello.proof, None);
+
+    let (mut node, statement) = accept(ALPN_FRONTEND_3).await;
+    let proof = node.hello.proof.clone().unwrap();
+    let signed = proof.over(&statement);
+    enrolment.certificate().public_key().verify(signed.data, signed.signature).unwrap();
+
+    enrolment.renew(network.config.consenters()[0].client_tls_cert.clone());
+    // A silent node would lose its session without any renewal.
+    let talking = async {
+        while node.try_send(ToFrontend::Pong(0)).await {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    };
+    let ((renewed, _), ()) = tokio::join!(accept(ALPN_FRONTEND_3), talking);
+    assert_ne!(proof.identity, *enrolment.current().serialised());
+    assert_eq!(renewed.hello.proof.unwrap().identity, *enrolment.current().serialised());
+    frontend.stop().await;
+}
+
+#[tokio::test]
 async fn a_node_with_another_key_gets_no_session() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -429,6 +475,7 @@ async fn a_node_with_another_key_gets_no_session() {
         nodes: vec![NodeEndpoint { replica: ReplicaId(0), address }],
         group,
         identity: network.tls[1].clone(),
+        enrolment: network.writer(),
         bodies: Bodies::Pushed,
         session_window: 4096,
     };
@@ -458,6 +505,7 @@ async fn a_node_that_is_known_to_be_up_is_dialled_at_once() {
         nodes: vec![NodeEndpoint { replica: ReplicaId(0), address }],
         group,
         identity: network.tls[1].clone(),
+        enrolment: network.writer(),
         bodies: Bodies::Pushed,
         session_window: 4096,
     };
@@ -487,6 +535,7 @@ async fn nodes_that_are_not_of_the_group_are_refused_at_the_start() {
             nodes: nodes.collect(),
             group: network.group(),
             identity: network.tls[0].clone(),
+            enrolment: network.writer(),
             bodies: Bodies::Pushed,
             session_window: 4096,
         };

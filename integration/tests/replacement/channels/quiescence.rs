@@ -4,12 +4,14 @@ use std::fs;
 use std::time::Duration;
 
 use fabric_proto::ChannelId;
+use frontend_shim::links::frame::ToFrontend;
 use integration::client::blocks;
 use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 use orderer_node::client::EnvelopeFactory;
 
 use crate::admin::{delete, join};
+use crate::caller::{Caller, new_name};
 use crate::orderers::Orderers;
 use crate::upgrades::levels::LEVEL;
 
@@ -51,8 +53,14 @@ async fn a_group_without_channels_ends_and_starts_again_for_a_late_member_a_new_
     first_group_ends(&orderers, &[1, 2, 3, 4]).await;
 
     let height = orderers.check_chain_at(&[1, 2, 3], &sent).await;
-    let mut frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
-    frontend.restart_without_msp().unwrap();
+    // A real frontend could pull its blocks instead, so only this caller shows that the group starts again.
+    let caller = Caller::new(&orderers, &orderers.keys, 4);
+    let is_welcome = async || {
+        let mut session = caller.greet(caller.credential(&new_name())).await;
+        Ok(matches!(session.hear().await, Some(ToFrontend::Welcome(_))))
+    };
+    wait_until("the first group welcomes a frontend", is_welcome).await.unwrap();
+    let frontend = StandaloneFrontend::for_channel(&orderers.genesis).unwrap();
     wait_until("the frontend has the chain", async || Ok(frontend.height().await >= height)).await.unwrap();
     orderers.assert_all_run();
 }

@@ -63,16 +63,23 @@ async fn damage_costs_the_blocks_that_it_hits_and_they_are_fetched_while_the_nod
     orderers.stop(3, Signal::SIGTERM).await;
     verify(&orderers, 3).unwrap();
 
-    // A frontend without an MSP cannot pull, and gets its blocks back when it starts.
+    // A frontend that has nobody to pull from gets its blocks back when it starts.
     wait_until("the frontend has the blocks", async || Ok(frontend.height().await > height)).await.unwrap();
-    frontend.restart_without_msp().unwrap();
-    wait_until("it is open", async || Ok(frontend.is_open(1).await)).await.unwrap();
+    [1, 2, 4].into_iter().for_each(|id| orderers.kill(id));
+    frontend.restart().unwrap();
+    wait_until("it answers", async || Ok(frontend.height().await > height)).await.unwrap();
     let file = frontend.file(&format!("data/channels/{CHANNEL}/blocks-000000.seg"));
     let complains = async |frontend: &StandaloneFrontend| frontend.status().await.map(|it| it.complaints.join(""));
     zero_in(&file, &sent[2]);
     wait_until("it complains", async || Ok(complains(&frontend).await?.contains("block 3 cannot"))).await.unwrap();
+    frontend.kill().unwrap();
+    for id in [1, 2, 4] {
+        orderers.start_again(id).await;
+    }
+    orderers.wait_until_ready(1).await;
     frontend.restart().unwrap();
     wait_until("it is back", async || Ok(frontend.is_open(1).await)).await.unwrap();
+    assert!(!frontend.log().contains("the start cannot repair the ledger"), "{}", frontend.log());
     client::blocks(&frontend.endpoints().unwrap()[0], &orderers.user, height).await.unwrap();
     wait_until("it has no complaint", async || Ok(complains(&frontend).await?.is_empty())).await.unwrap();
 }

@@ -1,12 +1,12 @@
 //! Checks before each block that a request's creator may read it (fabric-channel/CONTRACT.md#deliver).
 
-use fabric_channel::filters::{self, ReaderReject};
+use fabric_channel::SignedData;
 use fabric_proto::Envelope;
 
 use super::reject::RequestReject;
 use crate::admission::authentication::Timing;
-use crate::admission::idemix;
 use crate::admission::pool::ValidationPool;
+use crate::api::read_permit::ReadPermit;
 use crate::channels::Channel;
 
 /// The right of one request to be served. The policy's verdict holds until the channel has another configuration; the
@@ -22,8 +22,7 @@ pub(super) struct Access {
 struct Grant {
     /// The config sequence in force then.
     sequence: u64,
-    /// When the creator's certificate ends, in seconds since 1970.
-    expires_at: Option<i64>,
+    permit: ReadPermit,
 }
 
 impl Access {
@@ -43,22 +42,19 @@ impl Access {
             Some(granted) if sequence <= granted.sequence => granted,
             _ => {
                 let request = self.request.clone();
-                let permit = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
-                let evaluating = self.pool.run(permit, move || {
-                    let creator = request.signature_header().map_or(&[][..], |header| &header.creator);
-                    filters::check_reader(&config, &request).map(|()| filters::expires_at(&config, creator))
+                let quota = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
+                let evaluating = self.pool.run(quota, move || {
+                    // An unreadable header is treated as an empty creator.
+                    let identity = request.signature_header().map_or(&[][..], |header| &header.creator);
+                    ReadPermit::issue(
+                        &config,
+                        SignedData { data: request.payload(), identity, signature: request.signature() },
+                    )
                 });
-                let verdict = evaluating.await.ok_or(RequestReject::Panicked)?;
-                if let Err(ReaderReject::NotAReader(unsatisfied)) = &verdict {
-                    idemix::warn_of(unsatisfied);
-                }
-                let expires_at = verdict?;
-                *self.granted.insert(Grant { sequence, expires_at })
+                let permit = evaluating.await.ok_or(RequestReject::Panicked)??;
+                *self.granted.insert(Grant { sequence, permit })
             }
         };
-        if granted.expires_at.is_some_and(|end| self.timing.moment().is_after(end)) {
-            return Err(RequestReject::Expired);
-        }
-        Ok(())
+        Ok(granted.permit.check_expiry(self.timing.moment())?)
     }
 }

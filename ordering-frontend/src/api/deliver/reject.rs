@@ -1,8 +1,9 @@
 //! The reasons for which a Deliver request is not served, or no longer.
 
-use fabric_channel::filters::ReaderReject;
 use fabric_proto::EnvelopeError;
 use fabric_proto::common::Status;
+
+use crate::api::read_permit::ReadDenied;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestReject {
@@ -22,10 +23,8 @@ pub(super) enum RequestReject {
     Unavailable,
     #[error("{0} bytes are too many")]
     TooLarge(usize),
-    #[error("the creator's certificate has expired")]
-    Expired,
     #[error(transparent)]
-    Reader(#[from] ReaderReject),
+    Reader(#[from] ReadDenied),
     #[error("the request could not be judged")]
     Panicked,
     #[error("the range begins or ends nowhere: {}", .0.as_str_name())]
@@ -38,7 +37,7 @@ impl RequestReject {
         match self {
             Self::UnknownChannel => Status::NotFound,
             Self::Unavailable => Status::ServiceUnavailable,
-            Self::Expired | Self::Reader(_) => Status::Forbidden,
+            Self::Reader(_) => Status::Forbidden,
             Self::Panicked => Status::InternalServerError,
             Self::Position(status) => *status,
             _ => Status::BadRequest,

@@ -10,7 +10,7 @@ use replica_host::log::printable::truncated;
 use replica_host::net::framing::{Frame, REASON_BYTES_MAX, encode_frame, frame_head, small_bytes};
 use replica_host::settings::handshake::HandshakeParameters;
 
-use super::{CHANNELS_MAX, Hello, Opened, Read, ToFrontend, ToNode, Welcome};
+use super::{CHANNELS_MAX, EnrolmentProof, Hello, Opened, Read, ToFrontend, ToNode, Welcome};
 
 impl ToNode {
     /// What precedes a sealed request of this length in the frame of [`Self::Submit`].
@@ -25,6 +25,10 @@ impl ToNode {
         let kind = match self {
             Self::Submit(request) => return encode_frame(kind::SUBMIT, &[request]),
             Self::Hello(hello) => {
+                if let Some(proof) = &hello.proof {
+                    writer.bytes(&proof.identity);
+                    writer.bytes(&proof.signature);
+                }
                 writer.u16(hello.version);
                 writer.raw(&hello.group.0);
                 hello.credential.encode(&mut writer);
@@ -33,7 +37,7 @@ impl ToNode {
                     Bodies::SharedLedger => 1,
                 });
                 hello.terms.encode(&mut writer);
-                kind::HELLO
+                if hello.proof.is_some() { kind::HELLO_WITH_PROOF } else { kind::HELLO }
             }
             Self::Subscribe { channel, from, until } => {
                 encode_channel(&mut writer, channel);
@@ -71,7 +75,11 @@ impl ToNode {
         let mut reader = Reader::new(frame.payload.clone());
         let message = match frame.kind {
             kind::SUBMIT => return Ok(Self::Submit(frame.payload)),
-            kind::HELLO => Self::Hello(Hello::decode(&mut reader)?),
+            kind::HELLO => Self::Hello(Hello::decode(&mut reader, None)?),
+            kind::HELLO_WITH_PROOF => {
+                let proof = EnrolmentProof { identity: reader.bytes()?, signature: reader.bytes()? };
+                Self::Hello(Hello::decode(&mut reader, Some(proof))?)
+            }
             kind::SUBSCRIBE => {
                 Self::Subscribe { channel: decode_channel(&mut reader)?, from: reader.u64()?, until: reader.u64()? }
             }
@@ -87,7 +95,7 @@ impl ToNode {
 }
 
 impl Hello {
-    fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
+    fn decode(reader: &mut Reader, proof: Option<EnrolmentProof>) -> Result<Self, CodecError> {
         let (version, group) = (reader.u16()?, GroupId(reader.array()?));
         let credential = Credential::decode(reader)?;
         let bodies = match reader.u8()? {
@@ -95,7 +103,8 @@ impl Hello {
             1 => Bodies::SharedLedger,
             tag => return Err(CodecError::Tag(tag)),
         };
-        Ok(Self { version, group, credential, bodies, terms: HandshakeParameters::decode(reader, group)?.into() })
+        let terms = HandshakeParameters::decode(reader, group)?.into();
+        Ok(Self { version, group, credential, bodies, terms, proof })
     }
 }
 
@@ -255,6 +264,7 @@ mod kind {
     pub(super) const PING: u8 = 5;
     pub(super) const READ: u8 = 6;
     pub(super) const UNSUBSCRIBE: u8 = 7;
+    pub(super) const HELLO_WITH_PROOF: u8 = 8;
     pub(super) const WELCOME: u8 = 65;
     pub(super) const REFUSED: u8 = 66;
     pub(super) const ANSWER: u8 = 67;

@@ -23,6 +23,7 @@ use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
 use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits};
+use ordering_frontend::admission::authentication::Authentication;
 use ordering_frontend::channels::ChannelState;
 use ordering_frontend::channels::settings::FileSettings;
 use ordering_frontend::identity::signing::SigningIdentity;
@@ -79,6 +80,8 @@ pub struct HostingSetup {
     pub durability: Durability,
     /// How far frontends are relied on.
     pub verification: Verification,
+    /// Whether frontends with expired certificates may read.
+    pub authentication: Authentication,
     /// Limits of the protocol.
     pub limits: Limits,
     /// The shared settings for channels that name none.
@@ -404,7 +407,7 @@ impl Hosting {
         let (id, view, tls) = (ordering.id(), ordering.view().clone(), self.mesh_identity());
         // A frontend of the new group resubmits what a channel's old group still orders.
         let frontend = (self.collects() || ordering.moves() > 0)
-            .then(|| embedded::Prepared::new(me, ordering.clone(), &tls, &directory));
+            .then(|| embedded::Prepared::new(me, ordering.clone(), &tls, &setup.identity, &directory));
         let frontend = frontend.transpose().context("embedded frontend")?;
         if view.f() == 0 {
             tracing::warn!(group = %id, replicas = view.n(), "this ordering group tolerates no fault: fewer than four replicas");
@@ -452,6 +455,7 @@ impl Hosting {
             dir,
             durability: setup.durability,
             verification: setup.verification,
+            authentication: setup.authentication,
             channels,
             keyring,
             members: Arc::clone(&directory),

@@ -12,6 +12,7 @@ use frontend_client::limits::SUBMIT_TIMEOUT_MAX;
 use frontend_client::message::Bodies;
 use mod_smart::{GroupId, Limits};
 use ordering_frontend::channels::{Channel, Channels};
+use ordering_frontend::identity::signing::SigningIdentity;
 use ordering_frontend::links::frontend::{
     Frontend, FrontendError, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint,
 };
@@ -27,6 +28,7 @@ pub(crate) struct Relays(Arc<Shared>);
 struct Shared {
     channels: Channels,
     identity: TlsIdentity,
+    enrolment: SigningIdentity,
     /// What is dialled in the place of an address of the configuration.
     addresses: BTreeMap<String, String>,
     router: Arc<Router>,
@@ -58,10 +60,11 @@ impl Relays {
     pub(crate) fn new(
         channels: Channels,
         identity: TlsIdentity,
+        enrolment: SigningIdentity,
         addresses: BTreeMap<String, String>,
         router: Arc<Router>,
     ) -> Self {
-        Self(Arc::new(Shared { channels, identity, addresses, router, running: Mutex::default() }))
+        Self(Arc::new(Shared { channels, identity, enrolment, addresses, router, running: Mutex::default() }))
     }
 
     /// Collects the blocks of a channel from this group, and from no other. Its envelopes wait until [`Self::route`].
@@ -143,6 +146,7 @@ impl Relays {
             nodes: group.view().replicas().map(endpoint).collect(),
             group: group.clone(),
             identity: self.0.identity.current(),
+            enrolment: self.0.enrolment.clone(),
             bodies: Bodies::Pushed,
             session_window: Limits::default().session_window,
         })

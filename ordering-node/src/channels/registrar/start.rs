@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
+use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use channel_life::life::{Life, Scope};
@@ -41,7 +42,7 @@ pub(crate) struct FrontendSetup {
     /// For all but the ledgers.
     pub dir: PathBuf,
     pub ledgers_dir: PathBuf,
-    pub identity: Option<Arc<SigningIdentity>>,
+    pub identity: Arc<SigningIdentity>,
     /// Shown to the nodes.
     pub tls: TlsIdentity,
     pub addresses: BTreeMap<String, String>,
@@ -117,7 +118,7 @@ impl Registrar {
             data_dir: setup.dir,
             ledgers_dir: setup.ledgers_dir,
             fabrics_wal: None,
-            keys: OurKeys { identity: setup.identity, may_vote: false, tls: Arc::default() },
+            keys: OurKeys { identity: Some(setup.identity), may_vote: false, tls: Arc::default() },
             tls: None,
             channels: setup.channels,
             faults: setup.faults,
@@ -174,7 +175,9 @@ impl Parts {
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
         let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());
-        let relays = Relays::new(channels.clone(), site.mesh_identity.clone(), site.addresses.clone(), router);
+        let enrolment = keys.identity.as_ref().context("there is no enrolment identity")?.current();
+        let relays =
+            Relays::new(channels.clone(), site.mesh_identity.clone(), enrolment, site.addresses.clone(), router);
         let inner = Arc::new(Inner {
             scope,
             data_dir,

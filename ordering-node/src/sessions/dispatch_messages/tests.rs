@@ -15,12 +15,13 @@ use frontend_client::message::{Bodies, RequestAnswer};
 use mod_smart::id::Sponsor;
 use mod_smart::{Answer, Client, Event, Limits, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId};
 use ordering_frontend::channels::known::Known;
-use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode, VERSION};
+use ordering_frontend::identity::signing::SigningIdentity;
+use ordering_frontend::links::frame::{Hello, ToFrontend, ToNode};
 use ordering_frontend::links::frontend::{FrontendHandle, FrontendSetup, MemberFrontend, NodeAddress, NodeEndpoint};
 use ordering_frontend::links::hint::{Abridged, COOPERATES, Hint, reference};
 use ordering_frontend::release::Notice;
 use replica_host::disk::DirDisk;
-use replica_host::keys::frontend::{Credential, FrontendKey};
+use replica_host::keys::frontend::FrontendKey;
 use replica_host::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, FrameReader};
 use replica_host::tls::identity::TlsIdentity;
 use tokio::io::{AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
@@ -32,6 +33,7 @@ use crate::execution::observer::Observer;
 use crate::execution::resubmission::{SPOOLED_BYTES_MAX, Spool, resubmissions};
 use crate::execution::validator::{BodyValidator, InForce};
 use crate::sessions::intake::Sender;
+use crate::sessions::tests::{IN_MEMORY, hello, proven, serve_over};
 use crate::sessions::{Caller, SessionHost, serve};
 
 /// The sessions and the frontend of replica [`ME`]. The test stands in for the replica.
@@ -40,6 +42,8 @@ struct Node {
     frontend: FrontendHandle,
     inbox: mpsc::Receiver<Event>,
     in_force: InForce,
+    /// What the other frontends prove.
+    enrolment: SigningIdentity,
 }
 
 /// Another frontend's end of a session.
@@ -72,6 +76,7 @@ impl Node {
             group: (*world.group).clone(),
             nodes: vec![NodeEndpoint { replica: ME, address: NodeAddress::InProcess(ours) }],
             identity: world.tls[ME.index()].clone(),
+            enrolment: world.enrolment_of(ME.index()),
             bodies: Bodies::SharedLedger,
             session_window: Limits::default().session_window,
         };
@@ -81,17 +86,15 @@ impl Node {
         let hosts = [Arc::clone(&host)];
         tokio::spawn(async move { serve(&hosts, theirs, Caller::Embedded).await });
         let frontend = frontend.start(Box::new(move || Some(leader)));
-        Self { host, frontend, inbox, in_force }
+        Self { host, frontend, inbox, in_force, enrolment: world.enrolment_of(0) }
     }
 
     async fn session(&self, caller: &TlsIdentity) -> Session {
         let (reader, writer) = tokio::io::split(connect(&self.host, Caller::Tls(caller.certificate().clone())));
-        let (key, group) = (FrontendKey::generate().unwrap(), self.host.view.group());
-        let credential = Credential::issue(group, key.id(), caller).unwrap();
+        let key = FrontendKey::generate().unwrap();
+        let hello = Hello { bodies: Bodies::SharedLedger, ..hello(&self.host, caller, &key) };
         let mut session = Session { key, reader: FrameReader::new(reader, FRAME_BYTES_MAX), writer, cooperates: false };
-        let terms = Box::new(self.host.parameters.clone());
-        let hello = Hello { version: VERSION, group, credential, bodies: Bodies::SharedLedger, terms };
-        session.send(ToNode::Hello(hello).encode()).await;
+        session.send(proven(hello, &self.enrolment, IN_MEMORY)).await;
         session.send(Notice::in_session(Level::FIRST).encode()).await;
         assert_eq!(session.answers().await, []);
         session
@@ -332,8 +335,8 @@ async fn a_request_is_not_taken_while_the_spool_of_its_channel_is_full() {
 }
 
 fn connect(host: &Arc<SessionHost>, caller: Caller) -> DuplexStream {
-    let ((near, far), hosts) = (tokio::io::duplex(1 << 20), [Arc::clone(host)]);
-    tokio::spawn(async move { serve(&hosts, far, caller).await });
+    let ((near, far), host) = (tokio::io::duplex(1 << 20), Arc::clone(host));
+    tokio::spawn(async move { serve_over(&host, far, caller, IN_MEMORY).await });
     near
 }
 

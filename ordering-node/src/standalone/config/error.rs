@@ -49,6 +49,12 @@ pub enum SettingsError {
     /// A listener with neither or both of `tcp` and `unix`, or with a mode on TCP.
     #[error("listener {0}: exactly one of `tcp` and `unix` is needed, and `mode` goes with `unix` only")]
     Listener(usize),
+    /// No enrolment identity is configured.
+    #[error(
+        "there is no [msp], and nodes give blocks only to a frontend that proves an enrolment identity: add [msp] with \
+         the `dir` and `id` of an identity that satisfies the channels' Readers (docs/frontends.md#start-one)"
+    )]
+    NoMsp,
     /// No listener is configured.
     #[error("there is no [[listen]]")]
     NoListener,
@@ -62,14 +68,6 @@ pub enum SettingsError {
         path: PathBuf,
         /// What the decoder said.
         source: prost::DecodeError,
-    },
-    /// A later config block, at a frontend that cannot pull the blocks before it.
-    #[error("{}: block {number} is not a genesis block, which has number 0; a later config block needs [msp]", path.display())]
-    NotGenesis {
-        /// The path of the genesis block.
-        path: PathBuf,
-        /// The block's number.
-        number: u64,
     },
     /// A genesis block of a channel that cannot be ordered.
     #[error("{}: {source}", path.display())]

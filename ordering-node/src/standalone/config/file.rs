@@ -163,7 +163,7 @@ impl Written {
         if listeners.is_empty() {
             return Err(SettingsError::NoListener);
         }
-        let channels = channels(&self.channel, base, &ordering, self.msp.is_some())?;
+        let channels = channels(&self.channel, base, &ordering)?;
         if channels.is_empty() && options.admin.is_none() {
             return Err(SettingsError::NoChannel);
         }
@@ -181,11 +181,9 @@ impl Written {
                 "[[node]] {name:?} is no consenter of any channel at its beginning; they are called host:port, as in the configuration"
             );
         }
-        let msp = self.msp.map(|msp| {
-            let dir = base.join(&msp.dir);
-            LocalMsp::load_with_token(&dir, &dir.join("keystore"), msp.token(base).as_ref(), &msp.id)
-        });
-        let msp = msp.transpose()?;
+        let msp = self.msp.ok_or(SettingsError::NoMsp)?;
+        let dir = base.join(&msp.dir);
+        let msp = LocalMsp::load_with_token(&dir, &dir.join("keystore"), msp.token(base).as_ref(), &msp.id)?;
         let settings = Settings {
             data_dir: base.join(self.data_dir),
             status_socket: self.status_socket.map(|path| base.join(path)),
@@ -251,12 +249,11 @@ fn channels(
     written: &[WrittenChannel],
     base: &Path,
     ordering: &GroupSettings,
-    can_pull: bool,
 ) -> Result<BTreeMap<ChannelId, ChannelSettings>, SettingsError> {
     let mut channels = BTreeMap::new();
     for channel in written {
         let path = base.join(&channel.genesis);
-        let settings = join_block(&path, ordering, can_pull)?;
+        let settings = join_block(&path, ordering)?;
         let id = settings.config.channel_id().clone();
         if channels.insert(id.clone(), settings).is_some() {
             return Err(SettingsError::Twice { path, channel: id });
@@ -265,15 +262,11 @@ fn channels(
     Ok(channels)
 }
 
-fn join_block(path: &Path, ordering: &GroupSettings, can_pull: bool) -> Result<ChannelSettings, SettingsError> {
+fn join_block(path: &Path, ordering: &GroupSettings) -> Result<ChannelSettings, SettingsError> {
     let path = || path.to_owned();
     let bytes = std::fs::read(path()).map_err(|source| SettingsError::Unreadable { path: path(), source })?;
     let genesis = Bytes::from(bytes);
     let block = Block::decode(genesis.clone()).map_err(|source| SettingsError::Block { path: path(), source })?;
-    let number = block.header.as_ref().map_or(0, |header| header.number);
-    if number != 0 && !can_pull {
-        return Err(SettingsError::NotGenesis { path: path(), number });
-    }
     let config = ChannelConfig::from_block(&block)
         .map_err(|source| SettingsError::Config { path: path(), source: source.into() })?;
     let group = ordering_group_after(&config, 0, ordering);

@@ -62,7 +62,7 @@ const EXAMPLE: &str = include_str!("../../../../configs/frontend.toml");
 #[test]
 fn the_documented_example_is_understood() {
     let settings = load("", "").unwrap();
-    assert_eq!(settings.msp.unwrap().identity().msp_id(), "OrdererMSP");
+    assert_eq!(settings.msp.identity().msp_id(), "OrdererMSP");
     assert!(settings.data_dir.ends_with("data") && settings.data_dir.is_absolute());
     assert!(settings.status_socket.unwrap().ends_with("frontend-status.sock"));
     assert!(settings.stage_times && !load("stage_times = true", "stage_times = false").unwrap().stage_times);
@@ -127,6 +127,12 @@ fn mistakes_are_named() {
     let twice = "[[channel]]\ngenesis = \"ch1.block\"\n[[channel]]\ngenesis = \"ch1.block\"";
     assert!(error("[[channel]]\ngenesis = \"ch1.block\"", twice).contains("bftch has a genesis block already"));
     assert!(error("\"requested\"", "\"demanded\"").contains("demanded"));
+}
+
+#[test]
+fn a_frontend_without_an_msp_does_not_start_and_is_told_what_to_add() {
+    let error = error("[msp]\ndir = \"msp\"\nid = \"OrdererMSP\"", "");
+    assert!(error.contains("there is no [msp]") && error.contains("satisfies the channels' Readers"), "{error}");
 }
 
 #[test]

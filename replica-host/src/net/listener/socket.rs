@@ -10,6 +10,7 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 use super::places::{Half, Place};
+use crate::tls::ConnectionBinding;
 
 /// An accepted connection. It has a place among those of its acceptor until it is dropped, or until the place goes to
 /// another: then it fails like a connection that broke.
@@ -38,6 +39,15 @@ impl Socket {
     #[must_use]
     pub const fn is_tls(&self) -> bool {
         matches!(self.stream, Stream::Tls(_))
+    }
+
+    /// What identifies this connection, if it has TLS.
+    #[must_use]
+    pub fn binding(&self) -> Option<ConnectionBinding> {
+        match &self.stream {
+            Stream::Plain(_) => None,
+            Stream::Tls(stream) => ConnectionBinding::of(stream.get_ref().1),
+        }
     }
 
     /// Is cancelled when the place goes to another connection.

@@ -21,6 +21,7 @@ use fabric_proto::common::{
 };
 use fabric_proto::low_s::{Curve, to_low_s};
 use fabric_proto::metadata::{SignerHeader, block_metadata, metadata_value, signature_preimage, signatures_slot};
+use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::orderer::BatchTimeout;
 use frontend_client::finality::Finality;
 use frontend_client::message::{Bodies, Push};
@@ -44,6 +45,7 @@ pub struct Network {
     pub tls: Vec<TlsIdentity>,
     /// Certificates and keys of the same.
     pub tls_pem: Vec<(Vec<u8>, Vec<u8>)>,
+    authority_pem: String,
     identities: Vec<KeyPair>,
     /// What the certificates of these say, as Fabric names a signer where the configuration does not.
     creators: Vec<Bytes>,
@@ -86,6 +88,7 @@ impl Network {
     /// The same, with organizations that run peers.
     pub fn with_organizations(ports: &[u16], application_organizations: Vec<ApplicationOrganizationProfile>) -> Self {
         let (authority, issuer) = authority();
+        let authority_pem = String::from_utf8(authority.to_vec()).unwrap();
         let identities: Vec<KeyPair> =
             ports.iter().map(|_| KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()).collect();
         let (mut tls, mut tls_pem, mut creators) = (Vec::new(), Vec::new(), Vec::new());
@@ -130,7 +133,7 @@ impl Network {
         };
         let genesis = profile.block(1, [7; 24]).unwrap();
         let config = ChannelConfig::from_block(&genesis).unwrap();
-        Self { genesis, config, tls, tls_pem, identities, creators, settings: GroupSettings::default() }
+        Self { genesis, config, tls, tls_pem, authority_pem, identities, creators, settings: GroupSettings::default() }
     }
 
     /// The same network with these settings in the section `ordering`.
@@ -154,9 +157,19 @@ impl Network {
 
     /// The first consenter as one who writes.
     pub fn writer(&self) -> SigningIdentity {
-        let certificate = self.config.consenters()[0].identity.as_ref().unwrap().certificate.clone();
+        let pem = SerializedIdentity::decode(self.creators[0].clone()).unwrap().id_bytes;
+        let certificate = fabric_channel::Certificate::from_pem(&pem).unwrap();
         let key = SigningKey::from_pem(self.identities[0].serialize_pem().as_bytes()).unwrap();
         SigningIdentity::new("OrdererMSP", certificate, Arc::new(key))
+    }
+
+    /// The files of that consenter's MSP folder, each with its path in the folder.
+    pub fn writers_msp(&self) -> [(&'static str, String); 3] {
+        [
+            ("cacerts/ca.pem", self.authority_pem.clone()),
+            ("signcerts/own.pem", self.writer().certificate().to_pem()),
+            ("keystore/key.pem", self.identities[0].serialize_pem()),
+        ]
     }
 
     pub fn genesis_hash(&self) -> [u8; 32] {
@@ -239,8 +252,14 @@ impl Network {
             NodeEndpoint { replica, address: NodeAddress::InProcess(near) }
         });
         let nodes = nodes.collect();
-        let setup =
-            FrontendSetup { group: self.group(), nodes, identity: self.tls[0].clone(), bodies, session_window: 4096 };
+        let setup = FrontendSetup {
+            group: self.group(),
+            nodes,
+            identity: self.tls[0].clone(),
+            enrolment: self.writer(),
+            bodies,
+            session_window: 4096,
+        };
         (Frontend::start(setup).unwrap(), ends)
     }
 
@@ -294,6 +313,11 @@ impl<IO: AsyncRead + AsyncWrite> FakeNode<IO> {
 
     pub async fn send(&mut self, message: ToFrontend) {
         self.send_bytes(message.encode()).await;
+    }
+
+    /// False once the frontend has closed the session.
+    pub async fn try_send(&mut self, message: ToFrontend) -> bool {
+        self.writer.write_frame(message.encode()).await.is_ok() && self.writer.flush().await.is_ok()
     }
 
     pub async fn send_bytes(&mut self, bytes: Bytes) {

@@ -43,6 +43,7 @@ async fn an_embedded_frontend_has_an_envelope_ordered_and_delivers_its_block() {
     let text = format!(
         "data_dir = 'data'\nstatus_socket = 'status.sock'\n\
          [identity]\ncertificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'\n\
+         [msp]\ndir = '{keys}/msp'\nid = 'OrdererMSP'\n\
          [[listen]]\ntcp = '127.0.0.1:0'\n\
          [[channel]]\ngenesis = 'genesis.block'\n",
         keys = keys.display()
@@ -65,6 +66,7 @@ fn the_settings_of_a_frontend_are_loaded() {
     let text = format!(
         "data_dir = 'data'\n\
          [identity]\ncertificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'\n\
+         [msp]\ndir = '{keys}/msp'\nid = 'OrdererMSP'\n\
          [[listen]]\ntcp = '127.0.0.1:0'\n\
          [[channel]]\ngenesis = '{}'\n",
         fixture("bft-chain/0.block").display()

@@ -24,12 +24,16 @@ fn credential() -> Credential {
 fn to_node() -> Vec<ToNode> {
     let group = GroupId([1; 32]);
     let terms = Box::new(HandshakeParameters::plain(group));
-    let hello = |bodies| Hello { version: VERSION, group, credential: credential(), bodies, terms: terms.clone() };
+    let hello =
+        |bodies| Hello { version: VERSION, group, credential: credential(), bodies, terms: terms.clone(), proof: None };
+    let proof =
+        EnrolmentProof { identity: Bytes::from_static(b"identity"), signature: Bytes::from_static(b"signature") };
     let settled = HandshakeParameters { members: GroupId([2; 32]), settings: toml::from_str("window = 4").unwrap() };
     vec![
         ToNode::Hello(hello(Bodies::Pushed)),
         ToNode::Hello(hello(Bodies::SharedLedger)),
         ToNode::Hello(Hello { terms: settled.into(), ..hello(Bodies::Pushed) }),
+        ToNode::Hello(Hello { proof: Some(proof), ..hello(Bodies::Pushed) }),
         ToNode::Submit(Bytes::from_static(b"request")),
         ToNode::Subscribe { channel: channel(), from: 7, until: u64::MAX },
         ToNode::Unsubscribe { channel: channel() },

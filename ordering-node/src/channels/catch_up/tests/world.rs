@@ -13,8 +13,9 @@ use bytes::Bytes;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{ConsenterSelector, remove_consenter};
 use fabric_channel::{
-    BatchSize, BftOptions, BlockVerifier, ChannelConfig, ConfigChange, ConsenterProfile, ExpiryCheck,
-    GenesisCapabilities, GenesisProfile, Msp, MspMaterial, OrdererOrganizationProfile, config_transaction,
+    ApplicationOrganizationProfile, BatchSize, BftOptions, BlockVerifier, Certificate, ChannelConfig, ConfigChange,
+    ConsenterProfile, ExpiryCheck, GenesisCapabilities, GenesisProfile, Msp, MspMaterial, OrdererOrganizationProfile,
+    config_transaction,
 };
 use fabric_proto::ChannelId;
 use fabric_proto::block::data_hash;
@@ -27,8 +28,12 @@ use fabric_proto::metadata::{block_metadata, metadata_value, ordered_by, parse_s
 use mod_smart::{Client, InstanceId, ReplicaId};
 use ordering_frontend::channels::Channels;
 use ordering_frontend::identity::local_msp::LocalMsp;
+use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
 use prost::Message as _;
-use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
+use rcgen::{
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
+    RevokedCertParams, SerialNumber,
+};
 use replica_host::disk::DirDisk;
 use replica_host::net::directory::Directory;
 use replica_host::tls::identity::TlsIdentity;
@@ -132,6 +137,53 @@ impl World {
     /// Another one, in PEM.
     pub(crate) fn tls_pem_of(&self, organization: usize) -> Bytes {
         self.organizations[organization].issue_tls().1
+    }
+
+    /// The enrolment identity of a consenter.
+    pub(crate) fn enrolment_of(&self, replica: usize) -> SigningIdentity {
+        let msp = self.folder.path().join(format!("msp{}", replica + 1));
+        LocalMsp::load(&msp, &self.profile.consenters[replica].msp_id).unwrap().identity().clone()
+    }
+
+    /// A new enrolment identity of the first organisation (0) or the second (1), with this organizational unit.
+    pub(crate) fn enrol(&self, organization: usize, unit: &str) -> SigningIdentity {
+        let (Organization { msp_id, issuer, .. }, key) =
+            (&self.organizations[organization], KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+        let certificate = Certificate::from_pem(leaf(&key, issuer, unit).as_bytes()).unwrap();
+        SigningIdentity::new(
+            msp_id,
+            certificate,
+            Arc::new(SigningKey::from_pem(key.serialize_pem().as_bytes()).unwrap()),
+        )
+    }
+
+    /// As [`Self::changed`], with the first organisation's list that revokes these identities. The configuration has an
+    /// application organisation, because everybody satisfies the policies of a channel that has none.
+    pub(crate) fn revoking(&self, sequence: u64, revoked: &[&SigningIdentity]) -> (ChannelConfig, Bytes) {
+        let entry = |identity: &&SigningIdentity| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(identity.certificate().serial()),
+            revocation_time: rcgen::date_time_ymd(2020, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        };
+        let list = CertificateRevocationListParams {
+            this_update: rcgen::date_time_ymd(2020, 1, 1),
+            next_update: rcgen::date_time_ymd(4000, 1, 1),
+            crl_number: 1.into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.iter().map(entry).collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let list = list.signed_by(&self.organizations[0].issuer).unwrap().pem().unwrap();
+        self.changed(sequence, |profile| {
+            profile.orderer_organizations[0].msp.revocation_lists.push(list.into());
+            let OrdererOrganizationProfile { name, msp, .. } = Organization::new("PeersMSP").profile();
+            profile.application_organizations.push(ApplicationOrganizationProfile {
+                name,
+                msp,
+                anchor_peers: Vec::new(),
+            });
+        })
     }
 
     /// Signs as the first consenter, who may write to the channel.
@@ -306,6 +358,7 @@ impl World {
             members,
             configured: tokio::sync::watch::Sender::new(0),
             keyring,
+            timing: Default::default(),
             credentials: Arc::new(credentials),
             faults: Faults::channel().0,
             channels: JoinedChannels::from_iter([(channel(), joined)]),

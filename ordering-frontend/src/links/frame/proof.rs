@@ -1,0 +1,50 @@
+//! The signature with which a frontend proves its enrolment identity to a node.
+
+use bytes::Bytes;
+use fabric_channel::SignedData;
+use replica_host::tls::ConnectionBinding;
+use sha2::{Digest as _, Sha256};
+
+use crate::identity::signing::SigningIdentity;
+use crate::identity::token::TokenError;
+
+/// An enrolment identity's signature over the [`Statement`] of one connection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct EnrolmentProof {
+    /// A marshalled `SerializedIdentity`.
+    pub identity: Bytes,
+    /// Its signature, as Fabric's identities sign.
+    pub signature: Bytes,
+}
+
+/// What a proof signs. Each end computes it from its own view of the connection, so a proof is worthless on any other.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Statement(Vec<u8>);
+
+impl Statement {
+    /// For the connection on which the frontend has shown this TLS certificate, given in DER.
+    #[must_use]
+    pub fn new(connection: ConnectionBinding, certificate: &[u8]) -> Self {
+        Self([LABEL, &connection.0[..], &Sha256::digest(certificate)[..]].concat())
+    }
+}
+
+impl EnrolmentProof {
+    /// Signs with the identity's newest certificate. A token blocks the thread.
+    ///
+    /// # Errors
+    /// The token fails.
+    pub fn sign(enrolment: &SigningIdentity, statement: &Statement) -> Result<Self, TokenError> {
+        let signature = enrolment.key().try_sign(&statement.0)?.into();
+        Ok(Self { identity: enrolment.current().serialised().clone(), signature })
+    }
+
+    /// The form in which a policy judges the proof.
+    #[must_use]
+    pub fn over<'a>(&'a self, statement: &'a Statement) -> SignedData<'a> {
+        SignedData { data: &statement.0, identity: &self.identity, signature: &self.signature }
+    }
+}
+
+/// No protobuf message begins with this first byte, so a node cannot pass a proof off as an envelope of the frontend.
+const LABEL: &[u8] = b"ordering frontend reader 1";
