@@ -2,10 +2,11 @@
 //!
 //! A node does this when it joins from a later block (onboarding), and on a channel where it is no consenter. It reads
 //! from one source at a time and verifies as a peer does: each block needs the next number and hash, and a signature
-//! set that satisfies BlockValidation under the configuration in force. [`Turns`] decides whom it asks, and when it
-//! gives up.
+//! set that satisfies BlockValidation under the configuration in force. Where one signature does that, it needs
+//! [more](signers). [`Turns`] decides whom it asks, and when it gives up.
 
 mod on_demand;
+mod signers;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -55,8 +56,9 @@ pub(super) struct Follower {
     pub(super) attempt: usize,
     /// Did the ledger lack the join block when it began?
     pub(super) is_onboarding: bool,
-    /// Set if the channel is served meanwhile, and so pulled [`on_demand`].
-    pub(super) certificates: Option<Certificates>,
+    /// Is the channel served meanwhile, and so pulled [`on_demand`]?
+    pub(super) is_served: bool,
+    pub(super) certificates: Certificates,
 }
 
 /// What a follower has learnt, for reports about it.
@@ -188,6 +190,8 @@ pub(super) enum PullEnd {
     Refused { number: u64, why: String },
     #[error("block {0} is signed by the consenters and does not follow the one that is here")]
     Contradicted(u64),
+    #[error("block {0}: too few consenters have signed it, and too few orderers show the same block")]
+    Unconfirmed(u64),
     #[error("the ledger: {0}")]
     Ledger(#[from] LedgerError),
     #[error("{0}")]
@@ -308,7 +312,7 @@ impl Follower {
 
     /// The clients of a channel that is served may use up the file descriptors for a while.
     fn outlasts(&self, error: &LedgerError) -> bool {
-        let may_pass = is_full(error) || self.certificates.is_some() && matches!(error, LedgerError::Io { .. });
+        let may_pass = is_full(error) || self.is_served && matches!(error, LedgerError::Io { .. });
         may_pass && !self.ledger.has_failed_sync()
     }
 
@@ -342,7 +346,7 @@ impl Follower {
         position: &mut VerifiedChain,
         uncounted: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
-        while self.certificates.is_some() {
+        while self.is_served {
             let offers = self.offers().await;
             match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
                 Err(HistoryError::Ledger(error)) if self.outlasts(&error) => {
@@ -395,7 +399,7 @@ impl Follower {
     fn check_space(&self) -> Result<(), PullEnd> {
         let lack = self.registrar.upgrade().and_then(|inner| inner.channels.room().lack());
         let is_named = || group_of(&self.progress.config.borrow()).is_ok_and(|it| self.keys.membership(&it).is_some());
-        let lack = lack.filter(|lack| lack.is_urgent && self.certificates.is_none() && !is_named());
+        let lack = lack.filter(|lack| lack.is_urgent && !self.is_served && !is_named());
         self.progress.space_fault.store(lack.as_ref().map(|lack| Arc::new(lack.reason.clone())));
         lack.map_or(Ok(()), |lack| Err(PullEnd::NoSpace(lack.reason.clone())))
     }
@@ -411,8 +415,11 @@ impl Follower {
             }
             position.verify_trusted(config.channel_id(), &block).map_err(refused)?
         } else {
-            verify(&block, config.channel_id(), position, self.certificates.as_ref())?
+            verify(&block, config.channel_id(), position, self.is_served.then_some(&self.certificates))?
         };
+        if let Some(config) = position.config() {
+            self.check_signers(config, number, &block).await?;
+        }
         if turns.is_other_join_block(Tip { number, header_hash: verified.hash() }) {
             return Err(PullEnd::OtherChain);
         }

@@ -68,7 +68,6 @@ impl Follower {
             let sources = self.puller.sources(&config);
             let (answers, next) = (join_all(sources.iter().map(newest_of)).await, self.ledger.certified_height());
             let fault = match answers.iter().find_map(|answer| answer.as_ref().err()) {
-                _ if sources.is_empty() => "without [msp] no blocks can be pulled".to_owned(),
                 Some(error) => format!("no orderer offers block {next} ({error})"),
                 None => format!("no orderer offers block {next}"),
             };

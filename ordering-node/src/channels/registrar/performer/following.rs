@@ -69,7 +69,7 @@ impl Performer<'_> {
             relayed: relay.as_ref().map(|(relayed, _)| relayed.clone()),
         };
         tracing::info!(channel = %id, relation = ?following.relation, join_block = join.number, height, "following the channel");
-        let certificates = relay.is_some().then(|| Certificates::new(inner.hosting.settings().clone()));
+        let (is_served, certificates) = (relay.is_some(), Certificates::new(inner.hosting.settings().clone()));
         let mut tasks = Vec::new();
         if inner.keys.may_vote {
             tasks.push(spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
@@ -99,6 +99,7 @@ impl Performer<'_> {
             progress,
             attempt,
             is_onboarding,
+            is_served,
             certificates,
         };
         tasks.push(spawn(follow_to_the_end(reporter, follower)));
