@@ -136,10 +136,11 @@ const COMMAND_LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use std::process::Command;
+    use std::sync::{Arc, Barrier};
 
     use futures::FutureExt as _;
     use skips::deadline::InTime as _;
-    use tokio::runtime::Runtime;
+    use tokio::runtime::{Handle, Runtime};
     use tokio::sync::oneshot;
     use tracing::instrument::{Instrument, WithSubscriber};
 
@@ -149,6 +150,14 @@ mod tests {
 
     /// Waits for a disk until the runtime's timers have gone, and then for one of them.
     async fn outlive_the_timers(began: oneshot::Sender<()>, _alive: mpsc::Sender<()>) {
+        // A runtime that ends does not start the thread that was to take over this task's worker. Its timers then stay
+        // until this task ends. So the runtime may end only when each worker has a thread.
+        let workers = Handle::current().metrics().num_workers();
+        let all_run = Arc::new(Barrier::new(workers + 1));
+        for all_run in std::iter::repeat_n(Arc::clone(&all_run), workers) {
+            drop(spawn(async move { all_run.wait() }));
+        }
+        all_run.wait();
         began.send(()).unwrap();
         while tokio::time::sleep(Duration::from_secs(600)).now_or_never().is_none() {
             std::thread::sleep(Duration::from_millis(1));
