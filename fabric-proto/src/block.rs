@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use crate::canonical::{CanonicalError, check_canonical};
+use crate::canonical::{self, CanonicalError, check_canonical};
 use crate::common::{self, BlockMetadataIndex};
 use crate::der;
 use crate::envelope::Envelope;
@@ -74,20 +74,24 @@ pub fn data_hash<E: AsRef<[u8]>>(entries: impl IntoIterator<Item = E>) -> [u8; 3
 }
 
 /// Checks the entries of a block that we produce, so that every peer accepts them
-/// (fabric-channel/CONTRACT.md#envelope-encoding). There must be at least one. Each must be canonical, unless the block
-/// holds exactly one CONFIG envelope, whose encoding is not checked.
+/// (fabric-channel/CONTRACT.md#envelope-encoding). There must be at least one. Each must be canonical. A lone CONFIG
+/// envelope may lack its signature, as that of a genesis block does.
 ///
-/// Never accepts what a peer refuses. Peers are more lenient: they accept unknown fields at the end of an envelope, and
-/// any encoding of a lone CONFIG_UPDATE.
+/// Never accepts what a peer refuses. Peers are more lenient: they accept unknown fields at the end of an envelope.
 pub fn check_entries(entries: &[Bytes]) -> Result<(), EntriesError> {
     if entries.is_empty() {
         return Err(EntriesError::Empty);
     }
-    if is_config(entries) {
-        return Ok(());
-    }
+    let is_unsigned_config = |entry: &Bytes| {
+        is_config(entries)
+            && Envelope::decode(entry.clone()).is_ok_and(|it| canonical::encode(it.payload(), &[]) == entry)
+    };
     for (index, entry) in entries.iter().enumerate() {
-        check_canonical(entry).map_err(|source| EntriesError::Entry { index, source })?;
+        if let Err(source) = check_canonical(entry)
+            && !is_unsigned_config(entry)
+        {
+            return Err(EntriesError::Entry { index, source });
+        }
     }
     Ok(())
 }

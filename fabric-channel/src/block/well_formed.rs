@@ -45,26 +45,31 @@ pub enum EntryError {
     NotCanonical,
 }
 
-/// Checks all entries, unless there is exactly one and it is a CONFIG envelope.
+/// Checks all entries. A lone CONFIG envelope may lack its signature, as that of a genesis block does. It must still be
+/// canonical, or other entries with the same data hash could pass for it.
 pub(crate) fn check_entries(entries: &[Bytes]) -> Result<(), DataError> {
     if entries.is_empty() {
         return Err(DataError::Empty);
     }
-    if block::is_config(entries) {
-        return Ok(());
-    }
+    let signature = if block::is_config(entries) { Signature::Optional } else { Signature::Required };
     for (index, entry) in entries.iter().enumerate() {
-        check_entry(entry).map_err(|why| DataError::Entry { index, why })?;
+        check_entry(entry, signature).map_err(|why| DataError::Entry { index, why })?;
     }
     Ok(())
 }
 
-fn check_entry(entry: &[u8]) -> Result<(), EntryError> {
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Signature {
+    Required,
+    Optional,
+}
+
+fn check_entry(entry: &[u8], signature: Signature) -> Result<(), EntryError> {
     let scanned = Scanned::read(entry).ok_or(EntryError::Malformed)?;
     if scanned.payload.is_empty() {
         return Err(EntryError::NoPayload);
     }
-    if scanned.signature.is_empty() {
+    if scanned.signature.is_empty() && signature == Signature::Required {
         return Err(EntryError::NoSignature);
     }
     let mut expected = canonical::encode(scanned.payload, scanned.signature).to_vec();
@@ -116,8 +121,21 @@ mod tests {
             b"\x0a\x01p\x12\x01s\x1b\x08\x01\x1c",
             b"\x0a\x01p\x12\x01s\x08\x05",
         ] {
-            assert_eq!(check_entry(entry), Ok(()), "{entry:02x?}");
+            assert_eq!(check_entry(entry, Signature::Required), Ok(()), "{entry:02x?}");
         }
+    }
+
+    #[test]
+    fn a_lone_config_envelope_may_lack_its_signature_but_must_be_canonical() {
+        let genesis = &include_bytes!("../../tests/data/bft/genesis.block")[..];
+        let genesis = <fabric_proto::common::Block as prost::Message>::decode(genesis).expect("a block");
+        let unsigned = genesis.entries()[0].clone();
+        let padded = Bytes::from([&b"\x0a\x01p"[..], &unsigned].concat());
+        assert!(block::is_config(std::slice::from_ref(&padded)));
+        let [unsigned, padded] = [[unsigned], [padded]];
+        assert_eq!((check_entries(&unsigned), block::check_entries(&unsigned)), (Ok(()), Ok(())));
+        assert_eq!(check_entries(&padded), Err(DataError::Entry { index: 0, why: EntryError::TrailingBytes(3) }));
+        assert!(block::check_entries(&padded).is_err());
     }
 
     #[test]
@@ -139,7 +157,7 @@ mod tests {
             (b"\x0a\x01p\x12\x01s\x1f", EntryError::Malformed),
             (b"\x0a\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01", EntryError::Malformed),
         ] {
-            assert_eq!(check_entry(entry), Err(error), "{entry:02x?}");
+            assert_eq!(check_entry(entry, Signature::Required), Err(error), "{entry:02x?}");
         }
     }
 }
