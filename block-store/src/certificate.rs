@@ -32,7 +32,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fabric_channel::{BlockVerifier, ChannelConfig, Identity, IdentityError, Reject, VerifiedSigner};
+use fabric_channel::{BlockVerifier, ChannelConfig, Identity, IdentityError, Reject, VerifiedSigner, allowlist};
 use fabric_proto::common::{BlockHeader, Metadata, MetadataSignature};
 use fabric_proto::metadata::signatures_slot;
 use frontend_client::message::Push;
@@ -167,6 +167,8 @@ impl SignatureVerifier for PushVerifier {
         if self.names_signers && self.member(&signer) != Some(replica) {
             return Err("it is another node's signature".to_owned());
         }
+        // Otherwise a faulty node could fill a certificate with a signature that peers do not count.
+        allowlist::check_known_refusals(signer.identity().certificate()).map_err(|flaw| flaw.to_string())?;
         Ok(Signed { signer, signature })
     }
 

@@ -8,7 +8,7 @@
 //! changing     a consenter may sign CONFIG envelopes, they fit the batch size, administrators can exist
 //! peers        some orderer has an endpoint, and a TLS authority that peers trust there
 //! reach        the nodes that run have the addresses and keys that it names
-//! releases     peers know its capabilities, values and kinds of key
+//! releases     the allowlist, for a genesis block and a configuration in force
 //! ```
 //!
 //! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is
@@ -78,7 +78,6 @@ pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), R
 /// [`Refusal`].
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
     changing::check_msps(current, next)?;
-    releases::check_update(current, next)?;
     check_rule(current, next)?;
     let (now, then) = (Roll::call(current, known), Roll::call(next, known));
     certifying::check_update(&now, &then)?;
@@ -103,7 +102,7 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// An MSP that verifies no signature, a capability that no peer knows, or the first of its [`flaws`]. Those that cut
+/// An MSP that verifies no signature, a part that is not on the allowlist, or the first of its [`flaws`]. Those that cut
 /// peers off remain a warning, and so do Readers or Writers that only several signers together satisfy, as in earlier
 /// releases.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {

@@ -117,7 +117,7 @@ pub(crate) fn read_bundle(path: &Path, channel: Option<&str>) -> anyhow::Result<
         (None, Some(asked)) => asked,
         (None, None) => bail!("{}: a Config message does not say of which channel; --channel does", path.display()),
     };
-    Bundle::from_tree(channel, tree).with_context(|| format!("{}: not a valid configuration", path.display()))
+    Bundle::from_stored(channel, tree).with_context(|| format!("{}: not a valid configuration", path.display()))
 }
 
 /// The channel, if the file names it, and its configuration.

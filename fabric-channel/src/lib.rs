@@ -33,6 +33,7 @@
 //! config/      the configuration tree, the bundle, the orderer's view of it
 //! block/       verification of blocks
 //! filters/     admission of envelopes, access of readers
+//! allowlist/   what may be ordered, because every release of Fabric reads it alike
 //! update/      configuration updates and CONFIG transactions
 //! bounds/      what an update or a config block would cost, before it is decoded
 //! genesis/     block 0 of a new channel
@@ -46,9 +47,9 @@
 //!   consenter ids that repeat or are zero, unreadable consenter certificates, unknown MSPs of consenters, options
 //!   that do not parse, an empty consenter set, a missing BlockValidation policy, and the consenter mapping without
 //!   capability V3_0, except on type BFT in maintenance.
-//! - Idemix identities are not read, and no update brings an Idemix MSP or changes one.
-//! - Some kinds and sizes of keys, and non-canonical encodings of a signer's certificate: the table below
-//!   lists them with their reasons.
+//! - Idemix identities are not read.
+//! - Some kinds and sizes of keys: the table below lists them with their reasons.
+//! - New configurations and the signers of updates must be on the [`allowlist`].
 //! - Updates: the type BFT may not come without its derived BlockValidation policy, a
 //!   consenter that stays needs a TLS certificate of a known issuer even after expiry, and
 //!   [`ConfigChange::check_orderable`] refuses updates without any effect and all that [`ChannelConfig`] refuses.
@@ -58,25 +59,22 @@
 //!
 //! # Certificates that are refused here and not by Fabric
 //!
-//! Fabric tells identities apart by the hash of the whole certificate, and the authority's signature does not cover all
-//! of it. Another PEM text, or `n - s` in the place of `s`, gives the same identity. But extra data after the
-//! signature, or a signature that is shifted by unused bits, gives another, so one administrator could satisfy "2 of 2
-//! admins". An update with such a signer is refused. Signatures of envelopes and blocks are counted as peers count
-//! them.
+//! In a stored configuration, such an authority or administrator is ignored: see [`Bundle::from_stored`].
 //!
 //! | what | effect | reason |
 //! |---|---|---|
-//! | a new or changed Idemix MSP | not ordered | Its proof is not checked here, and a wrong one stops every peer |
 //! | an Idemix identity | satisfies no policy | Its signatures need pairings |
 //! | an authority's signature that AWS-LC cannot verify | no chain | Peers might find a second chain there |
 //! | a revocation list with such a signature | counts unchecked | Peers might find a revocation there |
-//! | a TLS key that is not ECDSA, Ed25519 or RSA | invalid configuration | Go verifies no certificate with it either |
+//! | a key that is not ECDSA, Ed25519 or RSA | invalid configuration | Fabric 2 reads no such enrolment key |
+//! | a distinguished name with a value that is no string | invalid configuration | Only Go 1.27 and later read it |
 //! | a certificate valid from the last second of the year 0 | no chain | Go uses its clock for it, so peers disagree |
 //! | a signing identity in an MSP | invalid configuration | Fabric's result depends on each peer's keys and clock |
 //! | nesting beyond 100 messages, 64 principals or 16 groups | unreadable, or never satisfied | The stack is bounded |
 //! | a negative duration | invalid configuration | No orderer could go on |
 #![forbid(unsafe_code)]
 
+pub mod allowlist;
 pub mod authoring;
 mod block;
 #[doc(hidden)]

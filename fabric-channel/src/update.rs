@@ -57,8 +57,10 @@ pub use validation::{ValidationError, validate};
 /// [`UpdateError`] names the element at fault.
 pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, UpdateError> {
     let update = Update::read(envelope)?;
-    let root = algorithm::authorise(current, &update)?.rebuild();
-    Ok(ProposedConfig::new(current, root, update, envelope))
+    let overlay = algorithm::authorise(current, &update)?;
+    let (root, disputed) = (overlay.rebuild(), overlay.disputed.clone());
+    drop(overlay);
+    Ok(ProposedConfig::new(current, root, update, envelope, disputed))
 }
 
 /// As [`propose`], but an update without effect gives only the first element that it adds. Any writer can send one, so
@@ -67,8 +69,9 @@ fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<Pro
     let update = Update::read(envelope)?;
     let overlay = algorithm::authorise(current, &update)?;
     let root = overlay.futile_change().map_or_else(|| Ok(overlay.rebuild()), Err);
+    let disputed = overlay.disputed.clone();
     drop(overlay);
-    Ok(root.map(|root| ProposedConfig::new(current, root, update, envelope)))
+    Ok(root.map(|root| ProposedConfig::new(current, root, update, envelope, disputed)))
 }
 
 /// Whether all but a few signatures of an update are each by another valid identity. Stops once that is not so. A few

@@ -169,11 +169,8 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 
 pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
     let locked_out = changing::locked_out(roll.config).collect();
-    let others = [releases::flaw(roll.config), maintenance(roll.config), huge_blocks(roll.config)]
-        .into_iter()
-        .flatten()
-        .collect();
-    [locked_out, of_signers(roll), typos::find(roll.config), others].concat()
+    let others = [maintenance(roll.config), huge_blocks(roll.config)].into_iter().flatten().collect();
+    [locked_out, of_signers(roll), typos::find(roll.config), releases::warnings(roll.config), others].concat()
 }
 
 /// That size does not count the framing of envelopes, nor the signatures.

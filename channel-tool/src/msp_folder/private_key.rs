@@ -25,7 +25,7 @@ impl PrivateKey {
             KeyAlgorithm::Ecdsa(curve @ Curve::P384) => ecdsa(&ECDSA_P384_SHA384_ASN1_SIGNING, curve)?,
             KeyAlgorithm::Ecdsa(curve @ Curve::P521) => ecdsa(&ECDSA_P521_SHA256_ASN1_SIGNING, curve)?,
             KeyAlgorithm::Ed25519 => Self::Ed25519(Ed25519KeyPair::from_pkcs8_maybe_unchecked(der).ok()?),
-            KeyAlgorithm::Ecdsa(Curve::P224) | KeyAlgorithm::Rsa => return None,
+            KeyAlgorithm::Ecdsa(Curve::P224) | KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => return None,
         };
         let spki = match &key {
             Self::Ecdsa(pair, _) => pair.public_key().as_der(),

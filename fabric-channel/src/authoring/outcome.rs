@@ -94,7 +94,7 @@ impl Open {
             open_group(root, ROOT_PATH, current.policies(), &mod_policy);
             root.policies.insert(policy.clone(), satisfied_by_nobody());
         }
-        let bundle = Bundle::from_tree(current.channel_id().as_str(), tree)?;
+        let bundle = Bundle::from_stored(current.channel_id().as_str(), tree)?;
         let mod_policy = format!("{ROOT_PATH}/{policy}");
         Ok(Self { bundle, policy, mod_policy })
     }
@@ -138,7 +138,7 @@ impl Open {
         expiry: ExpiryCheck,
     ) -> Result<ChannelConfig, OutcomeFlaw> {
         ConfigChange::evaluate(&self.bundle, envelope, expiry)?.check_orderable()?;
-        let next = Bundle::from_tree(current.channel_id().as_str(), tree.clone()).map_err(ChangeError::from)?;
+        let next = Bundle::from_stored(current.channel_id().as_str(), tree.clone()).map_err(ChangeError::from)?;
         Ok(ChannelConfig::from_bundle(next).map_err(OrderableError::from)?)
     }
 }

@@ -33,7 +33,7 @@ pub struct BftOptions {
     pub request_complain_timeout: Duration,
     /// Time after which a pending request is dropped.
     pub request_auto_remove_timeout: Duration,
-    /// Maximum size of one request in bytes.
+    /// Maximum size of one request in bytes; 0 for that of a batch.
     pub request_max_bytes: u64,
     /// Interval at which view change messages are resent.
     pub view_change_resend_interval: Duration,
@@ -99,6 +99,14 @@ pub enum OptionsFlaw {
     /// A count or size is zero.
     #[error("option {0} must not be 0")]
     Zero(&'static str),
+    /// A count is too large for Fabric to allocate or convert.
+    #[error("option {name} must be at most {maximum}")]
+    TooLarge {
+        /// Name of the option.
+        name: &'static str,
+        /// The largest value that passes.
+        maximum: u64,
+    },
     /// Two options that contradict each other.
     #[error("option {smaller} must not be greater than {greater}")]
     Order {
@@ -112,7 +120,8 @@ pub enum OptionsFlaw {
     BatchTooSmall,
 }
 
-/// The checks that a Fabric orderer applies to the options at start.
+/// The checks that a Fabric orderer applies to the options when a channel changes to type BFT. At a start it applies
+/// more: see `allowlist/options.rs`.
 pub(crate) fn check_like_fabric(options: &Options) -> Result<(), OptionsFlaw> {
     let duration = |name: &'static str, text: &str| {
         go_duration::parse_positive(text).map_err(|why| OptionsFlaw::Duration { name, why })
@@ -232,7 +241,7 @@ impl Default for BftOptions {
             request_forward_timeout: Duration::from_secs(2),
             request_complain_timeout: Duration::from_secs(20),
             request_auto_remove_timeout: Duration::from_secs(180),
-            request_max_bytes: 10 * 1024 * 1024,
+            request_max_bytes: 0,
             view_change_resend_interval: Duration::from_secs(5),
             view_change_timeout: Duration::from_secs(20),
             leader_heartbeat_timeout: Duration::from_secs(60),

@@ -24,6 +24,7 @@ use crate::config::names::is_legal_name;
 use crate::config::orderer_group::OrdererGroup;
 use crate::limits::GROUP_DEPTH_MAX;
 use crate::msp::manager::{Msps, MspsBuilder};
+use crate::msp::setup::Origin;
 use crate::policy::tree::PolicyTree;
 
 /// A valid channel configuration.
@@ -41,6 +42,7 @@ pub struct Bundle {
     consortiums: Option<Consortiums>,
     msps: Msps,
     policies: PolicyTree,
+    pub(crate) origin: Origin,
 }
 
 /// A leftover of system channels: MSP ID of each organization by group name, by name of the consortium.
@@ -69,15 +71,29 @@ impl Bundle {
     /// # Errors
     /// [`BundleError`], the first rule that is broken.
     pub fn from_tree(channel_id: &str, tree: ConfigTree) -> Result<Self, BundleError> {
-        Self::build(channel_id, Arc::new(tree), None)
+        Self::build(channel_id, Arc::new(tree), None, Origin::New)
+    }
+
+    /// As [`Self::from_tree`], for a configuration that a chain holds. Fabric may have accepted certificates that this
+    /// service cannot use. They are ignored, and certify nobody: see [`crate::Msp::unreadable`].
+    ///
+    /// # Errors
+    /// [`BundleError`], the first other rule that is broken.
+    pub fn from_stored(channel_id: &str, tree: ConfigTree) -> Result<Self, BundleError> {
+        Self::build(channel_id, Arc::new(tree), None, Origin::Stored)
     }
 
     /// As [`Self::from_tree`], for a later configuration of this channel. Both share the MSPs that are the same.
     pub(crate) fn followed_by(&self, tree: Arc<ConfigTree>) -> Result<Self, BundleError> {
-        Self::build(self.channel_id.as_str(), tree, Some(&self.msps))
+        Self::build(self.channel_id.as_str(), tree, Some(&self.msps), Origin::New)
     }
 
-    fn build(channel_id: &str, tree: Arc<ConfigTree>, earlier: Option<&Msps>) -> Result<Self, BundleError> {
+    fn build(
+        channel_id: &str,
+        tree: Arc<ConfigTree>,
+        earlier: Option<&Msps>,
+        origin: Origin,
+    ) -> Result<Self, BundleError> {
         let root = tree.root.as_ref().ok_or(BundleError::NoChannelGroup)?;
         let channel_id = ChannelId::new(channel_id)?;
         check_capability_order(root)?;
@@ -90,7 +106,7 @@ impl Bundle {
         let consortium: Consortium = values.message("Consortium")?;
         values.check::<Orderers>("Orderers")?;
 
-        let mut msps = MspsBuilder::new(capabilities.msp_version(), earlier);
+        let mut msps = MspsBuilder::new(capabilities.msp_version(), earlier, origin);
         let mut orderer = None;
         let mut application = None;
         let mut consortiums = None;
@@ -116,6 +132,7 @@ impl Bundle {
             consortiums,
             policies,
             msps,
+            origin,
         })
     }
 

@@ -124,7 +124,7 @@ pub enum ConfigError {
 }
 
 impl ChannelConfig {
-    /// Reads the configuration out of a configuration block. Signatures are not verified.
+    /// Reads the configuration out of a configuration block, by [`Bundle::from_stored`]. Signatures are not verified.
     ///
     /// # Errors
     /// [`ConfigError`].
@@ -172,7 +172,7 @@ impl ChannelConfig {
         check_capabilities(&bundle, &orderer)?;
         count_consenters(&bundle, &orderer)?;
         let consensus = read_consensus_type(&bundle, &orderer)?;
-        let mut consenters = read_consenters(&consensus, &orderer, bundle.msps())?;
+        let mut consenters = read_consenters(&consensus, &orderer, &bundle)?;
         if !bundle.capabilities().has_bft() {
             consenters.iter_mut().for_each(|consenter| consenter.identity = None);
         }
@@ -423,7 +423,7 @@ pub(crate) fn bundle_of(block: &Block) -> Result<Bundle, ConfigError> {
         .map_err(|why| malformed(&why))?
         .config
         .ok_or_else(|| malformed(&"its envelope holds no configuration"))?;
-    Ok(Bundle::from_tree(envelope.channel_id(), tree)?)
+    Ok(Bundle::from_stored(envelope.channel_id(), tree)?)
 }
 
 fn check_capabilities(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), ConfigError> {
@@ -483,15 +483,16 @@ fn read_state(orderer: &OrdererGroup) -> Result<ConsensusState, ConfigError> {
 fn read_consenters(
     consensus: &ConsensusType,
     orderer: &OrdererGroup,
-    msps: &Msps,
+    bundle: &Bundle,
 ) -> Result<Vec<Consenter>, ConfigError> {
+    let (msps, origin) = (bundle.msps(), bundle.origin);
     let (path, consenters) = match consensus {
         ConsensusType::Bft { .. } => {
             let mapping = orderer.consenter_mapping.clone().unwrap_or_default();
-            (MAPPING_PATH, consenter::read_mapping(&mapping, msps))
+            (MAPPING_PATH, consenter::read_mapping(&mapping, msps, origin))
         }
         ConsensusType::EtcdRaft { metadata } => {
-            (RAFT_PATH, consenter::read_raft(metadata, &orderer.organizations, msps))
+            (RAFT_PATH, consenter::read_raft(metadata, &orderer.organizations, msps, origin))
         }
     };
     consenters.map_err(|why| ConfigError::Consenters { path, why })

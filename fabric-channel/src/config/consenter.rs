@@ -16,6 +16,7 @@ use crate::config::config_tree::contents;
 use crate::config::orderer_group::OrdererOrganization;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
+use crate::msp::setup::Origin;
 use crate::x509::certificate::Certificate;
 use crate::x509::error::CertificateError;
 
@@ -129,11 +130,11 @@ impl Consenter {
 }
 
 /// Reads the mapping of type BFT.
-pub(crate) fn read_mapping(mapping: &Orderers, msps: &Msps) -> Result<Vec<Consenter>, ConsentersError> {
+pub(crate) fn read_mapping(mapping: &Orderers, msps: &Msps, origin: Origin) -> Result<Vec<Consenter>, ConsentersError> {
     check_count(mapping.consenter_mapping.len())?;
     let mut by_id: BTreeMap<u32, Consenter> = BTreeMap::new();
     for entry in &mapping.consenter_mapping {
-        let consenter = read_mapping_entry(entry, msps)?;
+        let consenter = read_mapping_entry(entry, msps, origin)?;
         let second = consenter.address();
         if let Some(first) = by_id.insert(entry.id, consenter) {
             return Err(ConsentersError::RepeatedId { id: entry.id, first: first.address(), second });
@@ -147,10 +148,11 @@ pub(crate) fn read_raft(
     metadata: &ConfigMetadata,
     organizations: &BTreeMap<String, OrdererOrganization>,
     msps: &Msps,
+    origin: Origin,
 ) -> Result<Vec<Consenter>, ConsentersError> {
     check_count(metadata.consenters.len())?;
     let ids = 1u32..;
-    ids.zip(&metadata.consenters).map(|(id, entry)| read_raft_entry(id, entry, organizations, msps)).collect()
+    ids.zip(&metadata.consenters).map(|(id, entry)| read_raft_entry(id, entry, organizations, msps, origin)).collect()
 }
 
 fn check_count(count: usize) -> Result<(), ConsentersError> {
@@ -161,7 +163,7 @@ fn check_count(count: usize) -> Result<(), ConsentersError> {
     }
 }
 
-fn read_mapping_entry(entry: &MappingEntry, msps: &Msps) -> Result<Consenter, ConsentersError> {
+fn read_mapping_entry(entry: &MappingEntry, msps: &Msps, origin: Origin) -> Result<Consenter, ConsentersError> {
     let id = entry.id;
     if id == 0 {
         let address = format!("{}:{}", entry.host, entry.port);
@@ -170,15 +172,15 @@ fn read_mapping_entry(entry: &MappingEntry, msps: &Msps) -> Result<Consenter, Co
     if msps.msp(&entry.msp_id).is_none() {
         return Err(ConsentersError::UnknownMsp { id, msp_id: entry.msp_id.clone() });
     }
-    let certificate = read_certificate(id, "identity", &entry.identity)?;
+    let certificate = read_certificate(id, "identity", &entry.identity, origin)?;
     Ok(Consenter {
         id,
         host: read_host(id, &entry.host)?,
         port: read_port(id, entry.port)?,
         msp_id: Some(entry.msp_id.clone()),
         identity: Some(ConsenterIdentity { certificate, pem: entry.identity.clone() }),
-        client_tls_cert: read_certificate(id, "client TLS certificate", &entry.client_tls_cert)?,
-        server_tls_cert: read_certificate(id, "server TLS certificate", &entry.server_tls_cert)?,
+        client_tls_cert: read_certificate(id, "client TLS certificate", &entry.client_tls_cert, origin)?,
+        server_tls_cert: read_certificate(id, "server TLS certificate", &entry.server_tls_cert, origin)?,
     })
 }
 
@@ -187,8 +189,9 @@ fn read_raft_entry(
     entry: &RaftEntry,
     organizations: &BTreeMap<String, OrdererOrganization>,
     msps: &Msps,
+    origin: Origin,
 ) -> Result<Consenter, ConsentersError> {
-    let server_tls_cert = read_certificate(id, "server TLS certificate", &entry.server_tls_cert)?;
+    let server_tls_cert = read_certificate(id, "server TLS certificate", &entry.server_tls_cert, origin)?;
     let issuer = tls_issuers(&server_tls_cert, organizations, msps).next();
     Ok(Consenter {
         id,
@@ -196,7 +199,7 @@ fn read_raft_entry(
         port: read_port(id, entry.port)?,
         msp_id: issuer.filter(|id| id.len() <= COPIED_ID_BYTES_MAX).map(str::to_owned),
         identity: None,
-        client_tls_cert: read_certificate(id, "client TLS certificate", &entry.client_tls_cert)?,
+        client_tls_cert: read_certificate(id, "client TLS certificate", &entry.client_tls_cert, origin)?,
         server_tls_cert,
     })
 }
@@ -222,8 +225,12 @@ fn read_port(id: u32, port: u32) -> Result<u16, ConsentersError> {
     u16::try_from(port).ok().filter(|port| *port > 0).ok_or(ConsentersError::Port { id, port })
 }
 
-fn read_certificate(id: u32, what: &'static str, pem: &[u8]) -> Result<Certificate, ConsentersError> {
-    Certificate::from_pem(pem).map_err(|why| ConsentersError::Certificate { id, what, why })
+/// A stored consenter with a certificate that cannot be read stays a member, but cannot prove itself by that key.
+fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> Result<Certificate, ConsentersError> {
+    Certificate::from_pem(pem).or_else(|why| match origin {
+        Origin::New => Err(ConsentersError::Certificate { id, what, why }),
+        Origin::Stored => Ok(Certificate::unreadable(pem)),
+    })
 }
 
 /// True if a list has too many consenters to be used, and entries too short for a certificate. Decoded, each would take

@@ -22,7 +22,8 @@ use prost::Message;
 use prost_types::Timestamp;
 
 use crate::config::bft_options::BftOptions;
-use crate::config::channel_config::{ChannelConfig, ConfigError};
+use crate::config::bundle::Bundle;
+use crate::config::channel_config::{ChannelConfig, ConfigError, bundle_of};
 use crate::config::go_duration;
 use crate::config::orderer_group::BatchSize;
 use crate::genesis::organization::{
@@ -96,7 +97,9 @@ impl GenesisProfile {
     pub fn block(&self, created_unix_s: i64, nonce: [u8; 24]) -> Result<Block, ConfigError> {
         let config = Config { sequence: 0, channel_group: Some(self.channel_group()) };
         let block = wrap(&self.channel_id, &config, created_unix_s, nonce);
-        ChannelConfig::from_block(&block)?;
+        // A block is read leniently, as a stored one.
+        let stored = bundle_of(&block)?;
+        ChannelConfig::from_bundle(Bundle::from_tree(stored.channel_id().as_str(), stored.tree().clone())?)?;
         Ok(block)
     }
 

@@ -14,6 +14,8 @@ pub enum KeyAlgorithm {
     Ed25519,
     /// RSA, for certificate authorities and TLS only.
     Rsa,
+    /// The key of a stored certificate that this service cannot read. It verifies nothing.
+    Unknown,
 }
 
 /// How a certificate or a revocation list is signed.

@@ -55,6 +55,7 @@ impl PublicKey {
             KeyAlgorithm::Ecdsa(_) => (key_octets.first() == Some(&UNCOMPRESSED_POINT)).then_some(key_octets),
             KeyAlgorithm::Ed25519 => (key_octets.len() == 32).then_some(key_octets),
             KeyAlgorithm::Rsa => RsaKey::read(&key_octets).map(RsaKey::encode),
+            KeyAlgorithm::Unknown => None,
         };
         let key_octets = Bytes::from(key_octets.ok_or(KeyError::Malformed)?);
         let fabric_key = match fabric_verification_of(algorithm) {
@@ -74,6 +75,19 @@ impl PublicKey {
         let spki_der = Bytes::copy_from_slice(spki);
         let spki_digest = digest::digest(&digest::SHA256, spki);
         Ok(Self(Arc::new(Parts { algorithm, spki_der, spki_digest, key_octets, fabric_key, p224, p256 })))
+    }
+
+    /// A key that verifies nothing. `name` stands for its encoding, and tells it apart from other keys.
+    pub(crate) fn unknown(name: &[u8]) -> Self {
+        Self(Arc::new(Parts {
+            algorithm: KeyAlgorithm::Unknown,
+            spki_der: Bytes::copy_from_slice(name),
+            spki_digest: digest::digest(&digest::SHA256, name),
+            key_octets: Bytes::new(),
+            fabric_key: None,
+            p224: None,
+            p256: None,
+        }))
     }
 
     /// The algorithm of the key, with its curve for ECDSA.
@@ -124,7 +138,7 @@ fn fabric_verification_of(algorithm: KeyAlgorithm) -> Option<&'static dyn Verifi
         KeyAlgorithm::Ecdsa(Curve::P384) => Some(&signature::ECDSA_P384_SHA256_ASN1),
         KeyAlgorithm::Ecdsa(Curve::P521) => Some(&signature::ECDSA_P521_SHA256_ASN1),
         KeyAlgorithm::Ed25519 => Some(&signature::ED25519),
-        KeyAlgorithm::Ecdsa(Curve::P224) | KeyAlgorithm::Rsa => None,
+        KeyAlgorithm::Ecdsa(Curve::P224) | KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => None,
     }
 }
 

@@ -28,9 +28,14 @@ impl<'a> RsaKey<'a> {
         8 * self.modulus.len() - self.modulus[0].leading_zeros() as usize
     }
 
+    /// False if Go verifies no signature with this key.
+    pub(crate) fn is_usable(self) -> bool {
+        let are_odd = self.exponent % 2 == 1 && self.modulus.last().is_some_and(|octet| octet % 2 == 1);
+        are_odd && (3..1 << 31).contains(&self.exponent) && self.bits() >= 1024
+    }
+
     /// False if Go refuses this signature before it computes anything.
     pub(crate) fn could_make(self, signature: &[u8]) -> bool {
-        let are_odd = self.exponent % 2 == 1 && self.modulus.last().is_some_and(|octet| octet % 2 == 1);
-        are_odd && (3..1 << 31).contains(&self.exponent) && self.bits() >= 1024 && signature.len() == self.modulus.len()
+        self.is_usable() && signature.len() == self.modulus.len()
     }
 }

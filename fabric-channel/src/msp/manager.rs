@@ -23,7 +23,7 @@ use crate::msp::identity::{self, Identity, IdentityKey};
 use crate::msp::identity_cache::KnownIdentities;
 use crate::msp::identity_error::IdentityError;
 use crate::msp::provider::Msp;
-use crate::msp::setup::MspError;
+use crate::msp::setup::{MspError, Origin};
 use crate::msp::version::MspVersion;
 use crate::unknown_fields::by_number;
 
@@ -120,18 +120,18 @@ impl Msps {
     /// [`MspsError`].
     pub fn add_encoded(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
         let definition = Definition::read(encoded).ok_or(MspError::Malformed)?;
-        let (id, member) = self.set_up(definition)?;
+        let (id, member) = self.set_up(definition, Origin::New)?;
         self.insert(id, Arc::new(member))
     }
 
-    fn set_up(&self, definition: Definition) -> Result<(String, Member), MspsError> {
+    fn set_up(&self, definition: Definition, origin: Origin) -> Result<(String, Member), MspsError> {
         let (id, msp) = match definition.known.r#type {
             TYPE_IDEMIX => {
                 let name = idemix::name_of(&definition.known.config, self.version);
                 (name.ok_or(MspError::Malformed)?, None)
             }
             _ => {
-                let msp = Msp::from_config(&definition.known, self.version)?;
+                let msp = Msp::set_up(&definition.known, self.version, origin)?;
                 (msp.id().to_owned(), Some(msp))
             }
         };
@@ -166,13 +166,9 @@ impl Msps {
         self.members.values().any(|member| member.msp.is_none())
     }
 
-    /// An Idemix MSP that is not defined in the same way among the others.
-    pub(crate) fn idemix_not_in(&self, others: &Self) -> Option<&str> {
-        let mut idemix = self.members.iter().filter(|(_, member)| member.msp.is_none());
-        let is_same = |id: &String, member: &Member| {
-            others.members.get(id).is_some_and(|other| other.definition == member.definition)
-        };
-        idemix.find(|(id, member)| !is_same(id, member)).map(|(id, _)| id.as_str())
+    /// True if the MSP with this ID is an Idemix MSP.
+    pub(crate) fn is_idemix(&self, id: &str) -> bool {
+        self.members.get(id).is_some_and(|member| member.msp.is_none())
     }
 
     /// The X.509 MSP with this ID.
@@ -274,12 +270,18 @@ pub(crate) struct MspsBuilder<'a> {
     earlier: Option<&'a Msps>,
     /// Is this an update to a configuration with V3_0 from one that had not both that and Idemix?
     bars_idemix: bool,
+    origin: Origin,
 }
 
 impl<'a> MspsBuilder<'a> {
-    pub(crate) fn new(version: MspVersion, earlier: Option<&'a Msps>) -> Self {
+    pub(crate) fn new(version: MspVersion, earlier: Option<&'a Msps>, origin: Origin) -> Self {
         let bars_idemix = version >= MspVersion::V3_0 && earlier.is_some_and(|earlier| !earlier.has_idemix_under_v3());
-        Self { msps: Msps::new(version), earlier: earlier.filter(|earlier| earlier.version == version), bars_idemix }
+        Self {
+            msps: Msps::new(version),
+            earlier: earlier.filter(|earlier| earlier.version == version),
+            bars_idemix,
+            origin,
+        }
     }
 
     /// As [`Msps::add_encoded`].
@@ -294,7 +296,7 @@ impl<'a> MspsBuilder<'a> {
         });
         let (id, member) = match same {
             Some((id, member)) => (id.clone(), Arc::clone(member)),
-            None => self.msps.set_up(definition).map(|(id, member)| (id, Arc::new(member)))?,
+            None => self.msps.set_up(definition, self.origin).map(|(id, member)| (id, Arc::new(member)))?,
         };
         self.msps.insert(id, member)
     }

@@ -41,6 +41,10 @@ pub struct Msp {
     pub(crate) admins: Vec<Certificate>,
     pub(crate) tls_authorities: CaTree,
     pub(crate) has_mislabelled_tls_authority: bool,
+    /// Why the first certificate of a stored definition was left out.
+    pub(crate) unreadable: Option<String>,
+    /// The roots and intermediates that were left out.
+    pub(crate) ignored_authorities: Vec<Certificate>,
     /// Found out once: it can take a search for each authority, and every status report asks.
     pub(crate) issues_admins: OnceLock<bool>,
 }
@@ -56,6 +60,12 @@ impl Msp {
     #[must_use]
     pub fn version(&self) -> MspVersion {
         self.version
+    }
+
+    /// Why this service ignores a certificate of the MSP, if it does. Only a stored definition can have one.
+    #[must_use]
+    pub fn unreadable(&self) -> Option<&str> {
+        self.unreadable.as_deref()
     }
 
     /// Root certificates, sanitised.
@@ -214,7 +224,7 @@ impl Msp {
         match certificate.public_key().algorithm() {
             KeyAlgorithm::Ecdsa(_) => Ok(()),
             KeyAlgorithm::Ed25519 if self.version >= MspVersion::V3_0 => Ok(()),
-            KeyAlgorithm::Ed25519 | KeyAlgorithm::Rsa => Err(InvalidIdentity::KeyAlgorithm),
+            KeyAlgorithm::Ed25519 | KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => Err(InvalidIdentity::KeyAlgorithm),
         }
     }
 

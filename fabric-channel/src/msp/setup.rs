@@ -2,6 +2,9 @@
 //!
 //! Applies the checks by which Fabric refuses a definition, in Fabric's order: certificate authorities, revocation
 //! lists, TLS authorities, organizational units, node OUs, admins. See fabric-channel/CONTRACT.md#channel-msps.
+//!
+//! Some release of Fabric has accepted a stored definition, perhaps with certificates that this service cannot read or
+//! validate. Those are left out, so they certify nobody, and the chain stays readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -90,12 +93,50 @@ pub enum MspError {
     },
 }
 
+/// Where an MSP definition comes from.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Origin {
+    /// An update or a file. Each certificate must be readable and valid.
+    New,
+    /// A block of a chain.
+    Stored,
+}
+
+/// Decides what becomes of a certificate that cannot be used.
+struct Failures {
+    origin: Origin,
+    first: Option<MspError>,
+}
+
+impl Failures {
+    /// None if the certificate is to be left out.
+    fn tolerate<T>(&mut self, outcome: Result<T, MspError>) -> Result<Option<T>, MspError> {
+        match (outcome, self.origin) {
+            (Ok(value), _) => Ok(Some(value)),
+            (Err(why), Origin::New) => Err(why),
+            (Err(why), Origin::Stored) => {
+                self.first.get_or_insert(why);
+                Ok(None)
+            }
+        }
+    }
+
+    /// The certificates that are not left out.
+    fn keep(&mut self, all: impl Iterator<Item = Result<Certificate, MspError>>) -> Result<Vec<Certificate>, MspError> {
+        all.filter_map(|outcome| self.tolerate(outcome).transpose()).collect()
+    }
+}
+
 impl Msp {
     /// Sets up an MSP from its definition in the channel configuration.
     ///
     /// # Errors
     /// [`MspError`], for every definition that Fabric refuses and a few more (see the module).
     pub fn from_config(config: &MspConfig, version: MspVersion) -> Result<Self, MspError> {
+        Self::set_up(config, version, Origin::New)
+    }
+
+    pub(crate) fn set_up(config: &MspConfig, version: MspVersion, origin: Origin) -> Result<Self, MspError> {
         if config.r#type != TYPE_X509 {
             return Err(MspError::Type(config.r#type));
         }
@@ -111,10 +152,11 @@ impl Msp {
             return Err(MspError::SigningIdentity { msp: msp.into() });
         }
         let mut tls_entries = config.tls_root_certs.iter().chain(&config.tls_intermediate_certs);
+        let failures = &mut Failures { origin, first: None };
         let mut built = Self {
             id: config.name.clone(),
             version,
-            authorities: read_authorities(&config)?,
+            authorities: read_authorities(&config, failures)?,
             internal_authorities: BTreeSet::new(),
             revocation_lists: read_revocation_lists(&config)?,
             identifier_hash: identifier_hash_of(&config)?,
@@ -124,33 +166,46 @@ impl Msp {
             admins: Vec::new(),
             tls_authorities: CaTree::default(),
             has_mislabelled_tls_authority: tls_entries.any(|entry| !has_certificate_label(entry)),
+            unreadable: None,
+            ignored_authorities: Vec::new(),
             issues_admins: OnceLock::new(),
         };
-        built.check_authorities()?;
-        built.tls_authorities = built.read_tls_authorities(&config)?;
-        built.ou_identifiers = built.read_ou_identifiers(&config)?;
-        built.node_ous = built.read_node_ous(&config)?;
-        built.admins = built.read_admins(&config)?;
+        built.authorities = built.valid_authorities(&built.authorities, "certificate authority", failures)?;
+        built.internal_authorities = built.find_internal_authorities();
+        if failures.first.is_some() {
+            built.ignored_authorities = built.find_ignored_authorities(&config);
+        }
+        built.tls_authorities = built.read_tls_authorities(&config, failures)?;
+        built.ou_identifiers = built.read_ou_identifiers(&config, failures)?;
+        built.node_ous = built.read_node_ous(&config, failures)?;
+        built.admins = built.read_admins(&config, failures)?;
+        built.unreadable = failures.first.as_ref().map(MspError::to_string);
         Ok(built)
     }
 
     /// Each listed authority must be a CA certificate, carry a key identifier, chain to a root and not be revoked.
-    fn check_authorities(&mut self) -> Result<(), MspError> {
-        let authorities = self.authorities.roots().iter();
-        for authority in authorities.chain(self.authorities.intermediates()) {
-            self.check_authority(authority, &self.authorities)
-                .map_err(|why| self.refuse("certificate authority", authority, why))?;
-        }
-        let mut internal = BTreeSet::new();
-        for intermediate in self.authorities.intermediates() {
-            let chain = self
-                .authorities
-                .unique_chain(intermediate)
-                .map_err(|why| self.refuse("certificate authority", intermediate, why))?;
-            internal.extend(chain.into_iter().skip(1).map(|link| link.der().clone()));
-        }
-        self.internal_authorities = internal;
-        Ok(())
+    fn valid_authorities(&self, listed: &CaTree, what: &str, failures: &mut Failures) -> Result<CaTree, MspError> {
+        let check = |authority: &Certificate| match self.check_authority(authority, listed) {
+            Ok(()) => Ok(authority.clone()),
+            Err(why) => Err(self.refuse(what, authority, why)),
+        };
+        let roots = failures.keep(listed.roots().iter().map(check))?;
+        Ok(CaTree::new(roots, failures.keep(listed.intermediates().iter().map(check))?))
+    }
+
+    fn find_internal_authorities(&self) -> BTreeSet<Bytes> {
+        let chains = self.authorities.intermediates().iter().filter_map(|it| self.authorities.unique_chain(it).ok());
+        chains.flat_map(|chain| chain.into_iter().skip(1)).map(|link| link.der().clone()).collect()
+    }
+
+    fn find_ignored_authorities(&self, config: &FabricMspConfig) -> Vec<Certificate> {
+        let kept = self.roots().iter().chain(self.intermediates()).map(Certificate::der).collect::<BTreeSet<_>>();
+        let is_kept = |pem: &Bytes| {
+            let sanitised = Certificate::from_pem(pem).ok().and_then(|listed| self.authorities.sanitise(&listed).ok());
+            sanitised.is_some_and(|sanitised| kept.contains(sanitised.der()))
+        };
+        let listed = config.root_certs.iter().chain(&config.intermediate_certs);
+        listed.filter(|pem| !is_kept(pem)).map(|pem| Certificate::unreadable(pem)).collect()
     }
 
     fn check_authority(&self, authority: &Certificate, tree: &CaTree) -> Result<(), InvalidIdentity> {
@@ -164,36 +219,40 @@ impl Msp {
         self.check_revocation(authority, &chain)
     }
 
-    fn read_tls_authorities(&self, config: &FabricMspConfig) -> Result<CaTree, MspError> {
-        let tree = CaTree::new(
-            read_certificates(&config.tls_root_certs, &self.id, "TLS root certificate")?,
-            read_certificates(&config.tls_intermediate_certs, &self.id, "TLS intermediate certificate")?,
+    fn read_tls_authorities(&self, config: &FabricMspConfig, failures: &mut Failures) -> Result<CaTree, MspError> {
+        let listed = CaTree::new(
+            failures.keep(read_certificates(&config.tls_root_certs, &self.id, "TLS root certificate"))?,
+            failures.keep(read_certificates(
+                &config.tls_intermediate_certs,
+                &self.id,
+                "TLS intermediate certificate",
+            ))?,
         );
-        for authority in tree.roots().iter().chain(tree.intermediates()) {
-            self.check_authority(authority, &tree)
-                .map_err(|why| self.refuse("TLS certificate authority", authority, why))?;
-        }
-        Ok(tree)
+        self.valid_authorities(&listed, "TLS certificate authority", failures)
     }
 
-    fn read_ou_identifiers(&self, config: &FabricMspConfig) -> Result<BTreeMap<String, Vec<Bytes>>, MspError> {
+    fn read_ou_identifiers(
+        &self,
+        config: &FabricMspConfig,
+        failures: &mut Failures,
+    ) -> Result<BTreeMap<String, Vec<Bytes>>, MspError> {
         let mut identifiers: BTreeMap<String, Vec<Bytes>> = BTreeMap::new();
         for unit in &config.organizational_unit_identifiers {
-            let certifiers = self.certifiers_of(&unit.certificate)?;
+            let certifiers = failures.tolerate(self.certifiers_of(&unit.certificate))?.unwrap_or(NO_CERTIFIERS);
             identifiers.entry(unit.organizational_unit_identifier.clone()).or_default().push(certifiers);
         }
         Ok(identifiers)
     }
 
-    fn read_node_ous(&self, config: &FabricMspConfig) -> Result<NodeOus, MspError> {
+    fn read_node_ous(&self, config: &FabricMspConfig, failures: &mut Failures) -> Result<NodeOus, MspError> {
         let Some(node_ous) = &config.fabric_node_ous else {
             return Ok(NodeOus::default());
         };
         if self.version == MspVersion::V1_0 {
             return Ok(NodeOus::default());
         }
-        let client = self.read_node_ou(node_ous.client_ou_identifier.as_ref())?;
-        let peer = self.read_node_ou(node_ous.peer_ou_identifier.as_ref())?;
+        let client = self.read_node_ou(node_ous.client_ou_identifier.as_ref(), failures)?;
+        let peer = self.read_node_ou(node_ous.peer_ou_identifier.as_ref(), failures)?;
         if self.version < MspVersion::V1_4_3 {
             let is_named = |unit: &Option<OuIdentifier>| unit.as_ref().is_some_and(|ou| !ou.name().is_empty());
             if !is_named(&client) || !is_named(&peer) {
@@ -201,19 +260,23 @@ impl Msp {
             }
             return Ok(NodeOus::new(node_ous.enable, client, peer, None, None));
         }
-        let admin = self.read_node_ou(node_ous.admin_ou_identifier.as_ref())?;
-        let orderer = self.read_node_ou(node_ous.orderer_ou_identifier.as_ref())?;
+        let admin = self.read_node_ou(node_ous.admin_ou_identifier.as_ref(), failures)?;
+        let orderer = self.read_node_ou(node_ous.orderer_ou_identifier.as_ref(), failures)?;
         Ok(NodeOus::new(node_ous.enable, client, peer, admin, orderer))
     }
 
-    fn read_node_ou(&self, unit: Option<&FabricOuIdentifier>) -> Result<Option<OuIdentifier>, MspError> {
+    fn read_node_ou(
+        &self,
+        unit: Option<&FabricOuIdentifier>,
+        failures: &mut Failures,
+    ) -> Result<Option<OuIdentifier>, MspError> {
         let Some(unit) = unit else {
             return Ok(None);
         };
         // Without a certificate any chain of this MSP may certify the unit.
         let certifiers = match unit.certificate.is_empty() {
             true => Bytes::new(),
-            false => self.certifiers_of(&unit.certificate)?,
+            false => failures.tolerate(self.certifiers_of(&unit.certificate))?.unwrap_or(NO_CERTIFIERS),
         };
         let name = &unit.organizational_unit_identifier;
         Ok(Some(OuIdentifier::new(name, &certifiers)))
@@ -246,19 +309,17 @@ impl Msp {
     }
 
     /// Admin certificates, which have to be valid members and, under node OUs, clients or admins.
-    fn read_admins(&self, config: &FabricMspConfig) -> Result<Vec<Certificate>, MspError> {
-        let mut admins = Vec::new();
-        for (index, pem) in config.admins.iter().enumerate() {
-            let certificate = read_certificate(pem, &self.id, "admin certificate", index)?;
-            let certificate = self
-                .authorities
-                .sanitise(&certificate)
-                .map_err(|why| self.refuse("admin certificate", &certificate, why))?;
-            self.check_admin(&certificate).map_err(|why| self.refuse("admin certificate", &certificate, why))?;
-            admins.push(certificate);
-        }
+    fn read_admins(&self, config: &FabricMspConfig, failures: &mut Failures) -> Result<Vec<Certificate>, MspError> {
+        let what = "admin certificate";
+        let validate = |listed: Certificate| {
+            let admin = self.authorities.sanitise(&listed).map_err(|why| self.refuse(what, &listed, why))?;
+            self.check_admin(&admin).map_err(|why| self.refuse(what, &admin, why))?;
+            Ok(admin)
+        };
+        let admins =
+            failures.keep(read_certificates(&config.admins, &self.id, what).map(|read| read.and_then(validate)))?;
         let needs_admins = self.version >= MspVersion::V1_4_3 && !self.node_ous.marks_admins();
-        if admins.is_empty() && needs_admins {
+        if config.admins.is_empty() && needs_admins {
             return Err(MspError::NoAdmins { msp: self.id.clone() });
         }
         Ok(admins)
@@ -288,25 +349,23 @@ impl Msp {
 }
 
 /// Roots and intermediates, each sanitised under the certificates as they are listed.
-fn read_authorities(config: &FabricMspConfig) -> Result<CaTree, MspError> {
+fn read_authorities(config: &FabricMspConfig, failures: &mut Failures) -> Result<CaTree, MspError> {
     let msp = config.name.as_str();
     if config.root_certs.is_empty() {
         return Err(MspError::NoRoot { msp: msp.into() });
     }
     let listed = CaTree::new(
-        read_certificates(&config.root_certs, msp, "root certificate")?,
-        read_certificates(&config.intermediate_certs, msp, "intermediate certificate")?,
+        failures.keep(read_certificates(&config.root_certs, msp, "root certificate"))?,
+        failures.keep(read_certificates(&config.intermediate_certs, msp, "intermediate certificate"))?,
     );
-    let sanitise = |list: &[Certificate], what: &str| -> Result<Vec<Certificate>, MspError> {
-        list.iter()
-            .map(|certificate| {
-                listed.sanitise(certificate).map_err(|why: SanitiseError| MspError::Certificate {
-                    msp: msp.into(),
-                    what: format!("{what} {:?}", certificate.subject_text()),
-                    why: why.to_string(),
-                })
+    let mut sanitise = |list: &[Certificate], what: &str| {
+        failures.keep(list.iter().map(|certificate| {
+            listed.sanitise(certificate).map_err(|why: SanitiseError| MspError::Certificate {
+                msp: msp.into(),
+                what: format!("{what} {:?}", certificate.subject_text()),
+                why: why.to_string(),
             })
-            .collect()
+        }))
     };
     Ok(CaTree::new(
         sanitise(listed.roots(), "root certificate")?,
@@ -314,8 +373,8 @@ fn read_authorities(config: &FabricMspConfig) -> Result<CaTree, MspError> {
     ))
 }
 
-fn read_certificates(list: &[Bytes], msp: &str, what: &str) -> Result<Vec<Certificate>, MspError> {
-    list.iter().enumerate().map(|(index, pem)| read_certificate(pem, msp, what, index)).collect()
+fn read_certificates(list: &[Bytes], msp: &str, what: &str) -> impl Iterator<Item = Result<Certificate, MspError>> {
+    list.iter().enumerate().map(move |(index, pem)| read_certificate(pem, msp, what, index))
 }
 
 fn read_certificate(pem: &[u8], msp: &str, what: &str, index: usize) -> Result<Certificate, MspError> {
@@ -363,6 +422,8 @@ fn crypto_config(config: &FabricMspConfig) -> FabricCryptoConfig {
     config.crypto_config.clone().unwrap_or_default()
 }
 
+/// The certifiers of a unit whose authority was left out. No chain has this identifier, which is too short for a hash.
+const NO_CERTIFIERS: Bytes = Bytes::from_static(b"none");
 const TYPE_X509: i32 = 0;
 /// The repeated fields of `FabricMSPConfig`. Each entry must hold a certificate or a revocation list.
 const LISTS: [u64; 7] = [2, 3, 4, 5, 7, 9, 10];

@@ -9,6 +9,7 @@
 
 mod encoded;
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
@@ -77,6 +78,25 @@ impl Policy {
         }
     }
 
+    /// As [`Self::is_satisfied_by`], but false unless the stricter releases of Fabric agree. They satisfy no oversized
+    /// principal and no unknown rule, and may not find a sub-policy by an absolute name.
+    pub(crate) fn is_satisfied_in_every_release(&self, signers: &[Identity]) -> bool {
+        match self {
+            Self::Signature(policy) => {
+                // Evaluation is greedy, so a principal that fails can make the policy pass as well as fail.
+                let passes_strictly =
+                    || policy.evaluate(&policy.rule, signers, &policy.oversized, &mut vec![false; signers.len()]);
+                policy.is_satisfied_by(signers) && (policy.oversized.is_empty() || passes_strictly())
+            }
+            Self::ImplicitMeta(policy) => {
+                let satisfied = policy.sub_policies().filter(|child| child.is_satisfied_in_every_release(signers));
+                policy.is_rule_known
+                    && (policy.threshold == 0 || !policy.sub_policy.starts_with('/'))
+                    && satisfied.take(policy.threshold).count() == policy.threshold
+            }
+        }
+    }
+
     /// The smallest number of distinct signers that could satisfy the policy; none if it cannot be satisfied. Assumes
     /// that child groups share no signers.
     #[must_use]
@@ -96,6 +116,8 @@ pub struct SignaturePolicy {
     principals: Vec<Principal>,
     /// For each principal, how many identities the MSPs allow that satisfy it, at the most.
     holders_max: Vec<usize>,
+    /// The indices of the principals that Fabric 3.1.6 and later find too large.
+    oversized: BTreeSet<usize>,
 }
 
 /// A node of the tree.
@@ -144,14 +166,16 @@ impl SignaturePolicy {
     pub fn is_satisfied_by(&self, signers: &[Identity]) -> bool {
         // An envelope has one signer, and is checked against the policies of many organizations.
         match signers {
-            [_] => self.evaluate(&self.rule, signers, &mut [false]),
-            _ => self.evaluate(&self.rule, signers, &mut vec![false; signers.len()]),
+            [_] => self.evaluate(&self.rule, signers, &BTreeSet::new(), &mut [false]),
+            _ => self.evaluate(&self.rule, signers, &BTreeSet::new(), &mut vec![false; signers.len()]),
         }
     }
 
     /// Each leaf takes the first unused signer that fits; each threshold tries all its rules and keeps what succeeded.
-    fn evaluate(&self, rule: &Rule, signers: &[Identity], used: &mut [bool]) -> bool {
+    /// No signer fits a principal whose index is in `barred`.
+    fn evaluate(&self, rule: &Rule, signers: &[Identity], barred: &BTreeSet<usize>, used: &mut [bool]) -> bool {
         match rule {
+            Rule::SignedBy(index) if barred.contains(index) => false,
             Rule::SignedBy(index) => {
                 let principal = &self.principals[*index];
                 let found = signers
@@ -168,7 +192,7 @@ impl SignaturePolicy {
                 for rule in rules {
                     // A leaf that fails has taken no signer.
                     let before = matches!(rule, Rule::NOutOf { .. }).then(|| used.to_vec());
-                    if self.evaluate(rule, signers, used) {
+                    if self.evaluate(rule, signers, barred, used) {
                         satisfied += 1;
                     } else if let Some(before) = before {
                         used.copy_from_slice(&before);
@@ -221,6 +245,7 @@ impl Rule {
 pub struct ImplicitMetaPolicy {
     sub_policy: String,
     threshold: usize,
+    is_rule_known: bool,
     children: Children,
 }
 
@@ -242,15 +267,16 @@ impl ImplicitMetaPolicy {
         let message =
             go::decode::<fabric_proto::common::ImplicitMetaPolicy>(bytes).map_err(|_| PolicyError::Malformed)?;
         let children = children(&message.sub_policy)?;
-        let threshold = match MetaRule::try_from(message.rule) {
+        let rule = MetaRule::try_from(message.rule);
+        let threshold = match rule {
             _ if children.names.is_empty() => 0,
             Ok(MetaRule::Any) => 1,
             Ok(MetaRule::All) => children.names.len(),
             Ok(MetaRule::Majority) => children.names.len() / 2 + 1,
-            // Fabric leaves the threshold of an unknown rule at zero, which is met only if no child is satisfied.
+            // Fabric up to 3.1.6 leaves the threshold of an unknown rule at zero, which is met only if no child is satisfied.
             Err(_) => 0,
         };
-        Ok(Self { sub_policy: message.sub_policy, threshold, children })
+        Ok(Self { sub_policy: message.sub_policy, threshold, is_rule_known: rule.is_ok(), children })
     }
 
     /// The policy that is looked up in every child group.

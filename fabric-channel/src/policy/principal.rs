@@ -250,6 +250,19 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
     (!parts.is_empty()).then_some(Principal::All(parts))
 }
 
+/// True if an encoded `MSPPrincipal` combines more levels or parts than Fabric 3.1.6 looks at. That release finds such a
+/// principal unsatisfied, and earlier ones evaluate it.
+pub(crate) fn is_oversized(encoded: &[u8]) -> bool {
+    fn fits(written: Written<'_>, levels_left: usize, parts_left: &mut usize) -> bool {
+        if written.classification != i32::from(Classification::Combined) {
+            return parts_left.checked_sub(1).map(|left| *parts_left = left).is_some();
+        }
+        levels_left > 0 && contents(written.bytes, 1).all(|part| fits(Written::read(part), levels_left - 1, parts_left))
+    }
+    let (levels_max, mut parts_max) = (8, 1024);
+    !fits(Written::read(encoded), levels_max, &mut parts_max)
+}
+
 /// An `MSPPrincipal` within the bytes of its policy.
 #[derive(Clone, Copy)]
 pub(super) struct Written<'a> {

@@ -94,8 +94,8 @@ impl PolicyTree {
 
     /// Finds a policy by name, by descending relative path, or by absolute path.
     ///
-    /// An absolute path has to begin with the path of this group; as in Fabric, the one character after it is skipped
-    /// unchecked. The path of the group itself names no policy.
+    /// An absolute path has to begin with the path of this group; as in Fabric up to 3.1.6, the one character after
+    /// it is skipped unchecked. The path of the group itself names no policy.
     #[must_use]
     pub fn policy(&self, id: &str) -> Option<&Arc<Policy>> {
         let relative = match id.strip_prefix(SEPARATOR) {
@@ -137,6 +137,12 @@ impl PolicyTree {
     pub fn child(&self, name: &str) -> Option<&PolicyTree> {
         self.children.get(name)
     }
+}
+
+/// True for a relative name, and for an absolute one that begins with the root group and a separator. Releases of Fabric
+/// differ on other absolute names, and some panic at `/Channel`.
+pub(crate) fn is_plain_reference(name: &[u8]) -> bool {
+    !name.starts_with(b"/") || name.starts_with(b"/Channel/")
 }
 
 /// Finds sub-policies among the children of one group, once for each name.

@@ -19,6 +19,8 @@ pub(super) struct Overlay<'a> {
     /// Channels of Fabric 1.0 have elements without mod_policy, which could never be changed. As soon as the orderer
     /// group has capabilities, each update gives these elements one.
     default_mod_policy: &'static str,
+    /// The first element whose change only some releases of Fabric find authorised.
+    pub(super) disputed: Option<ElementKey>,
 }
 
 /// Checks an update: its versions, and its signatures under the policies of what it changes.
@@ -33,8 +35,8 @@ pub(super) fn authorise<'a>(current: &'a Bundle, update: &'a Update) -> Result<O
     let delta = delta(update.read_set.as_ref(), elements_of(UpdateSet::Write, update.write_set.as_ref())?);
     let signatures = update.signatures()?;
     check_delta(&delta, present)?;
-    authorisation::check(current, &delta, &signatures)?;
-    Ok(Overlay::new(present, delta))
+    let disputed = authorisation::check(current, &delta, &signatures)?;
+    Ok(Overlay { disputed, ..Overlay::new(present, delta) })
 }
 
 /// The elements that an authorised update changes, by path.
@@ -103,7 +105,7 @@ fn check_version(place: &Place<'_>, version: u64, current: Option<u64>) -> Resul
 
 impl<'a> Overlay<'a> {
     fn new(present: Option<&'a Group>, delta: Elements<'a>) -> Self {
-        let mut overlay = Self { present, delta, default_mod_policy: "" };
+        let mut overlay = Self { present, delta, default_mod_policy: "", disputed: None };
         // Like peers, this searches all elements, including one that the update removes from its group.
         let capabilities = Place::ROOT.member(ElementKind::Group, "Orderer").member(ElementKind::Value, "Capabilities");
         if overlay.get(&capabilities).is_some() {

@@ -14,22 +14,33 @@ use crate::msp::identity::Identity;
 use crate::msp::verdict::SignatureVerdict;
 use crate::policy::evaluation::Policy;
 use crate::policy::shortfall::Explainer;
+use crate::policy::tree::is_plain_reference;
 use crate::update::unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 
-/// Checks every changed element against its present policy.
-pub(super) fn check(current: &Bundle, delta: &Elements<'_>, signatures: &Signatures<'_>) -> Result<(), UpdateError> {
+/// Checks every changed element against its present policy. Returns the first element whose change only some releases
+/// of Fabric find authorised.
+pub(super) fn check(
+    current: &Bundle,
+    delta: &Elements<'_>,
+    signatures: &Signatures<'_>,
+) -> Result<Option<ElementKey>, UpdateError> {
     let policies = find_policies(current, delta)?;
     // Each signature costs a hash of the whole update.
     if policies.is_empty() {
-        return Ok(());
+        return Ok(None);
     }
     let signers = signatures.distinct_signers(current.msps());
     let mut verdicts = Verdicts { signers: &signers, by_policy: BTreeMap::new() };
     let (mut elements, mut explainer) = (Vec::new(), Explainer::for_an_error());
-    let mut count = 0;
+    let (mut count, mut disputed) = (0, None);
     for (place, mod_policy, policy) in policies {
-        if verdicts.is_satisfied(policy) {
-            continue;
+        match verdicts.of(policy) {
+            Verdict::Satisfied if is_plain_reference(mod_policy.as_bytes()) => continue,
+            Verdict::Satisfied | Verdict::Disputed => {
+                disputed.get_or_insert_with(|| place.key());
+                continue;
+            }
+            Verdict::Unsatisfied => {}
         }
         count += 1;
         if elements.len() < UNAUTHORISED_SHOWN_MAX && explainer.has_space() {
@@ -43,7 +54,7 @@ pub(super) fn check(current: &Bundle, delta: &Elements<'_>, signatures: &Signatu
         }
     }
     if elements.is_empty() {
-        return Ok(());
+        return Ok(disputed);
     }
     let more = count - elements.len();
     let shown: Vec<_> = signatures.verdicts(current.msps()).take(UNAUTHORISED_SHOWN_MAX).map(report).collect();
@@ -83,13 +94,29 @@ fn absolute_path(key: &ElementKey, mod_policy: &str) -> String {
 /// Each policy is evaluated once, however many elements it governs.
 struct Verdicts<'a> {
     signers: &'a [Identity],
-    by_policy: BTreeMap<*const Policy, bool>,
+    by_policy: BTreeMap<*const Policy, Verdict>,
+}
+
+#[derive(Clone, Copy)]
+enum Verdict {
+    Satisfied,
+    /// Satisfied in the lenient releases of Fabric only.
+    Disputed,
+    Unsatisfied,
 }
 
 impl Verdicts<'_> {
-    fn is_satisfied(&mut self, policy: &Arc<Policy>) -> bool {
+    fn of(&mut self, policy: &Arc<Policy>) -> Verdict {
         let signers = self.signers;
-        *self.by_policy.entry(Arc::as_ptr(policy)).or_insert_with(|| policy.is_satisfied_by(signers))
+        *self.by_policy.entry(Arc::as_ptr(policy)).or_insert_with(|| {
+            if policy.is_satisfied_in_every_release(signers) {
+                Verdict::Satisfied
+            } else if policy.is_satisfied_by(signers) {
+                Verdict::Disputed
+            } else {
+                Verdict::Unsatisfied
+            }
+        })
     }
 }
 

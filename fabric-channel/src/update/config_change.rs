@@ -23,6 +23,7 @@ use fabric_proto::etcdraft::ConfigMetadata;
 use fabric_proto::{Envelope, EnvelopeError, canonical};
 use thiserror::Error;
 
+use crate::allowlist::{self, Unlisted};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::channel_config::{ChannelConfig, ConfigError, ConsensusType};
@@ -41,8 +42,8 @@ use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 pub struct ConfigChange {
     proposed: ProposedConfig,
     next: Arc<Bundle>,
-    /// An Idemix MSP that the change adds or redefines.
-    new_idemix: Option<String>,
+    /// The allowlist's verdict on the signers and on what the update changes.
+    listed: Result<(), Unlisted>,
 }
 
 /// Why an update is refused, by the first check it fails.
@@ -97,19 +98,9 @@ pub enum OrderableError {
     /// The channel changes to type BFT with a configuration that breaks the rules for updates of BFT channels.
     #[error(transparent)]
     Bft(#[from] BftUpdateError),
-    /// A signer's certificate is not encoded as it was issued, so one administrator could count as several.
-    #[error(
-        "the certificate of signature {index} is not as its authority issued it: its own signature is shifted, or has something behind it"
-    )]
-    Spelling {
-        /// Position among the signatures, from zero.
-        index: usize,
-    },
-    /// An Idemix MSP is new or changed. Whether peers can set it up cannot be checked without Idemix arithmetic.
-    #[error(
-        "MSP {0:?}: new definitions of Idemix MSPs are not ordered, because a wrong one would stop every peer of the channel"
-    )]
-    Idemix(String),
+    /// Releases of Fabric may read the update or its result differently.
+    #[error(transparent)]
+    Unlisted(#[from] Unlisted),
     /// A negative tick, with which orderers of type etcdraft do not start.
     #[error("/Channel/Orderer/ConsensusType: option tick_interval: {0}")]
     TickInterval(DurationError),
@@ -176,8 +167,8 @@ impl ConfigChange {
         if consensus_type == "BFT" {
             bft_rules::check(proposed.config())?;
         }
-        let new_idemix = next.msps().idemix_not_in(current.msps()).map(str::to_owned);
-        Ok(Self { proposed, next: Arc::new(next), new_idemix })
+        let listed = allowlist::check_change(current, &next).and_then(|()| proposed.check_authorisation(current));
+        Ok(Self { proposed, next: Arc::new(next), listed })
     }
 
     /// Evaluates the update inside a CONFIG transaction and checks that the transaction holds its result byte for byte.
@@ -204,23 +195,20 @@ impl ConfigChange {
         if self.proposed.encode() == content[..] { Ok(self) } else { Err(RecomputeError::Mismatch) }
     }
 
-    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, that no
-    /// signer's certificate is encoded non-canonically and that no Idemix MSP is new.
+    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that it
+    /// is on the [`allowlist`].
     ///
     /// # Errors
     /// [`OrderableError`].
     pub fn check_orderable(&self) -> Result<ChannelConfig, OrderableError> {
-        self.check_precautions()?;
-        self.check_result()
+        let next = self.check_result()?;
+        self.check_allowlist()?;
+        Ok(next)
     }
 
-    /// The checks that apply only before ordering. Peers may accept a change that fails them, and earlier releases have
-    /// ordered such changes.
-    pub(crate) fn check_precautions(&self) -> Result<(), OrderableError> {
-        if let Some(id) = &self.new_idemix {
-            return Err(OrderableError::Idemix(id.clone()));
-        }
-        self.proposed.misspelled_signer().map_or(Ok(()), |index| Err(OrderableError::Spelling { index }))
+    /// Applies only before ordering. Earlier releases have ordered changes that are not on the list.
+    pub(crate) fn check_allowlist(&self) -> Result<(), Unlisted> {
+        self.listed.clone()
     }
 
     /// The checks that also apply after ordering.

@@ -21,6 +21,7 @@ use prost::Message as _;
 use prost_types::Timestamp;
 use thiserror::Error;
 
+use crate::allowlist::{self, Unlisted};
 use crate::config::channel_config::ChannelConfig;
 use crate::config::config_tree::TreeError;
 use crate::config::content::ConfigContent;
@@ -111,7 +112,7 @@ pub fn wrap(
 /// Verifies a CONFIG envelope under the configuration in force, as every replica does, and returns the next
 /// configuration. The envelope must have the form that [`wrap`] gives it and a creator with write permission. Its
 /// content must equal the recomputed one byte for byte. The result must be orderable, by the present consenters or by a
-/// set that keeps enough of them.
+/// set that keeps enough of them. The change, its signers and the creator must be on the [`allowlist`].
 ///
 /// # Errors
 /// [`ConfigTransactionReject`], the first check that fails.
@@ -121,14 +122,13 @@ pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<Channe
         return Ok(next);
     }
     let (change, next) = recompute(current, envelope)?;
-    change.check_precautions()?;
+    check_allowlist(current, envelope, &change).map_err(OrderableError::from)?;
     current.remember_successor(digest, &next);
     Ok(next)
 }
 
-/// As [`verify`], for an envelope that has been ordered: accepts a non-canonical signer certificate and a new Idemix
-/// MSP. Replicas of an earlier release make a block of such an envelope, and may have done so before this one replays
-/// its journal.
+/// As [`verify`], for an envelope that has been ordered: accepts what is not on the [`allowlist`]. Replicas of an earlier
+/// release make a block of such an envelope, and may have done so before this one replays its journal.
 ///
 /// # Errors
 /// [`ConfigTransactionReject`], the first check that fails.
@@ -142,10 +142,15 @@ pub fn verify_ordered(
     }
     let (change, next) = recompute(current, envelope)?;
     // `verify` uses the same cache, so only a result that it would accept may enter.
-    if change.check_precautions().is_ok() {
+    if check_allowlist(current, envelope, &change).is_ok() {
         current.remember_successor(digest, &next);
     }
     Ok(next)
+}
+
+fn check_allowlist(current: &ChannelConfig, envelope: &Envelope, change: &ConfigChange) -> Result<(), Unlisted> {
+    change.check_allowlist()?;
+    allowlist::check_config_creator(current, envelope)
 }
 
 fn recompute(

@@ -3,16 +3,15 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use fabric_proto::msp::SerializedIdentity;
-use fabric_proto::{Envelope, common, go};
+use fabric_proto::{Envelope, common};
 
 use super::algorithm;
 use super::element::ElementKey;
 use super::reading::Update;
+use crate::allowlist::{self, Flaw, Unlisted};
 use crate::config::bundle::Bundle;
 use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::content::{self, ConfigContent};
-use crate::x509::certificate::Certificate;
 
 /// The configuration that an authorised update leads to. Not yet known to be a valid channel.
 #[derive(Debug, Clone)]
@@ -24,17 +23,25 @@ pub struct ProposedConfig {
     changed: OnceLock<Vec<ElementKey>>,
     signers: Vec<Bytes>,
     has_effect: bool,
+    /// The first element whose change only some releases of Fabric find authorised.
+    disputed: Option<ElementKey>,
 }
 
 impl ProposedConfig {
-    pub(super) fn new(current: &Bundle, root: Group, update: Update, envelope: &Envelope) -> Self {
+    pub(super) fn new(
+        current: &Bundle,
+        root: Group,
+        update: Update,
+        envelope: &Envelope,
+        disputed: Option<ElementKey>,
+    ) -> Self {
         let has_effect = current.tree().root.as_ref() != Some(&root);
         // The sequence wraps around as in Go, which never happens in practice.
         let config = Arc::new(ConfigTree { sequence: current.sequence().wrapping_add(1), root: Some(root) });
         let last_update =
             common::Envelope { payload: envelope.payload().clone(), signature: envelope.signature().clone() };
         let signers = update.signatures().map(|all| all.creators().cloned().collect()).unwrap_or_default();
-        Self { config, last_update, update: Arc::new(update), changed: OnceLock::new(), signers, has_effect }
+        Self { config, last_update, update: Arc::new(update), changed: OnceLock::new(), signers, has_effect, disputed }
     }
 
     /// The configuration, its sequence one higher.
@@ -65,13 +72,11 @@ impl ProposedConfig {
         self.signers.iter().map(|signer| signer.to_vec()).collect()
     }
 
-    /// The position of the first signer whose certificate is not encoded as an authority issues it.
-    pub(crate) fn misspelled_signer(&self) -> Option<usize> {
-        self.signers.iter().position(|signer| {
-            let identity = go::decode::<SerializedIdentity>(&signer[..]).ok();
-            let certificate = identity.and_then(|identity| Certificate::from_pem(&identity.id_bytes).ok());
-            certificate.is_some_and(|certificate| certificate.is_misspelled())
-        })
+    /// Checks that every release of Fabric counts the same signers, and finds that they authorise the update.
+    pub(super) fn check_authorisation(&self, current: &Bundle) -> Result<(), Unlisted> {
+        allowlist::check_signers(current, &self.signers)?;
+        let disputed = self.disputed.as_ref();
+        disputed.map_or(Ok(()), |element| Err(Unlisted { place: element.to_string(), flaw: Flaw::Authorisation }))
     }
 
     /// The elements that the update writes, by path.

@@ -75,7 +75,7 @@ pub(crate) fn is_domain(text: &str) -> bool {
 }
 
 // Tags of `GeneralName`.
-pub(super) const EMAIL: u8 = 0x81;
-pub(super) const DNS: u8 = 0x82;
-pub(super) const URI: u8 = 0x86;
-pub(super) const ADDRESS: u8 = 0x87;
+pub(crate) const EMAIL: u8 = 0x81;
+pub(crate) const DNS: u8 = 0x82;
+pub(crate) const URI: u8 = 0x86;
+pub(crate) const ADDRESS: u8 = 0x87;

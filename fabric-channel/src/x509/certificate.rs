@@ -111,6 +111,37 @@ impl Certificate {
         })))
     }
 
+    /// Stands in for a stored certificate that [`Self::from_pem`] refuses. It has no validity and an unknown key, so it
+    /// certifies nobody and verifies nothing. Its two names are kept if they can be found.
+    pub(crate) fn unreadable(pem: &[u8]) -> Self {
+        let der = pem::first_block(pem).unwrap_or_else(|| pem.to_vec());
+        let names = || {
+            let mut fields = Elements::new(&der).inside(der::SEQUENCE)?.inside(der::SEQUENCE)?;
+            fields.optional(EXPLICIT_0)?;
+            let [_serial, _algorithm, issuer, _validity, subject] = std::array::from_fn(|_| fields.any());
+            Some([issuer?.raw, subject?.raw])
+        };
+        let [issuer, subject] = names().unwrap_or_default().map(DirectoryName::opaque);
+        let digest = hashed::sha256(&der);
+        Self(Arc::new(Parts {
+            public_key: PublicKey::unknown(digest.as_ref()),
+            der: der.into(),
+            digest,
+            to_be_signed: Bytes::new(),
+            signature_algorithm: SignatureAlgorithm::Unsupported,
+            signature: Bytes::new(),
+            subject_text: subject.to_string(),
+            organizational_units: Box::default(),
+            issuer,
+            subject,
+            serial: Bytes::new(),
+            version: VERSION_3,
+            not_before_unix_s: 0,
+            not_after_unix_s: 0,
+            extensions: Extensions::default(),
+        }))
+    }
+
     /// The certificate as it was read, or as sanitising rewrote it.
     #[must_use]
     pub fn der(&self) -> &Bytes {

@@ -39,6 +39,11 @@ impl DirectoryName {
         Some(Self { der: Bytes::copy_from_slice(name.raw), common_name, has_legacy_unit })
     }
 
+    /// A name that is only compared.
+    pub(crate) fn opaque(der: &[u8]) -> Self {
+        Self { der: Bytes::copy_from_slice(der), common_name: None, has_legacy_unit: false }
+    }
+
     /// The last common name.
     pub(crate) fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()
@@ -110,7 +115,7 @@ fn check_value(mut attribute: Elements<'_>) -> Option<()> {
 }
 
 /// The text of a string of any kind that occurs in names.
-fn text(tag: u8, content: &[u8]) -> Option<String> {
+pub(crate) fn text(tag: u8, content: &[u8]) -> Option<String> {
     let ascii = |is_allowed: fn(&u8) -> bool| {
         let is_text = content.iter().all(is_allowed);
         is_text.then(|| content.iter().map(|byte| char::from(*byte)).collect())
@@ -140,9 +145,9 @@ fn characters_of_two_octets(content: &[u8]) -> Option<String> {
 const UTF8_STRING: u8 = 0x0c;
 const NUMERIC_STRING: u8 = 0x12;
 const PRINTABLE_STRING: u8 = 0x13;
-const T61_STRING: u8 = 0x14;
+pub(crate) const T61_STRING: u8 = 0x14;
 const IA5_STRING: u8 = 0x16;
-const BMP_STRING: u8 = 0x1e;
+pub(crate) const BMP_STRING: u8 = 0x1e;
 
 const COMMON_NAME: &[u8] = &[0x55, 4, 3];
 const ORGANIZATIONAL_UNIT: &[u8] = &[0x55, 4, 11];

@@ -1,5 +1,6 @@
 //! The name constraints of a certificate authority, as Go's chain builder evaluates them.
 
+use bytes::Bytes;
 use fabric_proto::der::{self, Elements};
 
 use crate::x509::alternative_names::{ADDRESS, AlternativeNames, DNS, EMAIL, URI, ascii, is_domain};
@@ -8,6 +9,8 @@ use crate::x509::ip_networks::{Network, Networks};
 /// What an authority permits and excludes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct NameConstraints {
+    /// The value of the extension.
+    pub(crate) raw: Bytes,
     permitted: Subtrees,
     excluded: Subtrees,
     /// True if some constraints are of a kind that neither Go nor this code evaluates.
@@ -33,7 +36,7 @@ impl NameConstraints {
         if !is_whole || are_none {
             return None;
         }
-        let mut read = Self::default();
+        let mut read = Self { raw: Bytes::copy_from_slice(value), ..Self::default() };
         read.permitted = Subtrees::read(permitted, &mut read.has_others)?;
         read.excluded = Subtrees::read(excluded, &mut read.has_others)?;
         Some(read)

@@ -29,7 +29,7 @@ use prost::Message;
 use crate::free_channel::{envelope, free_channel, orderer, root, signed_envelope};
 use crate::vectors::{block, config};
 
-/// Signs with letters; the channel asks for nobody's signature.
+/// Signs with letters, as nobody of any channel.
 struct Letters;
 
 impl EnvelopeSigner for Letters {
@@ -109,7 +109,7 @@ fn timeout(text: &str) -> BatchTimeout {
 
 pub fn wrapped(current: &ChannelConfig, update: &Envelope) -> Bytes {
     let change = ConfigChange::evaluate(current.bundle(), update, ExpiryCheck::Skip).unwrap();
-    wrap(&change, &Letters, [7; 24], 1_700_000_000).unwrap()
+    wrap(&change, &Orderer::load(), [7; 24], 1_700_000_000).unwrap()
 }
 
 fn decode(bytes: impl Into<Bytes>) -> Envelope {
@@ -128,8 +128,9 @@ pub fn is_refused_for_its_spelling(current: &ChannelConfig, creator: Bytes) -> b
     let signature_header = SignatureHeader { creator, nonce: Bytes::new() }.encode_to_vec().into();
     signed.signatures.push(ConfigSignature { signature_header, signature: Bytes::new() });
     let change = ConfigChange::evaluate(current.bundle(), &signed_envelope(&signed), ExpiryCheck::Skip).unwrap();
-    let is_refused = change.check_orderable().err() == Some(OrderableError::Spelling { index: 0 });
-    let wrapped = decode(wrap(&change, &Letters, [7; 24], 1_700_000_000).unwrap());
+    let is_refused =
+        matches!(change.check_orderable(), Err(OrderableError::Unlisted(why)) if why.place.ends_with("signature 0"));
+    let wrapped = decode(wrap(&change, &Orderer::load(), [7; 24], 1_700_000_000).unwrap());
     verify_ordered(current, &wrapped).unwrap();
     assert_eq!(verify(current, &wrapped).is_err(), is_refused);
     is_refused
@@ -140,7 +141,11 @@ fn what_was_wrapped_leads_to_the_same_configuration_everywhere() {
     let current = open_channel();
     let update = update(&current, "BatchTimeout", &timeout("7s"));
     let bytes = wrapped(&current, &update);
-    assert_eq!(bytes, wrapped(&current, &update), "the same on every machine");
+    assert_eq!(
+        decode(bytes.clone()).payload(),
+        decode(wrapped(&current, &update)).payload(),
+        "the same on every machine"
+    );
     let next = verify(&current, &decode(bytes)).unwrap();
     let change = ConfigChange::evaluate(current.bundle(), &update, ExpiryCheck::Skip).unwrap();
     assert_eq!(next.bundle().tree(), change.proposed().config());

@@ -7,7 +7,7 @@ mod left_to_fabric;
 mod metrics;
 mod migration;
 mod new_network;
-mod old_chains;
+pub mod old_chains;
 mod osnadmin;
 mod pause;
 mod real_peer;

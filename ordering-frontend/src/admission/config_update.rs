@@ -20,7 +20,9 @@ use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known};
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;
-use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, bounds, consenter_set, filters, first_release};
+use fabric_channel::{
+    ChannelConfig, ConfigChange, ExpiryCheck, allowlist, bounds, consenter_set, filters, first_release,
+};
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 use mod_smart::settings::GroupSettings;
@@ -168,6 +170,9 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         ));
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
+    // The fault is ours here too. Members would refuse the request without an answer.
+    allowlist::check_config_creator(config, &envelope)
+        .map_err(|why| Refusal::unavailable(format!("{FINAL_CHECKS}try another orderer: {why}")))?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {
         let info = format!(
             "{FINAL_CHECKS}the configuration would have {} bytes, more than {CONFIG_BLOCK_BYTES_MAX}",

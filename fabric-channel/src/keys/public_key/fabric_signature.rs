@@ -126,7 +126,7 @@ impl<'a> Claim<'a> {
         signature: &'a [u8],
     ) -> Result<Self, SignatureError> {
         let (ecdsa, digest) = match key.0.algorithm {
-            KeyAlgorithm::Rsa => return Err(SignatureError::Unsupported),
+            KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => return Err(SignatureError::Unsupported),
             // This digest serves only the fingerprint.
             KeyAlgorithm::Ed25519 => (None, digest::digest(&digest::SHA256, message)),
             KeyAlgorithm::Ecdsa(curve) => {

@@ -3,6 +3,8 @@
 //! That decoder makes 40 bytes of a principal of two, in a list that grows by doubling. Here every list is counted first,
 //! and a principal that no leaf points at is never compiled.
 
+use std::collections::BTreeSet;
+
 use fabric_proto::common::SignaturePolicyEnvelope;
 use fabric_proto::msp::MspPrincipal;
 use fabric_proto::{go, wire};
@@ -12,7 +14,7 @@ use super::{PolicyError, Rule, SignaturePolicy};
 use crate::config::config_tree::{contents, last_int32};
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::manager::Msps;
-use crate::policy::principal::{Principal, Written};
+use crate::policy::principal::{Principal, Written, is_oversized};
 
 /// Checks that the bytes parse as a `SignaturePolicyEnvelope`.
 pub(super) fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
@@ -32,13 +34,15 @@ impl SignaturePolicy {
         let rule = leaves.read_rule(&rule, 0)?;
         let used = leaves.used as usize;
         let (mut principals, mut holders_max) = (vec![Principal::Never; used], vec![0; used]);
+        let mut oversized = BTreeSet::new();
         for (encoded, slot) in contents(envelope, 3).zip(leaves.slots) {
             let Some(slot) = slot.map(|slot| slot as usize) else { continue };
             let written = Written::read(encoded);
             principals[slot] = Principal::of(written, msps);
             holders_max[slot] = principals[slot].holders_max(written, msps);
+            oversized.extend(is_oversized(encoded).then_some(slot));
         }
-        Ok(Self { rule, principals, holders_max })
+        Ok(Self { rule, principals, holders_max, oversized })
     }
 }
 

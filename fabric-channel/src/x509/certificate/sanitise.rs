@@ -12,15 +12,6 @@ use crate::x509::error::{CertificateError, malformed};
 use crate::x509::extensions::read_frame;
 
 impl Certificate {
-    /// True if bytes follow the signature, or if the signature is shifted by bits that are declared unused. Go ignores
-    /// the former and undoes the latter, so anyone can re-encode a certificate in these ways, and each encoding is a
-    /// distinct identity.
-    pub(crate) fn is_misspelled(&self) -> bool {
-        let as_issued = der::write(der::BIT_STRING, &[&[0], &self.0.signature[..]].concat());
-        let parts = Elements::new(&self.0.der).inside(der::SEQUENCE);
-        parts.is_some_and(|mut parts| (0..2).all(|_| parts.any().is_some()) && parts.rest() != as_issued)
-    }
-
     /// True if this certificate's own signature is an ECDSA one, the only kind that is sanitised.
     pub(crate) fn is_ecdsa_signed(&self) -> bool {
         matches!(self.0.signature_algorithm, SignatureAlgorithm::Ecdsa(_))

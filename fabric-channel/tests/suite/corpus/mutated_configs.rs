@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use fabric_channel::allowlist::{self, Flaw};
 use fabric_channel::authoring::compute_update;
-use fabric_channel::config_change::OrderableError;
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{
     BlockVerifier, Bundle, Certificate, ChannelConfig, ConfigChange, ExpiryCheck, filters, go_duration, join_block,
@@ -150,7 +150,9 @@ fn change(current: &Bundle, envelope: Vec<u8>) -> Result<Vec<u8>, String> {
     let envelope = Envelope::decode(envelope.into()).map_err(|error| error.to_string())?;
     let expiry = ExpiryCheck::At { now_unix_s: NOW_UNIX_S };
     let change = ConfigChange::evaluate(current, &envelope, expiry).map_err(|error| error.to_string())?;
-    if let Err(error @ OrderableError::Idemix(_)) = change.check_orderable() {
+    if let Err(error) = allowlist::check_change(current, change.next())
+        && error.flaw == Flaw::IdemixMsp
+    {
         return Err(error.to_string());
     }
     Ok(change.proposed().config().encode())

@@ -1,6 +1,7 @@
 //! No update, join or recovery that the nodes take stops a channel.
 
 mod administrators;
+mod allowlist;
 mod authorities;
 mod edits;
 mod model;

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use block_store::fabric_ledger::{FabricBlocks, FabricChainWriter};
 use block_store::ledger::Ledger;
 use bytes::Bytes;
-use fabric_channel::ChannelConfig;
+use fabric_channel::config_tree::ConfigTree;
+use fabric_channel::{ChannelConfig, ConfigContent};
 use fabric_proto::block::data_hash;
-use fabric_proto::common::{Block, BlockData, BlockHeader, ConfigEnvelope, Envelope, Payload};
+use fabric_proto::common::{Block, BlockData, BlockHeader, Envelope, Payload};
 use fabric_proto::metadata::{block_metadata, metadata_value};
 use fabric_proto::orderer::ConsensusType;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -130,13 +131,15 @@ fn is_refused(orderers: &Orderers, chain: &[Block], why: &str) {
     fs::remove_dir_all(stock_chain(orderers, 1)).unwrap();
 }
 
-fn store(orderers: &Orderers, id: u16, chain: &[Block]) {
+/// Leaves the chain at a node as Fabric's orderer would.
+pub fn store(orderers: &Orderers, id: u16, chain: &[Block]) {
     let mut writer = FabricChainWriter::open(&stock_chain(orderers, id)).unwrap();
     chain.iter().for_each(|block| writer.append(block).unwrap());
     writer.finish().unwrap();
 }
 
-fn append(orderers: &Orderers, chain: &mut Vec<Block>, last_config: u64, entry: Bytes) {
+/// Adds a block that three orderers have signed.
+pub fn append(orderers: &Orderers, chain: &mut Vec<Block>, last_config: u64, entry: Bytes) {
     let header = BlockHeader {
         number: chain.len() as u64,
         previous_hash: chain.last().unwrap().header.as_ref().unwrap().hash().to_vec().into(),
@@ -154,16 +157,23 @@ fn append(orderers: &Orderers, chain: &mut Vec<Block>, last_config: u64, entry: 
 
 /// The entry of the genesis block, with another sequence and consensus type.
 fn config(orderers: &Orderers, sequence: u64, kind: &str) -> Bytes {
+    edited_config(orderers, sequence, |tree| {
+        let orderer = tree.root.as_mut().unwrap().groups.get_mut("Orderer").unwrap();
+        let value = &mut orderer.values.get_mut("ConsensusType").unwrap().value;
+        *value = ConsensusType { r#type: kind.to_owned(), ..ConsensusType::decode(value.clone()).unwrap() }
+            .encode_to_vec()
+            .into();
+    })
+}
+
+/// The entry of the genesis block, with another sequence and an edit.
+pub fn edited_config(orderers: &Orderers, sequence: u64, edit: impl FnOnce(&mut ConfigTree)) -> Bytes {
     let envelope = Envelope::decode(Block::decode(orderers.genesis.clone()).unwrap().entries()[0].clone()).unwrap();
     let payload = Payload::decode(envelope.payload.clone()).unwrap();
-    let mut content = ConfigEnvelope::decode(payload.data.clone()).unwrap();
+    let mut content = ConfigContent::decode(&payload.data).unwrap();
     let config = content.config.as_mut().unwrap();
     config.sequence = sequence;
-    let orderer = config.channel_group.as_mut().unwrap().groups.get_mut("Orderer").unwrap();
-    let value = &mut orderer.values.get_mut("ConsensusType").unwrap().value;
-    *value = ConsensusType { r#type: kind.to_owned(), ..ConsensusType::decode(value.clone()).unwrap() }
-        .encode_to_vec()
-        .into();
-    let payload = Payload { data: content.encode_to_vec().into(), ..payload };
+    edit(config);
+    let payload = Payload { data: content.encode().into(), ..payload };
     Envelope { payload: payload.encode_to_vec().into(), ..envelope }.encode_to_vec().into()
 }

@@ -63,7 +63,7 @@ impl InForce {
 
     pub(super) fn config(&self) -> anyhow::Result<ChannelConfig> {
         let tree = ConfigTree::decode(&hex::decode(&self.config)?.into())?;
-        Ok(ChannelConfig::from_bundle(Bundle::from_tree(&self.settings.channel, tree)?)?)
+        Ok(ChannelConfig::from_bundle(Bundle::from_stored(&self.settings.channel, tree)?)?)
     }
 }
 

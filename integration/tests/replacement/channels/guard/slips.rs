@@ -5,7 +5,7 @@ use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints};
 use fabric_channel::config_tree::{ConfigTree, Group, Value};
-use fabric_channel::{ChannelConfig, Consenter};
+use fabric_channel::{ChannelConfig, Consenter, allowlist};
 use fabric_proto::common::{Capabilities, Capability};
 use fabric_proto::msp::FabricCryptoConfig;
 use fabric_proto::msp::msp_role::MspRoleType::{Client, Member, Peer};
@@ -248,7 +248,9 @@ fn an_acl_that_names_no_policy_gets_a_warning() {
         ("Application/Writers", "refuse"),
         ("Writer", "refuse"),
     ] {
-        for said in [verdict(&model, &with(wrong)).unwrap(), warnings(&with(wrong))] {
+        let of_update = verdict(&model, &with(wrong)).ok();
+        assert_eq!(of_update.is_none(), effect == "crash", "only what crashes peers is refused");
+        for said in of_update.into_iter().chain([warnings(&with(wrong))]) {
             assert!(said.contains("peer/Propose") && said.contains(&format!("peers {effect}")), "{wrong}: {said}");
         }
     }
@@ -297,6 +299,7 @@ fn set_family(organization: &mut Group, family: &str) {
 
 /// The warnings of an update, or its refusal.
 fn verdict(model: &Model, next: &ChannelConfig) -> Result<String, String> {
+    allowlist::check_change(model.config.bundle(), next.bundle()).map_err(|why| why.to_string())?;
     model.judge(next, &model.all_signers()).map(|warnings| warnings.join("\n")).map_err(|why| why.to_string())
 }
 

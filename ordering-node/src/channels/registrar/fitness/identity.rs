@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use fabric_channel::allowlist::{self, Flaw};
 use fabric_channel::{ChannelConfig, Identity, IdentityError, InvalidIdentity};
 use ordering_frontend::identity::signing::SigningIdentity;
 
@@ -55,6 +56,8 @@ enum Cause {
     NoSigner,
     NoWriter,
     NoReader,
+    /// The certificate is not on the allowlist, so members refuse the config updates that this node signs.
+    Unlisted(Flaw),
     /// With the end of the certificate, in seconds since 1970.
     Expired(i64),
 }
@@ -70,8 +73,11 @@ pub(super) fn rejection(
     let (cause, works) = match config.msps().deserialise(ours.serialised()) {
         Err(error) => (unknown(ours, config, error), false),
         Ok(identity) => {
-            let cause = flaw(&identity, config, duty, signs_as_itself)?;
-            let works = match cause {
+            let unlisted =
+                || allowlist::check_orderer(config, ours.serialised()).err().filter(|_| duty != Duty::Follow);
+            let cause = flaw(&identity, config, duty, signs_as_itself).or_else(|| unlisted().map(Cause::Unlisted))?;
+            let works = match &cause {
+                Cause::Unlisted(flaw) => !flaw.stops_peers(),
                 // A policy may leave the signing to the others on purpose.
                 Cause::NoSigner => config.consenters().len() > 1,
                 _ => cause.is_of_valid_identity(),
@@ -137,7 +143,7 @@ impl Rejection {
 
 impl Cause {
     const fn is_of_valid_identity(&self) -> bool {
-        matches!(self, Self::NoSigner | Self::NoWriter | Self::NoReader | Self::Expired(_))
+        matches!(self, Self::NoSigner | Self::NoWriter | Self::NoReader | Self::Unlisted(_) | Self::Expired(_))
     }
 }
 
@@ -183,6 +189,9 @@ impl fmt::Display for Rejection {
                 "its certificate does not satisfy {READERS}: put one that does into {dir_key}, or change the policy \
                  Readers of {id}"
             ),
+            Cause::Unlisted(flaw) => {
+                write!(f, "{flaw}. Put the new certificate into {dir_key} (docs/channels.md#the-allowlist)")
+            }
             Cause::Expired(seconds) => write!(
                 f,
                 "the signing certificate of this node expired at {}, so its config updates and requests for blocks are \
