@@ -20,8 +20,8 @@ jobs:
       fail-fast: false
       matrix:
         part:
-          [suite, slow, serving, idle-machine, optimised, campaigns, recovery, upgrade, seeds, mutants, lives, fuzz, install,
-           packages, image, arm64, semver, generated, doc, oldest-rust, advisories]
+          [suite, slow, serving, idle-machine, optimised, campaigns, recovery, upgrade, seeds, mutants, lives, odd-updates, fuzz,
+           install, packages, image, arm64, semver, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -32,7 +32,7 @@ jobs:
           persist-credentials: false
 
       - name: Install the programs that tests need
-        if: contains(fromJSON('["suite", "slow", "serving", "idle-machine", "optimised", "lives"]'), matrix.part)
+        if: contains(fromJSON('["suite", "slow", "serving", "idle-machine", "optimised", "lives", "odd-updates"]'), matrix.part)
         run: |
           sudo apt-get update
           sudo apt-get install --yes --no-install-recommends softhsm2 opensc postgresql prometheus strace
@@ -46,8 +46,8 @@ jobs:
               tar -xz -C "$folder"
             printf '%s\n' "FABRIC_BIN$2=$folder/bin" "FABRIC_CFG_PATH$2=$folder/config" >>"$GITHUB_ENV"
           }
-          download 3.1.5 ""
-          download 2.5.16 _25
+          download 3.1.6 ""
+          download 2.5.17 _25
 
       - if: contains(fromJSON('["suite", "serving"]'), matrix.part)
         uses: actions/setup-node@v7
