@@ -11,7 +11,10 @@ nodes: []
 #    # Optional: cert-manager makes that Secret, for the names inside the cluster and these.
 #    issuer: {name: org1-tls-ca, kind: Issuer}
 #    dnsNames: [orderer.org1.example.com]
-#    # With `monitoring`: tls.crt and tls.key of Prometheus, from the same authority. That admits it to osnadmin's port too.
+#    # ca.crt of the authority whose certificates may use osnadmin. Let it certify administrators only. By default
+#    # RELEASE-NAME-admin-ca. The pod does not start without this Secret.
+#    adminSecret: org1-admin-ca
+#    # With `monitoring`: tls.crt and tls.key of Prometheus, from the TLS authority.
 #    metricsSecret: org1-prometheus-tls
 #    # Optional: variables of this node alone.
 #    env: {}
@@ -50,7 +53,7 @@ storage:
   # ReadWriteOnce, if the storage driver does not have this.
   accessMode: ReadWriteOncePod
 
-# The Service for clients.
+# The Service for clients, and for the nodes of other clusters.
 service:
   type: ClusterIP
   annotations: {}

@@ -18,14 +18,14 @@ data:
   ORDERER_GENERAL_TLS_CERTIFICATE: /var/hyperledger/orderer/tls/tls.crt
   ORDERER_GENERAL_TLS_PRIVATEKEY: /var/hyperledger/orderer/tls/tls.key
   ORDERER_FILELEDGER_LOCATION: /var/hyperledger/production/orderer
-  # osnadmin: only with a certificate of the organisation's TLS authority.
+  # osnadmin: only with a certificate of the administrators' own authority.
   ORDERER_CHANNELPARTICIPATION_ENABLED: "true"
   ORDERER_ADMIN_LISTENADDRESS: 0.0.0.0:9443
   ORDERER_ADMIN_TLS_ENABLED: "true"
   ORDERER_ADMIN_TLS_CERTIFICATE: /var/hyperledger/orderer/tls/tls.crt
   ORDERER_ADMIN_TLS_PRIVATEKEY: /var/hyperledger/orderer/tls/tls.key
   ORDERER_ADMIN_TLS_CLIENTAUTHREQUIRED: "true"
-  ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/var/hyperledger/orderer/tls/ca.crt]"
+  ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/var/hyperledger/orderer/admin-ca/ca.crt]"
   # Probes need no certificate; metrics, log levels and the status page do.
   ORDERER_OPERATIONS_LISTENADDRESS: 0.0.0.0:8443
   ORDERER_OPERATIONS_TLS_ENABLED: "true"

@@ -2,14 +2,16 @@
 #
 #   sed 's/org1/org2/g; s/Org1/Org2/g' org1.yaml | kubectl apply -f -
 #
-# Its keys are in two Secrets, which are made beforehand:
+# Its keys are in three Secrets, which are made beforehand:
 #
 #   kubectl create secret generic orderer-org1-msp --from-file=signcert.pem --from-file=key.pem --from-file=cacert.pem
 #   kubectl create secret generic orderer-org1-tls --from-file=tls.crt --from-file=tls.key --from-file=ca.crt
+#   kubectl create secret generic orderer-org1-admin-ca --from-file=ca.crt=admin-ca.crt
 #
 # signcert.pem is the certificate that the channel configurations name as consenter identity, key.pem its key, cacert.pem the
 # authority that issued it. tls.crt must be valid for every name below that is used; a secret of cert-manager has the same form, and
-# needs `privateKey.rotationPolicy: Never`, because other nodes know this one by the key.
+# needs `privateKey.rotationPolicy: Never`, because other nodes know this one by the key. Every certificate under admin-ca.crt may
+# fetch blocks and remove channels with osnadmin, so let that authority certify administrators only.
 #
 # The address of the consenter in the channel configurations is that of the pod,
 # orderer-org1-0.orderer-org1-nodes.NAMESPACE.svc.cluster.local:7050, or a name outside of the cluster that leads to it.
@@ -34,7 +36,7 @@ spec:
     - {name: admin, port: 9443, targetPort: admin}
     - {name: operations, port: 8443, targetPort: operations}
 ---
-# Where applications and peers connect: only while the node is ready.
+# Where applications, peers and the nodes of other clusters connect.
 apiVersion: v1
 kind: Service
 metadata:
@@ -44,6 +46,8 @@ metadata:
     app.kubernetes.io/instance: orderer-org1
     app.kubernetes.io/part-of: ordering-service
 spec:
+  # The node gets ready only once the others have dialled it. Until then it answers clients with SERVICE_UNAVAILABLE.
+  publishNotReadyAddresses: true
   selector:
     app.kubernetes.io/name: orderer
     app.kubernetes.io/instance: orderer-org1
@@ -136,6 +140,7 @@ spec:
             - {name: data, mountPath: /var/hyperledger/production/orderer}
             - {name: msp, mountPath: /var/hyperledger/orderer/msp, readOnly: true}
             - {name: tls, mountPath: /var/hyperledger/orderer/tls, readOnly: true}
+            - {name: admin-ca, mountPath: /var/hyperledger/orderer/admin-ca, readOnly: true}
             - {name: run, mountPath: /run/orderer}
       volumes:
         - name: msp
@@ -150,6 +155,12 @@ spec:
           secret:
             secretName: orderer-org1-tls
             defaultMode: 0440
+        - name: admin-ca
+          secret:
+            secretName: orderer-org1-admin-ca
+            defaultMode: 0440
+            items:
+              - {key: ca.crt, path: ca.crt}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
   # Kept when the StatefulSet is deleted. Do not restore it from a snapshot: docs/backup-and-recovery.md.

@@ -11,6 +11,14 @@
 {{ .entry.tlsSecret | default (printf "%s-tls" (include "orderer.name" .)) }}
 {{- end }}
 
+{{- define "orderer.adminSecret" -}}
+{{- $secret := .entry.adminSecret | default (printf "%s-admin-ca" (include "orderer.name" .)) -}}
+{{- if has $secret (list (include "orderer.tlsSecret" .) .entry.metricsSecret) -}}
+{{- fail (printf "%s: adminSecret must be a Secret of its own, or every certificate of the TLS authority could remove channels" .entry.name) -}}
+{{- end -}}
+{{- $secret -}}
+{{- end }}
+
 {{- define "orderer.kindLabels" -}}
 app.kubernetes.io/instance: {{ .root.Release.Name | quote }}
 app.kubernetes.io/component: {{ .component }}
@@ -40,7 +48,7 @@ spec:
     - {name: admin, port: 9443, targetPort: admin}
     - {name: operations, port: 8443, targetPort: operations}
 ---
-# Where applications and peers connect: only while a pod is ready.
+# Where applications, peers and the nodes of other clusters connect.
 apiVersion: v1
 kind: Service
 metadata:
@@ -51,6 +59,10 @@ metadata:
     {{- toYaml .root.Values.service.annotations | nindent 4 }}
 spec:
   type: {{ .root.Values.service.type }}
+  {{- if eq .component "node" }}
+  # A node gets ready only once the others have dialled it. Until then it answers clients with SERVICE_UNAVAILABLE.
+  publishNotReadyAddresses: true
+  {{- end }}
   selector:
     {{- include "orderer.labels" . | nindent 4 }}
   ports:
@@ -165,6 +177,7 @@ spec:
             - {name: data, mountPath: /var/hyperledger/production/orderer}
             - {name: msp, mountPath: /var/hyperledger/orderer/msp, readOnly: true}
             - {name: tls, mountPath: /var/hyperledger/orderer/tls, readOnly: true}
+            - {name: admin-ca, mountPath: /var/hyperledger/orderer/admin-ca, readOnly: true}
             - {name: run, mountPath: /run/orderer}
             {{- if eq .component "frontend" }}
             - {name: settings, mountPath: /etc/hyperledger/frontend, readOnly: true}
@@ -182,6 +195,12 @@ spec:
           secret:
             secretName: {{ include "orderer.tlsSecret" . | quote }}
             defaultMode: 0440
+        - name: admin-ca
+          secret:
+            secretName: {{ include "orderer.adminSecret" . | quote }}
+            defaultMode: 0440
+            items:
+              - {key: ca.crt, path: ca.crt}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
         {{- if eq .component "frontend" }}

@@ -23,7 +23,7 @@ private_key = "{{ $tls }}/tls.key"
 listen_address = "0.0.0.0:{{ $port }}"
 certificate = "{{ $tls }}/tls.crt"
 key = "{{ $tls }}/tls.key"
-client_root_cas = ["{{ $tls }}/ca.crt"]
+client_root_cas = ["{{ ternary "/var/hyperledger/orderer/admin-ca" $tls (eq $table "admin") }}/ca.crt"]
 {{- end }}
 
 {{ .tables }}

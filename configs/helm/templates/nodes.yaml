@@ -15,7 +15,7 @@ ORDERER_ADMIN_TLS_ENABLED: "true"
 ORDERER_ADMIN_TLS_CERTIFICATE: /var/hyperledger/orderer/tls/tls.crt
 ORDERER_ADMIN_TLS_PRIVATEKEY: /var/hyperledger/orderer/tls/tls.key
 ORDERER_ADMIN_TLS_CLIENTAUTHREQUIRED: "true"
-ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/var/hyperledger/orderer/tls/ca.crt]"
+ORDERER_ADMIN_TLS_CLIENTROOTCAS: "[/var/hyperledger/orderer/admin-ca/ca.crt]"
 ORDERER_OPERATIONS_LISTENADDRESS: 0.0.0.0:8443
 ORDERER_OPERATIONS_TLS_ENABLED: "true"
 ORDERER_OPERATIONS_TLS_CERTIFICATE: /var/hyperledger/orderer/tls/tls.crt

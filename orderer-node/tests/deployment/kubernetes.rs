@@ -87,19 +87,31 @@ fn what_is_referred_to_is_there() {
     assert_eq!(service["spec"]["clusterIP"], "None", "the pod would have no name of its own");
 }
 
-/// A node gets ready when it is linked with a quorum, and channels open when a quorum has joined: both need to reach nodes that
-/// are not ready. Clients do not.
+/// A node gets ready when it is linked with a quorum, and the others may dial it through any Service.
 #[test]
-fn a_node_is_found_by_others_before_it_is_ready_and_by_clients_after_that() {
-    let manifests = Manifests::of_org1();
-    let headless = manifests.named("Service", "orderer-org1-nodes");
-    assert_eq!(headless["spec"]["publishNotReadyAddresses"], true);
-    let ports: Vec<&str> = list(&headless["spec"]["ports"]).iter().map(|port| text(&port["name"])).collect();
-    assert_eq!(ports, ["general", "admin", "operations"]);
-    let clients = manifests.named("Service", "orderer-org1");
-    assert_eq!(clients["spec"]["publishNotReadyAddresses"], Value::Null);
-    let ports: Vec<&str> = list(&clients["spec"]["ports"]).iter().map(|port| text(&port["name"])).collect();
-    assert_eq!(ports, ["general"]);
+fn every_service_leads_to_a_node_that_is_not_ready() {
+    for manifests in [Some(Manifests::of_org1()), Manifests::of_chart()].into_iter().flatten() {
+        let services = manifests.all("Service");
+        assert_eq!(services.len(), 2);
+        for spec in services.into_iter().map(|service| &service["spec"]) {
+            assert_eq!(spec["publishNotReadyAddresses"], true, "{spec}");
+            let ports: Vec<&str> = list(&spec["ports"]).iter().map(|port| text(&port["name"])).collect();
+            let is_headless = spec["clusterIP"] == "None";
+            assert_eq!(ports, if is_headless { &["general", "admin", "operations"][..] } else { &["general"] });
+        }
+    }
+}
+
+#[test]
+fn a_frontend_of_the_chart_takes_its_administrators_from_a_secret_of_their_own() {
+    let frontend = r#"frontends=[{"name":"f","mspId":"O","mspSecret":"msp"}]"#;
+    let flags = ["--set-json", "nodes=[]", "--set-json", frontend, "--set", "monitoring.enabled=false"];
+    let Some(manifests) = Manifests::of_chart_with(&flags) else { return };
+    let settings = text(&manifests.named("ConfigMap", "net-f")["data"]["frontend.toml"]);
+    let mut admin = settings.lines().skip_while(|line| *line != "[admin]");
+    let authority = admin.find_map(|line| line.strip_prefix("client_root_cas = [\"")?.strip_suffix("\"]")).unwrap();
+    let secret = &manifests.mounted_at(authority).0["secret"];
+    assert_eq!((text(&secret["secretName"]), &secret["optional"]), ("net-f-admin-ca", &Value::Null));
 }
 
 #[test]

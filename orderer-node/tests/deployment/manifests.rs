@@ -24,10 +24,15 @@ impl Manifests {
 
     /// What the chart renders for one node. None without `helm`.
     pub fn of_chart() -> Option<Self> {
+        Self::of_chart_with(&[])
+    }
+
+    /// The same with further flags of `helm`.
+    pub fn of_chart_with(flags: &[&str]) -> Option<Self> {
         let helm = |command: &[&str]| {
             let mut helm = std::process::Command::new("helm");
             helm.args(command).args(["configs/helm", "--values", "orderer-node/tests/deployment/chart-values.yaml"]);
-            let run = helm.current_dir(tree()).output_in_time();
+            let run = helm.args(flags).current_dir(tree()).output_in_time();
             let run = run.inspect_err(|error| skips::missing(&format!("the chart needs helm: {error}"))).ok()?;
             let said = String::from_utf8(run.stdout).unwrap();
             assert!(run.status.success(), "{said}{}", String::from_utf8_lossy(&run.stderr));

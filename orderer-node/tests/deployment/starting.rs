@@ -23,11 +23,12 @@ use crate::http::get;
 /// What the secrets hold, by the end of their names and their keys.
 type Secrets = BTreeMap<(&'static str, &'static str), Vec<u8>>;
 
-fn secrets(authority: &Authority) -> Secrets {
+fn secrets(authority: &Authority, administrators: &Authority) -> Secrets {
     let msp = |file: &str| std::fs::read(tree().join("orderer-node/tests/data/msp").join(file)).unwrap();
     let dir = tempfile::tempdir().unwrap();
     let place = |name: &str| dir.path().join(name);
     authority.save(&place("ca"));
+    administrators.save(&place("administrators"));
     authority.issue("orderer").save(&place("certificate"), &place("key"));
     let tls = |name: &str| std::fs::read(place(name)).unwrap();
     Secrets::from([
@@ -37,6 +38,7 @@ fn secrets(authority: &Authority) -> Secrets {
         (("tls", "tls.crt"), tls("certificate")),
         (("tls", "tls.key"), tls("key")),
         (("tls", "ca.crt"), tls("ca")),
+        (("admin-ca", "ca.crt"), tls("administrators")),
     ])
 }
 
@@ -163,11 +165,18 @@ async fn the_program_starts_on_what_the_chart_renders_and_answers_its_probes() {
 
 async fn starts_and_answers_probes(manifests: Manifests) {
     let (authority, root) = (Authority::new("tls"), tempfile::tempdir().unwrap());
-    lay_out(root.path(), &manifests, &secrets(&authority));
+    let administrators = Authority::new("administrators");
+    lay_out(root.path(), &manifests, &secrets(&authority, &administrators));
     let mut running = Running::start(root.path(), variables(root.path(), &manifests));
     let worried: Vec<&Value> = running.said.iter().filter(|entry| entry["level"] != "info").collect();
     assert!(worried.is_empty(), "{worried:#?}");
-    running.address("serving the channel participation API");
+
+    let admin = running.address("serving the channel participation API");
+    let channels = get("/participation/v1/channels");
+    let (administrator, peer) = (administrators.issue("administrator").identity(), authority.issue("peer").identity());
+    assert_eq!(channels.send_tls(admin, &authority, Some(&administrator)).await.unwrap().status, 200);
+    assert!(channels.send_tls(admin, &authority, Some(&peer)).await.is_err(), "the TLS authority admits to osnadmin");
+    assert!(channels.send_tls(admin, &authority, None).await.is_err());
 
     let operations = running.address("serving the operations endpoint");
     for (name, probe) in manifests.probes() {
@@ -194,7 +203,7 @@ async fn starts_and_answers_probes(manifests: Manifests) {
 #[test]
 fn the_program_does_not_start_without_the_key() {
     let (manifests, authority, root) = (Manifests::of_org1(), Authority::new("tls"), tempfile::tempdir().unwrap());
-    let mut secrets = secrets(&authority);
+    let mut secrets = secrets(&authority, &authority);
     secrets.insert(("msp", "key.pem"), Vec::new());
     lay_out(root.path(), &manifests, &secrets);
     let mut command = Command::new(env!("CARGO_BIN_EXE_orderer"));
