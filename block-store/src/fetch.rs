@@ -10,7 +10,7 @@ use fabric_channel::bounds::{self, Excess};
 use fabric_proto::ChannelId;
 use frontend_client::message::{decode_channel, encode_channel};
 use mod_smart::codec::{CodecError, Reader, Writer};
-use replica_host::log::printable::truncated;
+use replica_host::log::printable::{in_one_line, truncated};
 use replica_host::net::framing::REASON_BYTES_MAX;
 use replica_host::net::framing::{Frame, encode_frame, small_bytes};
 
@@ -138,7 +138,7 @@ impl Told {
                     return Err(CodecError::Count(reason.len() as u64));
                 }
                 // The reason is logged, so it must not break or forge a line.
-                Self::Refused(String::from_utf8_lossy(&reason).replace(char::is_control, " "))
+                Self::Refused(in_one_line(String::from_utf8_lossy(&reason)).into_owned())
             }
             kind::LINKS => Self::Links(reader.list(LINKS_MAX, LINK_BYTES, |reader| {
                 Ok(Link { previous_hash: reader.array()?, data_hash: reader.array()? })

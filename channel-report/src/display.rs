@@ -5,6 +5,7 @@ mod tree;
 mod value;
 
 pub use policy::policy_entry;
+pub use replica_host::log::printable::{in_json, in_one_line};
 pub use tree::{describe_config, describe_group};
 pub use value::{Lines, value_lines};
 
@@ -75,12 +76,7 @@ fn certificate(pem: &[u8]) -> String {
 /// Appends a line. Input files are untrusted, so names from them must not be able to end the line or send escape
 /// sequences to the terminal.
 pub fn push_line(report: &mut Report, line: fmt::Arguments<'_>) {
-    let _ = writeln!(report, "{}", printable(&line.to_string()));
-}
-
-/// A text without control characters.
-pub fn printable(text: &str) -> String {
-    text.chars().map(|letter| if letter.is_control() { char::REPLACEMENT_CHARACTER } else { letter }).collect()
+    let _ = writeln!(report, "{}", in_one_line(line.to_string().into()));
 }
 
 const FINGERPRINT_OCTETS: usize = 8;

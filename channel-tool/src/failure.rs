@@ -4,7 +4,7 @@ use std::process::ExitCode;
 
 use thiserror::Error;
 
-use crate::display::printable;
+use crate::display::in_one_line;
 
 /// A usage error: the arguments are invalid or contradict each other.
 #[derive(Debug, Error)]
@@ -32,5 +32,5 @@ pub fn describe(error: &anyhow::Error) -> String {
             _ => format!("{text}: {cause}"),
         }
     });
-    printable(&text)
+    in_one_line(text.into()).into_owned()
 }

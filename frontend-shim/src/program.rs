@@ -9,6 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use ordering_node::operations::LogSpec;
 use ordering_node::runtime::block_on;
 use ordering_node::stop_signals::ignore_other_signals;
+use replica_host::log::printable::in_json;
 use replica_host::log::{output, panics};
 use replica_host::net::descriptors;
 use tokio::signal::unix::{SignalKind, signal};
@@ -67,7 +68,7 @@ pub fn main() -> ExitCode {
 
 async fn print_status(socket: PathBuf) -> anyhow::Result<()> {
     let report = status::fetch(&socket).await?;
-    println!("{}", serde_json::to_string_pretty(&report)?);
+    println!("{}", in_json(&serde_json::to_string_pretty(&report)?));
     Ok(())
 }
 

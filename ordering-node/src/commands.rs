@@ -10,6 +10,7 @@ use anyhow::Context as _;
 use clap::Subcommand;
 use fabric_proto::ChannelId;
 use ordering_frontend::process::status::{fetch, order};
+use replica_host::log::printable::{in_json, in_lines};
 
 pub use crate::operations::socket::status_socket;
 use crate::operations::socket::{ShortPath, Socket};
@@ -77,13 +78,15 @@ impl Command {
             (tokio::runtime::Builder::new_current_thread().enable_all().build()?, String::new());
         let ended = runtime.block_on(self.run(ShortPath::to(&socket).path(), &mut report));
         // A reader such as `head` may have gone.
-        let _ = std::io::stdout().write_all(report.as_bytes());
+        let _ = std::io::stdout().write_all(in_lines(&report).as_bytes());
         ended
     }
 
     async fn run(self, socket: &Path, report: &mut String) -> anyhow::Result<()> {
         let done = match self {
-            Self::Status { json: true, .. } => serde_json::to_string_pretty(&fetch(socket).await?)? + "\n",
+            Self::Status { json: true, .. } => {
+                format!("{}\n", in_json(&serde_json::to_string_pretty(&fetch(socket).await?)?))
+            }
             Self::Status { .. } => status::text(&fetch(socket).await?),
             Self::Settings(arguments) => return arguments.run_at(socket, report).await,
             Self::Renew(arguments) => return arguments.run_at(socket).await,

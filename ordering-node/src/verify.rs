@@ -21,6 +21,7 @@ use prost::Message as _;
 use replica_host::checkpoint::{CheckpointStore, Found, StateSource};
 use replica_host::disk::{Disk, DiskError, MemDisk, OverlayDisk, presence};
 use replica_host::journal::JournalOptions;
+use replica_host::log::printable::in_one_line;
 use replica_host::replica::past::{self, Unusable};
 use replica_host::settings::GroupSettings;
 
@@ -85,11 +86,9 @@ pub fn run(
     let mut heights = BTreeMap::new();
     let mut tell = |subject: &dyn Display, outcome: anyhow::Result<String>| {
         (checked, failed) = (checked + 1, failed + u32::from(outcome.is_err()));
+        let text = outcome.unwrap_or_else(|error| format!("FAILED: {}", describe(&error)));
         // A closed output changes no verdict.
-        let _ = match outcome {
-            Ok(text) => writeln!(std::io::stdout(), "{subject}: {text}"),
-            Err(error) => writeln!(std::io::stdout(), "{subject}: FAILED: {}", describe(&error)),
-        };
+        let _ = writeln!(std::io::stdout(), "{}", in_one_line(format!("{subject}: {text}").into()));
     };
     for (name, dir) in entries(&data_dir.join("ledger"))?.into_iter().chain(entries(&data_dir.join("channels"))?) {
         if ChannelId::new(&name).is_ok() && presence::is_dir(&dir).unwrap_or(true) {

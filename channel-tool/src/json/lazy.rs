@@ -8,7 +8,7 @@ use std::io;
 use serde::{Serialize, Serializer};
 use serde_json::Value;
 
-use crate::display::Report;
+use crate::display::{Report, in_json};
 
 pub(crate) enum Json {
     Ready(Value),
@@ -74,19 +74,13 @@ impl Serialize for Once {
     }
 }
 
-/// Escapes the control characters that JSON allows in strings, because terminals interpret them.
+/// Escapes the unprintable characters that JSON allows in strings.
 struct Escaped<'a, 'b>(&'a mut Report<'b>);
 
 impl io::Write for Escaped<'_, '_> {
     /// `serde_json` writes whole characters.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let is_unsafe = |letter: char| letter.is_control() && letter != '\n';
-        for part in str::from_utf8(bytes).map_err(io::Error::other)?.split_inclusive(is_unsafe) {
-            let _ = match part.char_indices().next_back() {
-                Some((at, last)) if is_unsafe(last) => write!(self.0, "{}\\u{:04x}", &part[..at], u32::from(last)),
-                _ => self.0.write_str(part),
-            };
-        }
+        let _ = self.0.write_str(&in_json(str::from_utf8(bytes).map_err(io::Error::other)?));
         Ok(bytes.len())
     }
 

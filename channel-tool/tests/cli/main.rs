@@ -5,6 +5,7 @@
 mod explain;
 mod inspect;
 mod output;
+mod printable;
 mod saved_forms;
 mod update;
 mod verify;

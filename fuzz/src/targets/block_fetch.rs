@@ -37,7 +37,7 @@ fn reading(input: &[u8]) -> Outcome {
     let told = Told::decode(frame).map(|told| {
         if let Told::Refused(reason) = &told {
             // A reason is mended on the way in, and cut to its bound on the way out.
-            assert!(sent.len() < 2048 && reason.len() <= 3 * 1024 && !reason.contains(char::is_control));
+            assert!(sent.len() < 2048 && reason.len() <= 6 * 1024 && !reason.contains(char::is_control));
             return "a refusal";
         }
         assert_eq!(told.encode(), sent, "one message has one encoding");

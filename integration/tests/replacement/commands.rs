@@ -66,3 +66,23 @@ async fn the_lead_is_not_handed_to_a_node_that_is_down() {
     };
     integration::site::wait_until("the leader refuses", is_refused).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_shows_hidden_characters_and_its_json_decodes_to_them() {
+    use frontend_shim::process::status::{fetch, serve};
+
+    let mut orderers = Orderers::prepare_cutting(5, false).await;
+    orderers.start_again(1).await;
+    // The report of a real node, with words that a configuration could have chosen.
+    let mut report = fetch(&orderers.data(1).join("status.sock")).await.unwrap();
+    let hostile = "Org\u{202e}1\u{200b}\u{2028}\u{9b}\u{e0041}";
+    report.complaints.push(hostile.to_owned());
+    let socket = orderers.file("status.sock");
+    tokio::spawn(serve(tokio::net::UnixListener::bind(&socket).unwrap(), std::sync::Arc::new(move || report.clone())));
+    let text = orderers.command(1, &["status", "--socket", &socket]).unwrap();
+    assert!(text.contains(r"Org\u{202e}1\u{200b}\u{2028}\u{9b}\u{e0041}"), "{text}");
+    let json = orderers.command(1, &["status", "--json", "--socket", &socket]).unwrap();
+    assert!(json.is_ascii(), "{json}");
+    let decoded: serde_json::Value = serde_json::from_str(&json).unwrap();
+    assert!(decoded["complaints"].as_array().unwrap().contains(&hostile.into()), "{json}");
+}

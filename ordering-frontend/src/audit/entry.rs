@@ -7,11 +7,11 @@
 //! and its identity is valid in the channel and has not signed before; otherwise `flaw` says why not. Signers that
 //! count stand first, and `signers_omitted` counts those beyond the bound.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use replica_host::log::printable::escaped;
+use replica_host::log::printable::in_json;
 use serde::Serialize;
 use tokio::net::UnixStream;
 
@@ -103,13 +103,7 @@ impl Entry {
         let time = prost_types::Timestamp::from(UNIX_EPOCH + Duration::from_millis(millis)).to_string();
         // Texts and numbers always serialise.
         let json = serde_json::to_string(&Timed { time, entry: self }).unwrap_or_default();
-        // JSON allows characters that command a terminal or end a line for some readers. They occur only in strings.
-        let mut line = escaped(json.into(), |out, unfit| {
-            let _ = write!(out, "\\u{:04x}", u32::from(unfit));
-        })
-        .into_owned();
-        line.push('\n');
-        line
+        format!("{}\n", in_json(&json))
     }
 }
 

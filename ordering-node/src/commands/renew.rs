@@ -3,7 +3,6 @@
 //!
 //! `POST /renew` on the status socket answers 200 with what the node uses then.
 
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ use crate::error_text::describe;
 use crate::operations::prune::admit_owner;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::Socket;
-use crate::operations::socket::waiting::{Wait, tell};
+use crate::operations::socket::waiting::{Wait, tell, tell_with_details};
 use crate::tasks::spawn_blocking;
 
 /// The arguments of the command.
@@ -114,9 +113,8 @@ impl RenewArgs {
         }
         std::fs::create_dir_all(&self.out).with_context(|| format!("cannot create {}", self.out.display()))?;
         let mut report = String::new();
-        writeln!(report, "{channel}:")?;
         let written = channel_report::write_update(config.bundle(), &file, &mut report, apply);
-        tell(report.trim_end().replace('\n', "\n  "));
+        tell_with_details(format_args!("{channel}:"), &report);
         written.map(|()| true)
     }
 }

@@ -19,6 +19,7 @@ use fabric_proto::ChannelId;
 use ordering_frontend::channels::Channels;
 use ordering_frontend::channels::settings::ChannelSettings;
 use ordering_frontend::process::status::{PeerUser, fetch, query};
+use replica_host::log::printable::in_one_line;
 
 use self::proposal::{Changes, InForce};
 use super::socket::Socket;
@@ -72,7 +73,7 @@ impl SettingsArgs {
             let lapsed = settings.lapsed.as_ref().map(|why| format!("note: the weights have lapsed: {why}"));
             let advice = settings.advice().map(|advice| format!("note: {advice}"));
             for line in settings.lines().into_iter().chain(lapsed).chain(advice) {
-                writeln!(report, "  {line}")?;
+                writeln!(report, "  {}", in_one_line(line.into()))?;
             }
         }
         Ok(())

@@ -32,8 +32,10 @@ pub fn say(text: &str) {
     drop(stderr().write_all(text.as_bytes()));
 }
 
-/// Writes the last words of a process, which must be able to end although nobody reads them.
+/// Writes the last words of a process, which must be able to end although nobody reads them. They may quote untrusted
+/// text, so every line but the first is indented.
 pub fn finish(text: &str) {
+    let text = super::printable::in_lines(text).split_inclusive('\n').collect::<Vec<_>>().join("  ");
     let mut output = stderr();
     drop(output.write_all(text.as_bytes()).and_then(|()| output.flush()));
 }

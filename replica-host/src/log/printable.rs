@@ -1,13 +1,14 @@
-//! Makes untrusted text safe for one line of a log or a terminal.
+//! The one rule for printing untrusted text, in logs, reports, errors and JSON.
 //!
-//! Text from nodes, clients and certificates ends up in log lines. A control character in it could forge a new line or
-//! command the terminal, and a few other characters reverse the direction of reading. They are escaped here. Text that
-//! is too long is cut, with a note of its full length.
+//! Names in configurations and certificates, and the words of other nodes, are shown to people who act on them. A
+//! character that ends a line, commands the terminal, reverses the direction of reading or cannot be seen is shown as
+//! an escape, such as `\u{202e}`.
 
 #[cfg(feature = "subscriber")]
 mod one_line;
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 
 #[cfg(feature = "subscriber")]
 pub use self::one_line::OneLine;
@@ -24,8 +25,28 @@ pub fn in_one_line(text: Cow<'_, str>) -> Cow<'_, str> {
     escaped(text, |out, unfit| out.extend(unfit.escape_default()))
 }
 
-/// The text, with `write` in the place of each character that does not belong in a line.
-pub fn escaped(text: Cow<'_, str>, write: impl Fn(&mut String, char)) -> Cow<'_, str> {
+/// Text of several lines. Pass each untrusted part through [`in_one_line`] first, or it could forge a line.
+#[must_use]
+pub fn in_lines(text: &str) -> Cow<'_, str> {
+    escaped(text.into(), |out, unfit| if unfit == '\n' { out.push(unfit) } else { out.extend(unfit.escape_default()) })
+}
+
+/// Serialised JSON, or a part of it, with JSON's own escapes. It decodes to the same value.
+#[must_use]
+pub fn in_json(json: &str) -> Cow<'_, str> {
+    escaped(json.into(), |out, unfit| {
+        // JSON allows these only as white space between values.
+        if unfit < ' ' {
+            return out.push(unfit);
+        }
+        for unit in unfit.encode_utf16(&mut [0; 2]) {
+            let _ = write!(out, "\\u{unit:04x}");
+        }
+    })
+}
+
+/// The text, with `write` in the place of each unfit character.
+fn escaped(text: Cow<'_, str>, write: impl Fn(&mut String, char)) -> Cow<'_, str> {
     if !text.contains(is_unfit) {
         return text;
     }
@@ -45,10 +66,21 @@ pub fn bounded(text: &str) -> Cow<'_, str> {
     format!("{}... ({} bytes)", truncated(text, TEXT_BYTES_MAX), text.len()).into()
 }
 
-/// Controls, line and paragraph separators, and what changes the direction of reading.
+/// Controls, white space other than the plain space, Unicode's format characters (category Cf, which has the controls
+/// of direction), its default-ignorable code points, and the blank Braille pattern.
 fn is_unfit(character: char) -> bool {
+    if character.is_ascii() {
+        return character.is_ascii_control();
+    }
     character.is_control()
-        || matches!(character, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+        || character.is_whitespace()
+        || matches!(
+            u32::from(character),
+            0xad | 0x34f | 0x600..=0x605 | 0x61c | 0x6dd | 0x70f | 0x890..=0x891 | 0x8e2 | 0x115f..=0x1160
+                | 0x17b4..=0x17b5 | 0x180b..=0x180f | 0x200b..=0x200f | 0x202a..=0x202e | 0x2060..=0x206f | 0x2800
+                | 0x3164 | 0xfe00..=0xfe0f | 0xfeff | 0xffa0 | 0xfff0..=0xfffb | 0x110bd | 0x110cd
+                | 0x13430..=0x1343f | 0x1bca0..=0x1bca3 | 0x1d173..=0x1d17a | 0xe0000..=0xe0fff
+        )
 }
 
 /// Most bytes of one message or value in a log line. Container runtimes break lines at 16 KiB.
@@ -73,7 +105,7 @@ mod tests {
 
     #[test]
     fn what_is_fit_for_a_line_stays_as_it_is() {
-        for text in ["", "a \"b\" = c\\d", "größer, 数据, ✓"] {
+        for text in ["", "a \"b\" = c\\d", "größer, 数据, ✓", "हिन्दी, e\u{301}, 🙂"] {
             assert_matches!(printable(text), Cow::Borrowed(same) if same == text);
         }
     }
@@ -82,6 +114,28 @@ mod tests {
     fn nothing_breaks_a_line_moves_the_cursor_or_turns_the_text_around() {
         assert_eq!(printable("a\r\nb\t\u{1b}[2J\u{9b}\u{7f}"), r"a\r\nb\t\u{1b}[2J\u{9b}\u{7f}");
         assert_eq!(printable("a\u{2028}b\u{202e}c\u{2066}"), r"a\u{2028}b\u{202e}c\u{2066}");
+    }
+
+    #[test]
+    fn nothing_is_invisible() {
+        for hidden in "\u{ad}\u{a0}\u{200b}\u{200d}\u{2060}\u{3164}\u{fe0f}\u{feff}\u{e0041}".chars() {
+            assert_eq!(printable(&format!("Org{hidden}1")), format!("Org\\u{{{:x}}}1", u32::from(hidden)));
+        }
+    }
+
+    #[test]
+    fn text_of_several_lines_keeps_only_its_line_feeds() {
+        assert_eq!(in_lines("a\r\n\u{2028}b\n"), "a\\r\n\\u{2028}b\n");
+    }
+
+    #[test]
+    fn json_with_every_character_is_printable_and_decodes_to_the_same_value() {
+        let value = serde_json::json!({ "a\u{202e}": ('\0'..=char::MAX).collect::<String>() });
+        let json = serde_json::to_string_pretty(&value).unwrap();
+        let shown = in_json(&json);
+        assert_eq!(shown.lines().count(), 3);
+        assert!(!shown.lines().any(|line| line.contains(is_unfit)));
+        assert!(serde_json::from_str::<serde_json::Value>(&shown).unwrap() == value);
     }
 
     #[test]

@@ -13,6 +13,7 @@ use mod_smart::{GroupId, ReplicaId};
 
 use crate::keys::VoteBinding;
 use crate::keys::frontend::Credential;
+use crate::log::printable::in_one_line;
 use crate::net::framing::{Frame, encode_frame};
 use crate::settings::handshake::HandshakeParameters;
 
@@ -172,7 +173,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<Refusal, MeshFrameError> {
         return Err(CodecError::Count(reason.len() as u64).into());
     }
     // It is logged, so it must not break a line or forge another.
-    let reason = String::from_utf8_lossy(&reason).replace(char::is_control, " ");
+    let reason = in_one_line(String::from_utf8_lossy(&reason)).into_owned();
     Ok(Refusal { version, reason })
 }
 

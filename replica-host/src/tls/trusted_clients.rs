@@ -19,6 +19,7 @@ use rustls_pki_types::{CertificateDer, UnixTime};
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use crate::log::pace::LogPace;
+use crate::log::printable::in_one_line;
 use crate::tls::{Spki, TlsError, presented_owner, provider};
 
 /// Which client certificates are good when the operator demands one.
@@ -212,7 +213,7 @@ impl TrustedClients {
         let Some(held_back) = self.refusals.due() else { return };
         let names = X509Certificate::from_der(certificate).map(|(_, parsed)| {
             [parsed.subject(), parsed.issuer()]
-                .map(|name| name.to_string().chars().filter(|it| !it.is_control()).take(NAME_CHARS_MAX).collect())
+                .map(|name| in_one_line(name.to_string().into()).chars().take(NAME_CHARS_MAX).collect())
         });
         let [subject, issuer]: [String; 2] = names.unwrap_or_default();
         tracing::warn!(

@@ -4,6 +4,7 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION, X_CONTENT
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use replica_host::log::printable::in_json;
 use serde::Serialize;
 
 use super::{ChannelInfo, ChannelStatus, ConsensusRelation};
@@ -111,11 +112,8 @@ fn uncached(mut response: Response) -> Response {
 
 /// One line of JSON.
 fn json(status: StatusCode, content: &impl Serialize) -> Response {
-    match serde_json::to_vec(content) {
-        Ok(mut text) => {
-            text.push(b'\n');
-            (status, [(CONTENT_TYPE, "application/json")], text).into_response()
-        }
+    match serde_json::to_string(content) {
+        Ok(text) => (status, [(CONTENT_TYPE, "application/json")], format!("{}\n", in_json(&text))).into_response(),
         Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
     }
 }

@@ -1,8 +1,8 @@
 //! The content of one log event, as text or JSON.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 
-use replica_host::log::printable::{bounded, escaped};
+use replica_host::log::printable::{bounded, in_json};
 use serde_json::Value;
 use tracing::Event;
 use tracing::field::{Field, Visit};
@@ -62,8 +62,7 @@ pub(super) fn quoted(text: &str) -> String {
 /// JSON in one line. Characters that are unfit for a log line can occur only inside strings, where an escape means the
 /// same.
 pub(super) fn json_text(value: &Value) -> String {
-    let escape = |out: &mut String, unfit: char| _ = write!(out, "\\u{:04x}", u32::from(unfit));
-    escaped(value.to_string().into(), escape).into_owned()
+    in_json(&value.to_string()).into_owned()
 }
 
 impl Visit for Fields {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use ordering_frontend::process::status::query;
-use replica_host::log::printable::escaped;
+use replica_host::log::printable::in_one_line;
 
 use super::ShortPath;
 
@@ -58,10 +58,10 @@ impl Wait {
 
     /// Says what is awaited if that is news, and pauses. Fails when the time is up.
     pub(crate) async fn pause(&mut self, awaited: &str) -> anyhow::Result<()> {
-        let awaited = awaited.trim_end().replace('\n', "\n  ");
+        let awaited = awaited.trim_end().to_owned();
         ensure!(
             self.limit.is_none_or(|limit| self.began.elapsed() < limit),
-            "still waiting; run this command again to go on:\n  {awaited}"
+            "still waiting; run this command again to go on:\n{awaited}"
         );
         // Reasons count seconds and blocks, so they change all the time.
         let without_numbers = |text: &str| text.replace(|it: char| it.is_ascii_digit(), "");
@@ -69,7 +69,7 @@ impl Wait {
             *said != awaited && (without_numbers(said) != without_numbers(&awaited) || at.elapsed() > REPEAT_AFTER)
         };
         if self.said.as_ref().is_none_or(is_news) {
-            tell(format!("waiting:\n  {awaited}"));
+            tell_with_details("waiting:", &awaited);
             self.said = Some((awaited, Instant::now()));
         }
         tokio::time::sleep(PAUSE).await;
@@ -97,12 +97,16 @@ impl Wait {
     }
 }
 
-/// Prints lines for the operator. A closed output stops no step.
-pub(crate) fn tell(lines: impl Display) {
-    for line in lines.to_string().lines() {
-        // Other nodes choose some of the words.
-        let _ = writeln!(std::io::stdout(), "{}", escaped(line.into(), |out, _| out.push('?')));
-    }
+/// Prints a line for the operator. A closed output stops no step.
+pub(crate) fn tell(line: impl Display) {
+    // Other nodes and configurations choose some of the words.
+    let _ = writeln!(std::io::stdout(), "{}", in_one_line(line.to_string().into()));
+}
+
+/// Prints a heading, and the lines of `details` indented below it.
+pub(crate) fn tell_with_details(heading: impl Display, details: &str) {
+    tell(heading);
+    details.lines().for_each(|line| tell(format_args!("  {line}")));
 }
 
 const PAUSE: Duration = Duration::from_millis(250);

@@ -94,7 +94,7 @@ impl StoppedNode {
         admin: Option<&SigningIdentity>,
         done: &mut dyn FnMut(Done),
     ) -> anyhow::Result<Vec<ChannelId>> {
-        tell(PLAN);
+        PLAN.lines().for_each(tell);
         // Any operator can write a file of signatures, so only the node's own notes show what it has agreed to.
         self.confirmed = Some(self.store.signed()?.into_values().collect());
         let (mut has_gathered, mut signed) = (false, BTreeSet::new());

@@ -22,7 +22,7 @@ use mod_smart::{ReplicaId, Voters};
 use ordering_frontend::identity::local_msp::LocalMsp;
 use ordering_frontend::identity::signing::{SigningIdentity, SigningKey};
 use replica_host::disk::DiskError;
-use replica_host::log::printable::escaped;
+use replica_host::log::printable::in_one_line;
 use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
 
@@ -142,7 +142,7 @@ pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(J
 /// Prints a line for the operator. A closed output stops no step.
 pub(super) fn say(channel: &ChannelId, line: impl Display) {
     // Sources choose some of the words.
-    let line = escaped(line.to_string().into(), |out, _| out.push('?'));
+    let line = in_one_line(line.to_string().into());
     let _ = writeln!(std::io::stdout(), "{channel}: {line}");
 }
 
