@@ -103,7 +103,7 @@ General:
     NoExpirationChecks: false
 
 FileLedger:
-  # The data folder. It holds ledgers, checkpoints and (unless Consensus.WALDir is set) journals.
+  # The data folder. It holds ledgers, checkpoints and (unless BFT.JournalDir is set) journals.
   Location: /var/hyperledger/production/orderer
 
 # Health, metrics, log levels and version, over HTTP. With TLS, /metrics and /logspec need a client certificate.
@@ -136,18 +136,19 @@ Metrics:
     # What every name begins with.
     Prefix:
 
-# The channel participation API, which osnadmin uses. Without TLS it accepts everybody.
+# The channel participation API, which osnadmin uses.
 Admin:
   # Where osnadmin connects. Default: not served.
   ListenAddress: 127.0.0.1:9443
   TLS:
-    # TLS for this listener, with its certificate and key.
-    Enabled: false
+    # With false, whoever reaches the port can fetch blocks and remove channels. Default: false.
+    Enabled: true
+    # The certificate and key of this listener. While TLS is on and both are missing, the port is closed.
     Certificate:
     PrivateKey:
     # Must be true with TLS. Default: false.
     ClientAuthRequired: true
-    # The authorities of administrators.
+    # The authorities of administrators. Every certificate under them is admitted, so use one that issues no others.
     ClientRootCAs: []
     # Also accept client certificates that were valid this long ago.
     TLSHandshakeTimeShift: 0s
@@ -159,12 +160,17 @@ ChannelParticipation:
   MaxRequestBodySize: 1 MB
 
 Consensus:
-  # Where journals live: on another disk than the ledgers, for example. Existing journals stay where they are, and
-  # Fabric's own folder is avoided (docs/backup-and-recovery.md#where-the-journals-are). Default: in the data folder.
+  # Where Fabric's orderer kept its write-ahead logs and snapshots. The node keeps nothing there. A start closes both
+  # to other users, and moves journals out of WALDir (docs/backup-and-recovery.md#where-the-journals-are).
   WALDir:
+  SnapDir:
 
 # Settings that Fabric's orderer does not have. The whole section is optional.
 BFT:
+  # A folder for the journals, such as on another disk than the ledgers. It must be as durable as the data folder
+  # (docs/backup-and-recovery.md#where-the-journals-are). Default: in the data folder.
+  JournalDir:
+
   # full: the node syncs its disk before it acknowledges or votes. none is for measurements only: a power loss can
   # then make the node cast conflicting votes.
   Durability: full

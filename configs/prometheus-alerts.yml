@@ -196,12 +196,12 @@ groups:
             node is catching up, or the clients exceed the limits.
           manual: docs/reference/limits.md#clients
       - alert: OrdererDiskLow
-        expr: ordering_disk_free_bytes < 5 * 1024 * 1024 * 1024 or ordering_disk_free_bytes / ordering_disk_total_bytes < 0.05 or ordering_journal_disk_free_bytes < 1024 * 1024 * 1024
+        expr: ordering_disk_free_bytes < 5 * 1024 * 1024 * 1024 or ordering_disk_free_bytes / ordering_disk_total_bytes < 0.05 or ordering_journal_disk_free_bytes < 1024 * 1024 * 1024 or (ordering_disk_free_inodes < 50000 and ordering_disk_free_inodes / ordering_disk_total_inodes < 0.15)
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has little free disk space"
           description: >-
-            Free disk space before the node stops taking envelopes. The manual says what you may delete.
+            Free disk space or inodes before the node stops taking envelopes. The manual says what you may delete.
           manual: docs/backup-and-recovery.md#a-full-disk
       - alert: OrdererDiskSlow
         expr: rate(ordering_journal_sync_seconds_sum[5m]) / rate(ordering_journal_sync_seconds_count[5m]) > 0.1

@@ -6,10 +6,10 @@
 
 use std::fs;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
+use replica_host::disk::private;
 
 use super::authority::{Authority, Issued, Lifetime, Purpose};
 
@@ -142,11 +142,11 @@ fn node_units(certificate: &str) -> String {
     text
 }
 
-/// File permissions.
+/// Whether a file holds a private key.
 #[derive(Clone, Copy)]
 enum Mode {
-    Private = 0o600,
-    Public = 0o644,
+    Private,
+    Public,
 }
 
 fn write(path: &Path, mode: Mode, content: &str) -> anyhow::Result<()> {
@@ -154,11 +154,14 @@ fn write(path: &Path, mode: Mode, content: &str) -> anyhow::Result<()> {
         create_folder(folder)?;
     }
     let context = || format!("cannot write {}", path.display());
-    let options = fs::OpenOptions::new().write(true).create_new(true).mode(mode as u32).open(path);
-    let mut file = options.with_context(context)?;
+    let created = match mode {
+        Mode::Private => private::create_secret(path),
+        Mode::Public => private::create_new(path),
+    };
+    let mut file = created.with_context(context)?;
     file.write_all(content.as_bytes()).with_context(context)
 }
 
 fn create_folder(folder: &Path) -> anyhow::Result<()> {
-    fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))
+    private::create_folder(folder).with_context(|| format!("cannot create {}", folder.display()))
 }

@@ -20,7 +20,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use replica_host::disk::DirDisk;
+use replica_host::disk::{DirDisk, private};
 use sha2::{Digest as _, Sha256};
 
 use super::crypto_folder;
@@ -75,7 +75,7 @@ impl DataFolder {
     /// # Errors
     /// It cannot be created, or another process holds the lock.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
-        fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+        private::create_folder(path).with_context(|| format!("cannot create {}", path.display()))?;
         let root = path.canonicalize().with_context(|| format!("cannot read {}", path.display()))?;
         match DirDisk::open(&root) {
             Ok(lock) => Ok(Self { root, _lock: lock }),
@@ -184,7 +184,7 @@ impl DataFolder {
         let folder = self.root.join(kind).join(name);
         let sockets = self.sockets_folder(&folder);
         for needed in [&folder, &sockets] {
-            fs::create_dir_all(needed).with_context(|| format!("cannot create {}", needed.display()))?;
+            private::create_folder(needed).with_context(|| format!("cannot create {}", needed.display()))?;
         }
         Ok((folder, sockets))
     }
@@ -237,7 +237,7 @@ impl DataFolder {
 pub(super) fn write_whole(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     let unfinished = path.with_extension("unfinished");
     let write = || {
-        fs::write(&unfinished, content)?;
+        private::write(&unfinished, content)?;
         File::open(&unfinished)?.sync_all()?;
         fs::rename(&unfinished, path)
     };

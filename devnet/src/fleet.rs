@@ -1,6 +1,5 @@
 //! Supervises the processes of a development network.
 
-use std::fs::File;
 use std::io::ErrorKind;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
@@ -12,6 +11,7 @@ use frontend_shim::process::status::{self, StatusReport};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use ordering_node::operations::status::OrderingReport;
+use replica_host::disk::private;
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
 
@@ -211,7 +211,7 @@ impl Member {
         log: &Path,
         status_socket: &Path,
     ) -> anyhow::Result<Self> {
-        let open = || File::options().create(true).append(true).open(log);
+        let open = || private::options().create(true).append(true).open(log);
         let file = open().with_context(|| format!("cannot write {}", log.display()))?;
         let also_file = file.try_clone().with_context(|| format!("cannot write {}", log.display()))?;
         command.stdin(Stdio::null()).stdout(file).stderr(also_file);

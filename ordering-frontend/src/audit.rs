@@ -33,6 +33,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use replica_host::disk::private::AUDIT_FOLDER_MODE;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
@@ -213,7 +214,7 @@ impl Drop for AuditGuard {
 
 /// Makes the folder and locks it: two processes would rotate each other's files away.
 fn lock(dir: &Path) -> io::Result<File> {
-    DirBuilder::new().recursive(true).mode(files::FOLDER_MODE).create(dir)?;
+    DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(dir)?;
     let folder = File::open(dir)?;
     match folder.try_lock() {
         Err(TryLockError::WouldBlock) => Err(io::Error::other("another process holds this folder")),

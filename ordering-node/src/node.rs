@@ -5,7 +5,9 @@ mod connections;
 mod deprecated;
 pub(crate) mod folders;
 pub(crate) mod journal_folder;
+mod journal_move;
 pub(crate) mod owned;
+pub(crate) mod permissions;
 pub(crate) mod services;
 
 use std::path::PathBuf;
@@ -43,6 +45,7 @@ use crate::channels::participation::JoinError;
 use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::commands::renew;
+use crate::config::orderer_yaml::FabricFolders;
 use crate::config::{CertificateFiles, Resolved};
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
@@ -75,7 +78,7 @@ struct Node {
 }
 
 impl Node {
-    fn prepare(config: &Resolved, extras: &Extras, fabrics_wal: Option<PathBuf>) -> anyhow::Result<Self> {
+    fn prepare(config: &Resolved, extras: &Extras, fabric: FabricFolders) -> anyhow::Result<Self> {
         let msp =
             LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
@@ -95,9 +98,16 @@ impl Node {
         DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
+        permissions::tighten_data(&config.data_dir);
+        permissions::tighten_consensus(config.journal_dir.as_deref(), &fabric);
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
-        folders::check(&config.data_dir, config.journal_dir.as_deref(), fabrics_wal.as_deref())?;
+        let FabricFolders { wal: fabrics_wal, journal_move, .. } = fabric;
+        let journals_now = journal_move.as_ref().map(|plan| &plan.from).or(config.journal_dir.as_ref());
+        folders::check(&config.data_dir, journals_now.map(PathBuf::as_path), fabrics_wal.as_deref())?;
+        if let Some(plan) = &journal_move {
+            journal_move::run(&config.data_dir, plan)?;
+        }
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
         let (recorders, extras) = extras.start()?;
         let (audit, room) = (recorders.audit.clone(), Room::default());

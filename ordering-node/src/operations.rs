@@ -38,7 +38,8 @@ pub use self::readiness::{Component, readiness};
 pub use self::report::CertificateEnd;
 pub use self::routes::router;
 pub use self::snapshot::{
-    ConsenterCertificate, DiskSpace, NodeObserver, Observed, ProcessFigures, Snapshot, Surroundings, WatchedCertificate,
+    ConsenterCertificate, DiskSpace, Inodes, NodeObserver, Observed, ProcessFigures, Snapshot, Surroundings,
+    WatchedCertificate,
 };
 pub use self::statsd::push;
 use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};

@@ -37,6 +37,7 @@ use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{FrontendSetup, Registrar};
 use crate::config::{CERTIFICATE_EXPIRY_WARNING, GroupLife, Participation};
 use crate::fault::{Fault, Faults, is_of_later_release};
+use crate::node::permissions::tighten_data;
 use crate::node::report_unsynced;
 use crate::node::services::Services;
 use crate::operations::disk_space::{Disks, has_ended_full};
@@ -134,6 +135,8 @@ impl Standalone {
         if has_ended_full() {
             disks.wait_for_room_answering(options.operations.as_ref()).await;
         }
+        let data_dir = settings.data_dir.clone();
+        spawn_blocking(move || tighten_data(&data_dir)).await.map_err(other)?;
         let ((channels, extras), router) = (Channels::with_extras(&extras)?, Arc::new(Router::new()));
         let mut running = Self {
             registrar: registrar(&settings, options.life, (channels.clone(), Arc::clone(&router)), reports.clone())

@@ -13,6 +13,7 @@ mod mem;
 mod overlay;
 #[doc(hidden)]
 pub mod presence;
+pub mod private;
 
 use std::fmt;
 use std::io;

@@ -1,9 +1,7 @@
 //! The long-term private key of a member, an administrator or a client.
 
 use std::fmt;
-use std::fs::OpenOptions;
 use std::io::Write as _;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -11,6 +9,7 @@ use aws_lc_rs::encoding::AsBigEndian as _;
 use aws_lc_rs::hmac;
 use aws_lc_rs::signature::{Ed25519KeyPair, KeyPair as _};
 use mod_smart::{Signature, Signer};
+use replica_host::disk::private;
 use replica_host::keys::MemberKey;
 use replica_host::net::directory::Contact;
 use replica_host::tls::Spki;
@@ -79,7 +78,7 @@ impl SecretKey {
     pub fn save(&self, path: impl AsRef<Path>) -> Result<(), Error> {
         let path = path.as_ref();
         let write = || {
-            let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path)?;
+            let mut file = private::create_secret(path)?;
             let written = file.write_all(pem_of(&self.0.seed).as_bytes()).and_then(|()| file.sync_all());
             // Half a key would refuse the next attempt.
             written.inspect_err(|_| drop(std::fs::remove_file(path)))

@@ -5,6 +5,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use replica_host::disk::{DirDisk, private};
 use service_protocol::membership::{Membership, MembershipBuilder};
 
 use crate::client::ClientConfig;
@@ -62,7 +63,7 @@ impl LocalGroup {
             return Err(Error::config(format_args!("{dir} holds a group already; name another folder for a new one")));
         }
         // Only now, because a key that is there refuses the next attempt.
-        replica_host::disk::DirDisk::open_shared(&dir).map_err(Error::config)?;
+        DirDisk::open_creating(dir.clone(), private::create_searchable_folder).map_err(Error::config)?;
         let mut saved = Vec::new();
         let written = keys.iter().try_for_each(|(path, key)| key.save(path).map(|()| saved.push(path)));
         if let Err(error) = written.and_then(|()| write_membership(dir.join(MEMBERSHIP), &membership)) {

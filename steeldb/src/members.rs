@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use replica_host::disk::private;
 use replicated_service::{
     Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, console, write_membership,
 };
@@ -38,7 +39,7 @@ impl FromStr for Newcomer {
 pub fn key(folder: &Path, member: u32) -> Result<()> {
     let path = folder.join(format!("member-{member}.key"));
     if !path.exists() {
-        fs::create_dir_all(folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        private::create_searchable_folder(folder).with_context(|| format!("cannot create {}", folder.display()))?;
         SecretKey::generate()?.save(&path)?;
     }
     console::print(format!("{}\n", SecretKey::load(&path)?.public()))?;

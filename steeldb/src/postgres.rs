@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 pub use connection::{Connection, EXPORT, Ended, Role};
 use nix::unistd::{User, geteuid};
+use replica_host::disk::private;
 use replicated_service::PublicKey;
 
 use crate::limits::OPEN_MAX;
@@ -289,7 +290,7 @@ impl Server {
         let user = || ["postgres", "nobody"].iter().find_map(|name| User::from_name(name).ok()?);
         let user = geteuid().is_root().then(|| user().context("PostgreSQL refuses root: add a user `postgres`"));
         let user = user.transpose()?;
-        fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        private::create_searchable_folder(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let lock = File::open(&folder)?;
         let deadline = Instant::now() + if clusters::is_unfinished(&folder) { MAKING_TIME_MAX } else { STOP_TIME_MAX };
         while lock.try_lock().is_err() {
@@ -438,7 +439,7 @@ async fn noting_silence<T>(is_silent: &AtomicBool, answer: impl Future<Output = 
 fn write_atomically(path: &Path, content: &[u8]) -> Result<()> {
     let new = path.with_extension("new");
     let write = || {
-        fs::write(&new, content)?;
+        private::write(&new, content)?;
         File::open(&new)?.sync_all()?;
         fs::rename(&new, path)?;
         path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fabric_proto::common::Block;
 use prost::encoding::encode_varint;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use super::{BlockFile, FabricLedgerError, block_file};
 
@@ -24,7 +24,7 @@ pub struct FabricChainWriter {
 impl FabricChainWriter {
     /// Begins with the first file.
     pub fn open(dir: &Path) -> Result<Self, FabricLedgerError> {
-        fs::create_dir_all(dir).map_err(|source| FabricLedgerError::Io { path: dir.to_owned(), source })?;
+        private::create_folder(dir).map_err(|source| FabricLedgerError::Io { path: dir.to_owned(), source })?;
         Ok(Self { dir: dir.to_owned(), number: 0, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX })
     }
 
@@ -104,7 +104,7 @@ impl FabricChainWriter {
         let write = || -> io::Result<()> {
             // An earlier file may be a link to that of another folder.
             drop(fs::remove_file(&draft));
-            let mut file = File::create_new(&draft)?;
+            let mut file = private::create_new(&draft)?;
             file.write_all(&self.waiting)?;
             file.sync_all()?;
             fs::rename(&draft, &path)?;

@@ -294,7 +294,9 @@ impl Files {
         match self.failure {
             None => Ok(()),
             // The first caller that sees the failure must learn that the disk is full.
-            Some(kind @ io::ErrorKind::StorageFull) => Err(LedgerError::Io { path: dir(), source: kind.into() }),
+            Some(kind @ (io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)) => {
+                Err(LedgerError::Io { path: dir(), source: kind.into() })
+            }
             Some(_) => Err(LedgerError::SyncFailed { dir: dir() }),
         }
     }

@@ -3,6 +3,7 @@
 mod damage;
 mod disaster;
 mod disks;
+mod folders;
 mod gathering;
 mod hung_files;
 pub mod lies;

@@ -55,7 +55,9 @@ fn the_ports_are_those_where_the_node_listens() {
     }
     // What the image asks of a node that is told nothing.
     let default = understood(&Vec::new()).config;
-    let ports = [default.listen_address, default.admin.unwrap().address, default.operations.unwrap().address];
+    let with_admin = understood(&vec![("ORDERER_ADMIN_TLS_ENABLED".to_owned(), "false".to_owned())]).config;
+    assert_eq!(default.admin, None, "the image would let anybody remove channels");
+    let ports = [default.listen_address, with_admin.admin.unwrap().address, default.operations.unwrap().address];
     for (address, port) in ports.iter().zip(&of_pod) {
         assert!(address.to_string().ends_with(&format!(":{port}")), "{address}");
     }

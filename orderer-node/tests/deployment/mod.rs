@@ -43,7 +43,10 @@ fn understood(variables: &Variables) -> Loaded {
     let environment: Environment = variables.iter().cloned().collect();
     let path = Path::new("/etc/hyperledger/fabric/orderer.yaml");
     let loaded = orderer_yaml::parse(&config("orderer.yaml"), path, &environment).unwrap();
-    assert_eq!(loaded.notices, [], "of {variables:?}");
+    // The file leaves the keys of osnadmin's port to the deployment.
+    let notices: Vec<_> =
+        loaded.notices.iter().filter(|it| !it.text.starts_with("Admin.TLS has no certificate")).collect();
+    assert!(notices.is_empty(), "{notices:?} of {variables:?}");
     loaded
 }
 

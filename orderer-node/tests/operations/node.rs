@@ -110,8 +110,12 @@ pub fn well() -> Snapshot {
             kind: "server_tls",
             not_after_unix_s: end(-1),
         }],
-        disk: Some(DiskSpace { free_bytes: 50 << 30, total_bytes: 100 << 30 }),
-        journal_disk: Some(DiskSpace { free_bytes: 5 << 30, total_bytes: 8 << 30 }),
+        disk: Some(DiskSpace {
+            free_bytes: 50 << 30,
+            total_bytes: 100 << 30,
+            inodes: Some(operations::Inodes { free: 900_000, total: 1_000_000 }),
+        }),
+        journal_disk: Some(DiskSpace { free_bytes: 5 << 30, total_bytes: 8 << 30, inodes: None }),
         log: orderer_node::operations::logging::LogCounts::default(),
         process: Some(ProcessFigures {
             resident_bytes: 300 << 20,

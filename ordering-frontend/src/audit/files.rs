@@ -10,6 +10,7 @@ use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, Open
 use std::path::{Path, PathBuf};
 
 use replica_host::disk::presence::may_exist;
+use replica_host::disk::private::{AUDIT_FILE_MODE, AUDIT_FOLDER_MODE};
 
 /// A bounded number of files of bounded size. None stays open, so an operator may move them away at any time.
 #[derive(Debug)]
@@ -65,9 +66,9 @@ impl Files {
 
     /// The newest file with its length. A line that a crash has torn is ended, so that it spoils no other.
     fn open(&self) -> io::Result<(File, u64)> {
-        DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(&self.dir)?;
+        DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(&self.dir)?;
         let (path, mut options) = (self.path(0), OpenOptions::new());
-        options.read(true).append(true).mode(FILE_MODE);
+        options.read(true).append(true).mode(AUDIT_FILE_MODE);
         // Whoever may write to the folder must not direct the lines into another file of this user. `create_new`
         // follows no link, and a file that is exchanged after the first look has another inode.
         let mut file = match fs::symlink_metadata(&path) {
@@ -112,7 +113,3 @@ impl Files {
         self.dir.join(if age == 0 { format!("{}.log", self.name) } else { format!("{}.log.{age}", self.name) })
     }
 }
-
-/// The group may read, so that a log shipper need not be the node's user.
-pub(super) const FOLDER_MODE: u32 = 0o750;
-const FILE_MODE: u32 = 0o640;

@@ -43,7 +43,11 @@ pub use self::environment::Environment;
 #[deprecated(since = "0.3.0", note = "use `SettingSource`")]
 pub use self::error::SettingSource as Origin;
 pub use self::error::{OrdererYamlError, SettingSource};
-pub(crate) use self::journals::{fabrics_logs, group_folders, holds_fabrics_log, holds_journals};
+pub(crate) use self::journals::{
+    FabricFolders, JournalMove, RECORD as JOURNAL_RECORD, fabrics_logs, group_folders, holds_fabrics_log,
+    holds_fabrics_snapshots, holds_journals, is_group_name, is_same_folder, recorded as recorded_journal_dir,
+    two_places,
+};
 pub use self::notice::{Notice, Weight};
 use self::settings::Settings;
 use crate::config::needed_files::needed_files;
@@ -66,13 +70,13 @@ pub struct Loaded {
 /// # Errors
 /// See [`OrdererYamlError`]; the text names the file and the line, or the variable.
 pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
-    load_settings(environment, working_dir).and_then(|(loaded, settings)| without_extras(loaded, &settings))
+    load_settings(environment, working_dir).and_then(|(loaded, settings, _)| without_extras(loaded, &settings))
 }
 
 #[doc(hidden)]
 #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
 pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
-    let (loaded, settings) = load_checked(environment, working_dir)?;
+    let (loaded, settings, _) = load_checked(environment, working_dir)?;
     match resolve::audit(&settings)? {
         None => without_extras(loaded, &settings),
         Some(_) => Err(settings.wrong("BFT.Audit.Dir", NO_AUDIT_LOG)),
@@ -85,17 +89,17 @@ pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result
     load_to_start(environment, working_dir).map(|(loaded, extras, _)| (loaded, extras))
 }
 
-/// As [`load`], with the extras and `Consensus.WALDir`, even if that is not used. Fails for a file that the node needs and
-/// cannot open.
+/// As [`load`], with the extras and the folders of Fabric's consensus. Fails for a file that the node needs and cannot
+/// open.
 pub(crate) fn load_to_start(
     environment: &Environment,
     working_dir: &Path,
-) -> Result<(Loaded, Extras, Option<PathBuf>), OrdererYamlError> {
-    let (loaded, settings) = load_checked(environment, working_dir)?;
+) -> Result<(Loaded, Extras, FabricFolders), OrdererYamlError> {
+    let (loaded, settings, fabric) = load_checked(environment, working_dir)?;
     let mut extras = arithmetic(&settings)?;
     extras.audit = resolve::audit(&settings)?;
     extras.traces = TraceSettings::from_variables(environment.beginning_with(""));
-    Ok((loaded, extras, settings.file(keys::WAL_DIR)?))
+    Ok((loaded, extras, fabric))
 }
 
 /// For a caller that takes no extras. The choice of the arithmetic must not be lost, so it takes effect at once.
@@ -111,26 +115,29 @@ fn arithmetic(settings: &Settings) -> Result<Extras, OrdererYamlError> {
     Ok(extras)
 }
 
-fn load_checked(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
-    let (loaded, settings) = load_settings(environment, working_dir)?;
+fn load_checked(
+    environment: &Environment,
+    working_dir: &Path,
+) -> Result<(Loaded, Settings, FabricFolders), OrdererYamlError> {
+    let (loaded, settings, fabric) = load_settings(environment, working_dir)?;
     for file in needed_files(&loaded.config) {
         input_files::check_readable(file.path).map_err(|error| paths::unreadable(&settings, file.yaml_key, &error))?;
     }
-    Ok((loaded, settings))
+    Ok((loaded, settings, fabric))
 }
 
-fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Settings), OrdererYamlError> {
+fn load_settings(
+    environment: &Environment,
+    working_dir: &Path,
+) -> Result<(Loaded, Settings, FabricFolders), OrdererYamlError> {
     let path = find(environment, working_dir)?;
     let text = input_files::read_text(&path)
         .map_err(|error| OrdererYamlError::Read { path: error.path, source: error.cause.into() })?;
     let (mut settings, mut notices) = collect(&text, &path, environment)?;
     paths::locate(&mut settings, working_dir, &mut notices);
     let mut config = resolve::resolve(&settings, environment, &mut notices)?;
-    if let Some(wal) = config.journal_dir.take() {
-        let place = journals::place(wal, &config.data_dir, &mut notices);
-        config.journal_dir = place.map_err(|why| settings.wrong(keys::WAL_DIR, why))?;
-    }
-    Ok((Loaded { path, config, notices }, settings))
+    let fabric = journals::locate(&settings, &mut config, &mut notices)?;
+    Ok((Loaded { path, config, notices }, settings, fabric))
 }
 
 /// Reads the text of a file that is, or would be, at `path`.

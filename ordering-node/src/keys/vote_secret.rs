@@ -6,7 +6,6 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
@@ -14,7 +13,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use nix::unistd::{AccessFlags, access};
 use ordering_frontend::identity::signing::SigningKey;
 use ordering_frontend::identity::token::{Cause, Secret, SecretSource, TokenError};
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 use replica_host::keys::VoteKey;
 use sha2::{Digest as _, Sha256};
 
@@ -88,7 +87,7 @@ impl<'a> VoteSecret<'a> {
             self.store(secret)?;
         }
         let joined = folder_of(&self.record);
-        fs::create_dir_all(joined).with_context(|| format!("cannot create {}", joined.display()))?;
+        private::create_folder(joined).with_context(|| format!("cannot create {}", joined.display()))?;
         write_once(&self.record, VoteKey::from_secret(secret.value).public().0)
     }
 
@@ -174,7 +173,7 @@ fn write(path: &Path, value: [u8; 32]) -> io::Result<()> {
     let draft = path.with_extension("new");
     // A crash may have left one. If it stays, the next line fails.
     drop(fs::remove_file(&draft));
-    let mut file = File::options().write(true).create_new(true).mode(0o600).open(&draft)?;
+    let mut file = private::create_secret(&draft)?;
     writeln!(file, "{}", hex::encode(value))?;
     file.sync_all()?;
     fs::rename(&draft, path)?;

@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::Node;
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::empty_removed;
-use crate::config::orderer_yaml::{self, Environment, Loaded, Notice, OrdererYamlError};
+use crate::config::orderer_yaml::{self, Environment, FabricFolders, Loaded, Notice, OrdererYamlError};
 use crate::config::{Config, ConfigError, Resolved};
 use crate::fault::{Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
@@ -37,15 +37,21 @@ pub struct NodeBuilder {
     file: Option<PathBuf>,
     /// Logged at the start, when the program has set up its log.
     notices: Vec<Notice>,
-    /// Where Fabric's orderer kept its write-ahead logs. The configuration may not use that folder.
-    fabrics_wal: Option<PathBuf>,
+    fabric: FabricFolders,
 }
 
 impl NodeBuilder {
     /// A node with this configuration, without an audit log or traces.
     pub fn new(config: Resolved) -> Self {
         let log = Arc::new(FixedLogSpec(config.log.clone()));
-        Self { config, extras: Extras::default(), log, file: None, notices: Vec::new(), fabrics_wal: None }
+        Self {
+            config,
+            extras: Extras::default(),
+            log,
+            file: None,
+            notices: Vec::new(),
+            fabric: FabricFolders::default(),
+        }
     }
 
     /// The node that a TOML file describes. The settings of traces come from the environment.
@@ -62,9 +68,8 @@ impl NodeBuilder {
     /// # Errors
     /// As [`orderer_yaml::load`], and a file that the node needs and cannot open, with the key that names it.
     pub fn from_orderer_yaml(environment: &Environment, working_dir: &Path) -> Result<Self, OrdererYamlError> {
-        let (Loaded { path, config, notices }, extras, fabrics_wal) =
-            orderer_yaml::load_to_start(environment, working_dir)?;
-        Ok(Self { extras, file: Some(path), notices, fabrics_wal, ..Self::new(config) })
+        let (Loaded { path, config, notices }, extras, fabric) = orderer_yaml::load_to_start(environment, working_dir)?;
+        Ok(Self { extras, file: Some(path), notices, fabric, ..Self::new(config) })
     }
 
     /// Keeps this audit log and exports these traces, whatever a file has said. Signature tables that are off stay off.
@@ -96,7 +101,15 @@ impl NodeBuilder {
     }
 
     pub(crate) fn fabrics_wal(&self) -> Option<&Path> {
-        self.fabrics_wal.as_deref()
+        self.fabric.wal.as_deref()
+    }
+
+    /// A command finds the journals where they are. A node runs with them where its start moves them.
+    fn with_journals_moved(mut self) -> Self {
+        if let Some(plan) = &self.fabric.journal_move {
+            self.config.journal_dir = plan.to.clone();
+        }
+        self
     }
 
     /// Runs the node until a signal tells it to stop or it can no longer go on.
@@ -105,7 +118,7 @@ impl NodeBuilder {
     /// What keeps it from starting, or the fault that ended it.
     #[inline(never)]
     pub fn run(self) -> BoxFuture<'static, anyhow::Result<()>> {
-        Box::pin(self.serve())
+        Box::pin(self.with_journals_moved().serve())
     }
 
     /// Starts the node, for a program that handles signals and faults itself. When this is done, the node serves requests
@@ -115,18 +128,18 @@ impl NodeBuilder {
     /// What keeps it from starting.
     #[inline(never)]
     pub fn start(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
-        Box::pin(watch_start(self.open(faults, shutdown)))
+        Box::pin(watch_start(self.with_journals_moved().open(faults, shutdown)))
     }
 
     fn open(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
         Box::pin(async move {
-            let Self { config, extras, log, notices, fabrics_wal, .. } = self;
+            let Self { config, extras, log, notices, fabric, .. } = self;
             notices.iter().for_each(Notice::log);
             let stamp = Stamp::read(&config.data_dir)?;
             let owned = config.clone();
             begin_start_step("loading the keys and checking the folders");
             // A token may take long to answer.
-            let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabrics_wal)).await??;
+            let node = spawn_blocking(move || Node::prepare(&owned, &extras, fabric)).await??;
             let started = node.start(&config, log, faults, shutdown).await;
             let advise =
                 |error| if is_of_later_release(&error) { anyhow::Error::context(error, stamp.advice()) } else { error };

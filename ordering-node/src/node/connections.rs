@@ -9,6 +9,7 @@ use anyhow::Context as _;
 use channel_life::trial::Inquiry;
 use ordering_frontend::api::service::Service;
 use ordering_frontend::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
+use replica_host::disk::private;
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
 use replica_host::net::restart::needs_restart;
@@ -112,11 +113,11 @@ pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<(NamedSock
     drop(fs::remove_file(&note));
     if let Some(named) = &config.sockets.status {
         let socket = bind_unix(named, None)?;
-        drop(std::path::absolute(named).and_then(|named| fs::write(note, named.as_os_str().as_encoded_bytes())));
+        drop(std::path::absolute(named).and_then(|named| private::write(&note, named.as_os_str().as_encoded_bytes())));
         return Ok(Some((socket, None)));
     }
     let short = ShortPath::to(&path);
-    let bound = bind_unix(short.path(), Some(0o600)).map(|socket| (socket, Some(short)));
+    let bound = bind_unix(short.path(), Some(private::OWNER_ONLY_MODE)).map(|socket| (socket, Some(short)));
     Ok(bound
         .inspect_err(|error| tracing::warn!("there is no status socket; set BFT.Sockets.Status: {}", describe(error)))
         .ok())
@@ -125,7 +126,7 @@ pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<(NamedSock
 /// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
 pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> anyhow::Result<NamedSocket> {
     if let Some(parent) = path.parent() {
-        fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        private::create_folder(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }
     let is_socket = fs::metadata(path).is_ok_and(|found| found.file_type().is_socket());
     if is_socket && std::os::unix::net::UnixStream::connect(path).is_err() {

@@ -12,7 +12,7 @@ use replica_host::disk::presence;
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::store::JoinStore;
-use crate::config::orderer_yaml::{fabrics_logs, group_folders, holds_journals};
+use crate::config::orderer_yaml::{JOURNAL_RECORD, fabrics_logs, group_folders, holds_journals, recorded_journal_dir};
 
 /// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
 ///
@@ -36,9 +36,9 @@ pub(super) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Op
              {RESTORE} ({MANUAL})"
         ),
         Some(Missing::Journals) => bail!(
-            "the journals of this node are in {place}, and it would start without them: set Consensus.WALDir to that \
-             folder, and mount its volume. Only to give them up, as after a lost disk, delete {data}/{} ({MANUAL})",
-            journal_folder::RECORD
+            "the journals of this node are in {place}, and it would start without them: set BFT.JournalDir to that \
+             folder, and mount its volume. Only to give them up, as after a lost disk, delete {data}/{JOURNAL_RECORD} \
+             ({MANUAL})"
         ),
         Some(Missing::Joined) => bail!(
             "the data folder {data} has groups, but `{JOINED}` is missing or empty, so this node could fork its \
@@ -73,7 +73,7 @@ fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<
     {
         return Ok((Journals::Configured, folder.to_owned()));
     }
-    if let Some(folder) = journal_folder::recorded(data_dir)?
+    if let Some(folder) = recorded_journal_dir(data_dir)?
         && holds_journals(&folder).unwrap_or(true)
     {
         return Ok((Journals::LeftBehind, folder));

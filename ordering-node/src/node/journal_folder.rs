@@ -6,12 +6,14 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context as _, bail, ensure};
-use replica_host::disk::DirDisk;
+use replica_host::disk::{DirDisk, private};
 
-use crate::config::orderer_yaml::{group_folders, holds_journals};
+use crate::config::orderer_yaml::{
+    JOURNAL_RECORD as RECORD, group_folders, holds_journals, recorded_journal_dir as recorded,
+};
 use crate::error_text::describe;
 
 /// Checks that the journals are those of the last start, and records their folder for the next.
@@ -26,7 +28,7 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
         Err(error) if has_groups => return Err(error),
         // A node without channels needs no journal yet.
         Err(error) => {
-            tracing::warn!("no channel can be joined until Consensus.WALDir can be written: {}", describe(&error));
+            tracing::warn!("no channel can be joined until BFT.JournalDir can be written: {}", describe(&error));
             return if_exists(fs::remove_file(&record), &record).map(drop);
         }
     };
@@ -47,7 +49,9 @@ pub(super) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> 
 
 /// A command that lacks the node's settings would take intact journals for lost.
 pub(crate) fn check_not_elsewhere(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<()> {
-    check_named(data_dir, journal_dir, "give this command the node's Consensus.WALDir")
+    let remedy = "give this command the node's Consensus.WALDir and BFT.JournalDir. If the node was stopped while it \
+                  moved its journals, start it first";
+    check_named(data_dir, journal_dir, remedy)
 }
 
 /// The same, with the `remedy` of a command that learns the folder in another way.
@@ -63,9 +67,23 @@ pub(crate) fn check_named(data_dir: &Path, journal_dir: Option<&Path>, remedy: &
     Ok(())
 }
 
-/// The folder of the journals at the last start, unless that was the data folder.
-pub(super) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
-    Ok(read(&data_dir.join(RECORD))?.and_then(|record| record.split_once('\n').map(|(_, was)| PathBuf::from(was))))
+/// Gives `to` the id of `from`, so that the record holds for both while the journals move.
+///
+/// # Errors
+/// `to` holds other journals, or the disk fails.
+pub(super) fn share_id(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let id = read(&from.join(ID))?.with_context(|| format!("{} has no {ID}", from.display()))?;
+    if read(&to.join(ID))?.as_ref() == Some(&id) {
+        return Ok(());
+    }
+    ensure!(!holds_journals(to)?, "{} holds other journals: move them aside, or correct BFT.JournalDir", to.display());
+    write(to, ID, &id)
+}
+
+/// Takes the id from a folder that the journals have left.
+pub(super) fn unmark(folder: &Path) {
+    // An id without journals does no harm.
+    drop(fs::remove_file(folder.join(ID)));
 }
 
 struct Seen {
@@ -87,7 +105,7 @@ fn check(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<Seen> {
     {
         bail!(
             "the journals of this node were in {was} at its last start, and {} holds other journals. With older ones \
-             the node could vote twice. If this is the wrong volume, mount the right one, or correct Consensus.WALDir. \
+             the node could vote twice. If this is the wrong volume, mount the right one, or correct its setting. \
              Delete {} to go on with these journals if you have just moved them there, or if too many nodes started \
              without theirs and this one has been SILENT in all its groups since (docs/backup-and-recovery.md#recover-the-original-disks). \
              Otherwise move them aside: the node then returns as after a lost disk",
@@ -121,7 +139,7 @@ fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     let (path, temporary) = (folder.join(name), folder.join(format!("{name}.new")));
     let replace = || {
         DirDisk::open_shared(folder).map_err(|error| error.source)?;
-        let mut file = File::create(&temporary)?;
+        let mut file = private::create(&temporary)?;
         writeln!(file, "{text}")?;
         file.sync_all()?;
         fs::rename(&temporary, &path)?;
@@ -131,9 +149,7 @@ fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
 }
 
 /// In the folder of the journals: its id.
-const ID: &str = "journals.id";
-/// In the data folder: that id, then the folder's path for the operator.
-pub(super) const RECORD: &str = "journal-folder";
+pub(super) const ID: &str = "journals.id";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

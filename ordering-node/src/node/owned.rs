@@ -35,6 +35,11 @@ pub(crate) fn check_not_owned_by_others(dir: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Do the node or its commands use this name in the data folder?
+pub(super) fn is_owned(name: &str) -> bool {
+    OWNED.contains(&name)
+}
+
 fn check_outside(dir: &Path, data_dir: &Path, names: &[&str]) -> anyhow::Result<()> {
     let (absolute, data_dir) = (std::path::absolute(dir)?, std::path::absolute(data_dir)?);
     // A link that leads out again would go with the folder that holds it.

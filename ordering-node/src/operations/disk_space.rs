@@ -1,7 +1,7 @@
 //! Handles a disk that fills up.
 //!
 //! While there is still space for a clean stop, the node refuses envelopes. When none is left it ends, waits for space,
-//! and restarts by itself.
+//! and restarts by itself. Bytes and inodes each have a minimum, and the scarcer decides.
 //!
 //! | free space | what the node does |
 //! |---|---|
@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::http_server::{HttpLimits, HttpServer, HttpTls};
 use super::routes;
+use super::snapshot::capacity::{says_full, try_to_take};
 use crate::config::{HttpListener, Resolved};
 use crate::fault::Fault;
 use crate::operations::DiskSpace;
@@ -68,8 +69,8 @@ impl Disks {
 
     /// The same, while the operations endpoint says why. An orchestrator would restart a process that is silent.
     pub(crate) async fn wait_for_room_answering(&self, endpoint: Option<&HttpListener>) {
-        let quarters = if has_ended_full() { CLOSED_AT } else { STARTED_AT };
-        let Some(lack) = self.lack(quarters) else { return };
+        let shortfall = || if has_ended_full() { self.lack_after_full() } else { self.lack(STARTED_AT) };
+        let Some(lack) = shortfall() else { return };
         begin_start_step("waiting for disk space");
         let (reason, stop) = (watch::Sender::new(lack), CancellationToken::new());
         let stopping = stop.clone().drop_guard();
@@ -85,7 +86,7 @@ impl Disks {
         // The start reports an endpoint that cannot be served.
         let server = serving.await;
         for turn in 0_u64.. {
-            let Some(lack) = self.lack(quarters) else { break };
+            let Some(lack) = shortfall() else { break };
             let lack = format!("{lack}: this node waits, and begins by itself once there is");
             if turn.is_multiple_of(SAID_EVERY) {
                 tracing::error!("{lack}");
@@ -101,13 +102,13 @@ impl Disks {
 
     /// Replaces this process with a new one, if a restart helps. Otherwise returns.
     ///
-    /// It helps after a full disk, because the node can see when there is space again; a quota or a file size limit
+    /// It helps after a full disk or quota, because the node can see when there is space again; a file size limit
     /// cannot be waited out. It also helps when a replica has lost its own votes, because the next start repairs that.
     pub fn begin_again_after(&self, error: &anyhow::Error) {
         let ended_full = is_lack_of_room(error);
         let has_forgotten = matches!(error.downcast_ref::<Fault>(), Some(Fault::Host(HostFault::Forgotten(_))));
         // Space that the failed write released does not count.
-        let has_reason = has_forgotten || ended_full && self.lack(CLOSED_AT).is_some();
+        let has_reason = has_forgotten || ended_full && self.lack_after_full().is_some();
         if !has_reason {
             return;
         }
@@ -124,16 +125,29 @@ impl Disks {
     /// The shortfall on the first disk with less than `quarters` quarters of the minimum free.
     fn lack(&self, quarters: u64) -> Option<String> {
         self.0.iter().find_map(|dir| {
-            let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(existing(dir))?;
-            let wanted = least(total_bytes) / 4 * quarters;
-            let missing = wanted.checked_sub(free_bytes).filter(|missing| *missing > 0)?;
-            Some(format!(
-                "there is no space on the disk with {}: {} MiB are missing",
-                dir.display(),
-                missing.div_ceil(MIB)
-            ))
+            let missing = missing(DiskSpace::of(existing(dir))?, quarters)?;
+            Some(format!("there is no space on the disk with {}: {missing} are missing", dir.display()))
         })
     }
+
+    /// What keeps a node that has found no space from going on. The disk's figures may not show a quota.
+    fn lack_after_full(&self) -> Option<String> {
+        self.lack(CLOSED_AT).or_else(|| {
+            self.0.iter().find_map(|dir| {
+                let bytes = least(DiskSpace::of(existing(dir))?.total_bytes).min(PROBED_BYTES_MAX);
+                let refusal = try_to_take(existing(dir), bytes).err().filter(says_full)?;
+                Some(format!("there is no space in the quota of {} ({refusal})", dir.display()))
+            })
+        })
+    }
+}
+
+/// How many bytes or inodes a disk lacks to have `quarters` quarters of the minimum free.
+fn missing(space: DiskSpace, quarters: u64) -> Option<String> {
+    let short = |least: u64, free: u64| (least / 4 * quarters).checked_sub(free).filter(|missing| *missing > 0);
+    let bytes = short(least(space.total_bytes), space.free_bytes).map(|bytes| format!("{} MiB", bytes.div_ceil(MIB)));
+    let inodes = space.inodes.and_then(|inodes| short(inodes.least(), inodes.free));
+    bytes.or(inodes.map(|inodes| format!("{inodes} inodes")))
 }
 
 /// Replaces this process by a program with the same arguments. `Command::exec` would first stop ignoring SIGPIPE, and
@@ -145,7 +159,7 @@ fn execute(program: &Path, variables: &[(OsString, OsString)]) -> io::Result<Inf
     nix::unistd::execve(&CString::new(program.as_os_str().as_bytes())?, &arguments?, &variables?).map_err(Into::into)
 }
 
-/// Did something fail because the disk is full?
+/// Did something fail because the disk or a quota is full?
 #[must_use]
 pub fn is_lack_of_room(error: &anyhow::Error) -> bool {
     is_full(error.as_ref())
@@ -154,8 +168,7 @@ pub fn is_lack_of_room(error: &anyhow::Error) -> bool {
 /// The same of a typed error.
 pub(crate) fn is_full(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
-    causes
-        .any(|cause| cause.downcast_ref::<io::Error>().is_some_and(|error| error.kind() == io::ErrorKind::StorageFull))
+    causes.any(|cause| cause.downcast_ref::<io::Error>().is_some_and(says_full))
 }
 
 /// Has this process replaced one that had no space?
@@ -175,6 +188,9 @@ fn least(total_bytes: u64) -> u64 {
 }
 
 const MIB: u64 = 1024 * 1024;
+
+/// What must fit into a quota before a node goes on: a few journal files.
+const PROBED_BYTES_MAX: u64 = 64 * MIB;
 
 /// In quarters of the minimum.
 const CLOSED_AT: u64 = 4;
@@ -203,9 +219,25 @@ mod tests {
     #[test]
     fn a_disk_that_lacks_space_is_named_with_how_much() {
         let here = Disks(vec![std::env::temp_dir().join("not made yet")]);
-        let DiskSpace { free_bytes, total_bytes } = DiskSpace::of(&std::env::temp_dir()).expect("a disk");
+        let DiskSpace { free_bytes, total_bytes, .. } = DiskSpace::of(&std::env::temp_dir()).expect("a disk");
         let lack = here.lack(free_bytes / (least(total_bytes) / 4) + 2).expect("more is wanted than there is");
         assert!(lack.contains("not made yet") && lack.ends_with("MiB are missing"), "{lack}");
         assert_eq!(here.lack(0), None);
+    }
+
+    #[test]
+    fn inodes_are_missed_like_bytes() {
+        let with = |inodes| DiskSpace { free_bytes: 1 << 40, total_bytes: 1 << 40, inodes };
+        let of = |free, total, quarters| missing(with(Some(crate::operations::Inodes { free, total })), quarters);
+        assert_eq!(of(400, 10_000, CLOSED_AT).as_deref(), Some("100 inodes"));
+        assert_eq!((of(400, 10_000, SHUT_AT), of(4096, 1 << 30, CLOSED_AT)), (None, None));
+        assert!(of(0, 40, STARTED_AT).is_some(), "a twentieth of so few is no minimum");
+        assert_eq!(missing(with(None), CLOSED_AT), None);
+    }
+
+    #[test]
+    fn a_used_up_quota_is_a_full_disk() {
+        assert!(is_full(&io::Error::from(nix::errno::Errno::EDQUOT)));
+        assert!(!is_full(&io::Error::from(nix::errno::Errno::EFBIG)));
     }
 }

@@ -197,6 +197,11 @@ fn disk(snapshot: &Snapshot) -> Component {
     let free = disks.into_iter().filter_map(|(disk, what)| Some((disk?.free_bytes, what)));
     let few = free.filter(|(free, _)| *free < least);
     let few = few.map(|(free, what)| format!("{free} bytes are free{what}, fewer than {least}"));
+    let inodes = disks.into_iter().filter_map(|(disk, what)| Some((disk?.inodes?, what)));
+    let few_inodes = inodes.filter(|(inodes, _)| inodes.free < inodes.warned_below());
+    let few = few.chain(
+        few_inodes.map(|(it, what)| format!("{} inodes are free{what}, fewer than {}", it.free, it.warned_below())),
+    );
     let hang = snapshot.node.client_side.sections.get(HUNG_DISK).and_then(|it| String::deserialize(it).ok());
     Component::new("disk".to_owned(), hang.into_iter().chain(few).collect())
 }

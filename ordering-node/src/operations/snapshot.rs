@@ -1,5 +1,7 @@
 //! A snapshot of the node, from which the operations endpoint answers.
 
+pub(super) mod capacity;
+
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -10,8 +12,9 @@ use fabric_channel::{Certificate, CertificateError};
 use fabric_proto::ChannelId;
 use nix::sys::resource::{Resource, getrlimit};
 use replica_host::disk::presence;
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
+pub use self::capacity::{DiskSpace, Inodes};
 use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
 use crate::operations::logging::LogCounts;
 use crate::operations::measurements::Measurements;
@@ -70,15 +73,6 @@ pub struct ConsenterCertificate {
     pub not_after_unix_s: i64,
 }
 
-/// Space on a disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct DiskSpace {
-    /// Bytes that this process may still write.
-    pub free_bytes: u64,
-    /// Bytes in all.
-    pub total_bytes: u64,
-}
-
 /// What a process takes of its machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ProcessFigures {
@@ -90,17 +84,6 @@ pub struct ProcessFigures {
     pub open_files_max: u64,
     /// Bytes of address space in use.
     pub virtual_bytes: u64,
-}
-
-impl DiskSpace {
-    /// That of the disk with this folder, if the system tells.
-    #[must_use]
-    pub fn of(dir: &Path) -> Option<Self> {
-        let found = nix::sys::statvfs::statvfs(dir).ok()?;
-        let fragment = found.fragment_size();
-        let bytes = |blocks: u64| blocks.saturating_mul(fragment);
-        Some(Self { free_bytes: bytes(found.blocks_available()), total_bytes: bytes(found.blocks()) })
-    }
 }
 
 impl ProcessFigures {

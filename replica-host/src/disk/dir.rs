@@ -13,7 +13,7 @@ use nix::errno::Errno;
 use nix::fcntl::{PosixFadviseAdvice, posix_fadvise};
 use nix::sys::uio::pwritev;
 
-use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES};
+use super::{Disk, DiskError, DiskFile, REWRITTEN_BYTES, private};
 use crate::work_pool::ongoing::Ongoing;
 
 /// A directory of the file system.
@@ -38,14 +38,16 @@ impl Drop for Lock {
 }
 
 impl DirDisk {
-    /// Opens the directory, after making it if need be, and locks it against other processes.
+    /// Opens the directory, after making it if need be, locks it against other processes, and closes it to other users.
     ///
     /// # Errors
     /// It cannot be made or written, or another process holds it.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let Self { root, folder, .. } = Self::open_shared(root)?;
+        // A link may have hidden it from `private::tighten`. Not every volume lets a mode be changed.
+        drop(call("change the mode of", &root.as_path().into(), || private::close(&folder.0)));
         let path: Arc<Path> = root.join(LOCK_NAME).into();
-        let lock = call("open", &path, || OpenOptions::new().create(true).truncate(false).write(true).open(&path))?;
+        let lock = call("open", &path, || private::options().create(true).truncate(false).write(true).open(&path))?;
         // A file server may never answer.
         call("lock", &path, || Ok(lock.try_lock()))?.map_err(|error| match error {
             TryLockError::WouldBlock => busy(&path),
@@ -59,11 +61,18 @@ impl DirDisk {
     /// # Errors
     /// It cannot be made or read.
     pub fn open_shared(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
-        let root: PathBuf = root.into();
+        Self::open_creating(root.into(), private::create_folder)
+    }
+
+    /// The same, and `create` makes the directory.
+    ///
+    /// # Errors
+    /// It cannot be made or read.
+    pub fn open_creating(root: PathBuf, create: fn(&Path) -> io::Result<()>) -> Result<Self, DiskError> {
         let watched: Arc<Path> = root.as_path().into();
         let absent = call("create", &watched, || {
             let absent: Vec<PathBuf> = root.ancestors().take_while(|path| !path.exists()).map(Path::to_owned).collect();
-            fs::create_dir_all(&root).map(|()| absent)
+            create(&root).map(|()| absent)
         })?;
         for parent in absent.iter().filter_map(|path| path.parent()) {
             sync_directory(if parent.as_os_str().is_empty() { Path::new(".") } else { parent })?;
@@ -129,7 +138,7 @@ impl Disk for DirDisk {
     }
 
     fn create(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {
-        self.open_with(name, OpenOptions::new().read(true).write(true).create_new(true))
+        self.open_with(name, private::options().read(true).write(true).create_new(true))
     }
 
     fn open(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError> {

@@ -14,6 +14,8 @@ use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::{UnixListener, UnixSocket, UnixStream};
 use tokio::time::{Instant, sleep_until};
 
+use crate::disk::private;
+
 /// A listener that keeps its name.
 #[derive(Debug)]
 pub struct NamedSocket {
@@ -22,7 +24,8 @@ pub struct NamedSocket {
 }
 
 impl NamedSocket {
-    /// A socket that refuses connections is replaced; a live one, or any other file, is left alone.
+    /// A socket that refuses connections is replaced; a live one, or any other file, is left alone. Without a `mode`,
+    /// other users cannot connect, and the umask decides about the group.
     ///
     /// # Errors
     /// The path is taken, or cannot be made.
@@ -137,15 +140,17 @@ fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> 
     if is_socket && knock(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
         fs::remove_file(path)?;
     }
-    let listener = if let Some(mode) = mode {
-        // Nobody can connect before it listens, so nobody gets in under the earlier mode.
-        let socket = UnixSocket::new_stream()?;
-        socket.bind(path)?;
-        fs::set_permissions(path, Permissions::from_mode(mode))?;
-        socket.listen(BACKLOG)?
-    } else {
-        UnixListener::bind(path)?
-    };
+    // Nobody can connect before it listens, so nobody gets in under the earlier mode.
+    let socket = UnixSocket::new_stream()?;
+    socket.bind(path)?;
+    let bound = fs::symlink_metadata(path)?.mode();
+    match mode {
+        Some(mode) => fs::set_permissions(path, Permissions::from_mode(mode))?,
+        // A volume may refuse the change. That does no harm unless others may write, which connecting takes.
+        None => fs::set_permissions(path, Permissions::from_mode(private::without_others(bound)))
+            .or_else(|error| if bound & 0o002 == 0 { Ok(()) } else { Err(error) })?,
+    }
+    let listener = socket.listen(BACKLOG)?;
     Ok((listener, id_of(&fs::symlink_metadata(path)?)))
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use mod_smart::InstanceId;
 use mod_smart::own_votes::{OwnVotes, Retreat};
 
-use crate::disk::presence;
+use crate::disk::{presence, private};
 use crate::fault::{Faults, HostFault};
 use crate::replica::serving::DamageSeen;
 
@@ -70,7 +70,7 @@ impl LostVotesMarker {
     /// # Errors
     /// The disk fails.
     pub fn note(&self, instance: InstanceId) -> io::Result<()> {
-        let mut file = File::create(&self.0)?;
+        let mut file = private::create(&self.0)?;
         writeln!(file, "{instance}")?;
         file.sync_all()?;
         self.0.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())

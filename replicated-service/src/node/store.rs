@@ -16,7 +16,7 @@ use mod_smart::checkpoint::split_chunks;
 use mod_smart::codec::{CodecError, Reader};
 use mod_smart::{InstanceId, Manifest};
 use replica_host::checkpoint::{CheckpointStore, SharedCheckpoint};
-use replica_host::disk::{DirDisk, Disk, presence, unknown_format};
+use replica_host::disk::{DirDisk, Disk, presence, private, unknown_format};
 use replica_host::journal::{Format, JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 use replica_host::work_pool::blocking::spawn_blocking;
@@ -75,6 +75,12 @@ impl StoredFounding {
 
 impl Store {
     pub(super) fn open(dir: &Path) -> Result<Self, Error> {
+        // The service may keep files of its own beside these.
+        let is_ours = |name: &str| {
+            [GROUP, FOUNDING].iter().any(|start| name.starts_with(start))
+                || [LINEAGE, FOLDER, STARTED, "lock"].contains(&name)
+        };
+        private::tighten(dir, is_ours);
         Ok(Self(Arc::new(DirDisk::open(dir).map_err(Error::node)?)))
     }
 

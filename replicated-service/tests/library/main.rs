@@ -14,6 +14,7 @@ mod large_state;
 #[path = "../../examples/map.rs"]
 mod map;
 mod members;
+mod permissions;
 mod slow_link;
 mod storage;
 mod world;

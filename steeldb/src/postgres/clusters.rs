@@ -11,6 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use replica_host::disk::private;
 
 use super::{FORMAT_FILE, write_atomically};
 
@@ -96,7 +97,7 @@ pub(super) fn end_making(folder: &Path) -> Result<()> {
 
 /// Sets the cluster in `folder` aside for the empty folder `member`, and gives its new place.
 pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
-    fs::create_dir_all(member)
+    private::create_folder(member)
         .and_then(|()| member.parent().map_or(Ok(()), sync))
         .with_context(|| format!("cannot create {}; if it is a link, mount its target", member.display()))?;
     let name = (1..u32::MAX).map(|number| format!("{REPLACED}{number}")).find(|name| !folder.join(name).exists());
@@ -106,7 +107,7 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
     // The mark comes last, so that the next start undoes whatever a crash leaves of this.
     write_atomically(&folder.join(TRIAL_FILE), format!("{name} {mark}").as_bytes())?;
     fs::rename(folder.join("data"), &aside).and_then(|()| sync(folder))?;
-    File::create(member.join(mark))
+    private::create(&member.join(mark))
         .and_then(|_| sync(member))
         .with_context(|| format!("cannot write to {}", member.display()))?;
     tracing::warn!(

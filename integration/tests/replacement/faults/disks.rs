@@ -89,6 +89,33 @@ async fn a_node_whose_disk_is_full_warns_before_waits_and_goes_on_by_itself_when
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_node_without_inodes_warns_refuses_waits_and_goes_on_by_itself() {
+    let mut orderers = Orderers::prepare_cutting(1, false).await;
+    orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
+    orderers.start_and_join(&[1, 2, 3, 4]).await;
+    let mut sent = orderers.order(1, 1).await;
+    orderers.check_chain(&sent).await;
+    orderers.stop(4, Signal::SIGTERM).await;
+    // Its bytes are no reason for a warning.
+    let Some(disk) = SmallDisk::over(&orderers.folder(4), 2 << 30) else { return };
+    orderers.start_by(4, disk.command(&binary::orderer().unwrap())).await;
+    orderers.wait_until_ready(4).await;
+
+    disk.use_up_inodes();
+    assert_eq!(orderers.wait_for_page(4, "/readyz?all", "inodes are").await, 503);
+    orderers.wait_for_log(4, "inodes are missing: this node takes no more envelopes").await;
+    // The next checkpoint needs a file.
+    for _ in 0..8 {
+        sent.extend(orderers.order(1, 1).await);
+        orderers.check_chain_at(&[1], &sent).await;
+    }
+    orderers.wait_for_log(4, "inodes are missing: this node waits").await;
+    orderers.serves_again(4, || disk.free_inodes()).await;
+    sent.extend(orderers.order(4, 1).await);
+    orderers.check_chain(&sent).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_follower_leaves_the_last_space_of_its_disk_and_goes_on_when_there_is_more() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;

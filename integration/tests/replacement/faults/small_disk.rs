@@ -26,7 +26,7 @@ impl SmallDisk {
         let place = folder.with_extension("small");
         std::fs::create_dir_all(&place).unwrap();
         let mount = format!(
-            "mount -t tmpfs -o size={bytes} none \"$1\" && cp -a \"$0/.\" \"$1\" && mount --bind \"$1\" \"$0\" && echo {MOUNTED} \
+            "mount -t tmpfs -o size={bytes},nr_inodes={INODES} none \"$1\" && cp -a \"$0/.\" \"$1\" && mount --bind \"$1\" \"$0\" && echo {MOUNTED} \
              && exec sleep 3600"
         );
         let mut command = Command::new("unshare");
@@ -76,6 +76,19 @@ impl SmallDisk {
         file.set_len(file.metadata().unwrap().len() - bytes).unwrap();
     }
 
+    /// Leaves no inode on it, and all its bytes.
+    pub fn use_up_inodes(&self) {
+        let folder = self.inside.join(BALLAST);
+        std::fs::create_dir(&folder).unwrap();
+        let full = (0..=INODES).find_map(|number| File::create(folder.join(number.to_string())).err()).unwrap();
+        assert_eq!(full.kind(), ErrorKind::StorageFull, "{full}");
+    }
+
+    /// Gives those inodes back.
+    pub fn free_inodes(&self) {
+        std::fs::remove_dir_all(self.inside.join(BALLAST)).unwrap();
+    }
+
     /// Takes away what filled it.
     pub fn free_space(&self) {
         std::fs::remove_file(self.inside.join(BALLAST)).unwrap();
@@ -87,5 +100,6 @@ fn skip(why: &str) -> Option<SmallDisk> {
     None
 }
 
+const INODES: u32 = 2000;
 const MOUNTED: &str = "mounted";
 const BALLAST: &str = "ballast";

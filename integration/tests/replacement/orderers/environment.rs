@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use integration::binary;
 use integration::material::ORDERER_MSP_ID;
 
 use super::Orderers;
@@ -73,6 +74,12 @@ impl Orderers {
             set.extend(more.map(|(name, value)| (name.to_owned(), value)));
         }
         set.extend(self.settings.get(&id).cloned().unwrap_or_default());
+        // Journals get a folder of their own, so that tests can take it away. Earlier releases look for them in the
+        // same one. A network of Fabric's orderers keeps its settings.
+        if self.sample_file == binary::workspace().join("configs") {
+            let wal = set["ORDERER_CONSENSUS_WALDIR"].clone();
+            set.entry("ORDERER_BFT_JOURNALDIR".to_owned()).or_insert(wal);
+        }
         set
     }
 }

@@ -21,7 +21,7 @@ use block_store::ledger::{Ledger, LedgerError};
 use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 pub(super) use self::channel_locks::ChannelLocks;
 pub(super) use self::repair::OpenLedgers;
@@ -210,7 +210,7 @@ impl Inner {
 
     fn move_ledger(&self, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
         let (from, folder) = (self.ledger_dir(id), self.data_dir.join(folder));
-        std::fs::create_dir_all(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        private::create_folder(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let to = unused_name(&folder, id);
         std::fs::rename(&from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
         // After a loss of power, a ledger that came back would belong to no channel, and block its name.

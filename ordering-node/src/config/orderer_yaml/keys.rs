@@ -109,8 +109,10 @@ pub(super) fn is_read(key: &str) -> bool {
 pub(super) const PREFIX: &str = "ORDERER_";
 
 pub(super) const WAL_DIR: &str = "Consensus.WALDir";
+pub(super) const SNAP_DIR: &str = "Consensus.SnapDir";
+pub(super) const JOURNAL_DIR: &str = "BFT.JournalDir";
 /// The keys whose text is taken as it is, and for which no missing file would show a mistake.
-pub(super) const LITERAL_KEYS: [&str; 7] = [
+pub(super) const LITERAL_KEYS: [&str; 8] = [
     "General.LocalMSPID",
     "General.BCCSP.PKCS11.Library",
     "General.BCCSP.PKCS11.Label",
@@ -118,6 +120,7 @@ pub(super) const LITERAL_KEYS: [&str; 7] = [
     "FileLedger.Location",
     "Metrics.Statsd.Prefix",
     WAL_DIR,
+    JOURNAL_DIR,
 ];
 /// The name in Fabric's sample file.
 pub(super) const KEY_STORE: &str = "General.BCCSP.SW.FileKeyStore.KeyStore";
@@ -237,10 +240,11 @@ const KEYS: &[(&str, Use)] = &[
     ("ChannelParticipation.Enabled", Read),
     ("ChannelParticipation.MaxRequestBodySize", Read),
     (WAL_DIR, Read),
-    ("Consensus.SnapDir", Ignored(Raft)),
+    (SNAP_DIR, Read),
     ("Consensus.EvictionSuspicion", Ignored(Raft)),
     ("Consensus.TickIntervalOverride", Ignored(Raft)),
     ("Consensus.Type", Ignored(Raft)),
+    (JOURNAL_DIR, Read),
     ("BFT.Durability", Read),
     ("BFT.Verification", Read),
     ("BFT.EmbeddedFrontend", Read),
@@ -291,7 +295,7 @@ mod tests {
     fn variables_override_keys_but_not_sections() {
         assert_eq!(overridden_by("ORDERER_GENERAL_TLS_ENABLED"), Some(Place::Key("General.TLS.Enabled")));
         assert_eq!(overridden_by("ORDERER_KAFKA_RETRY_SHORTINTERVAL"), Some(Place::Ignored(Old)));
-        assert_eq!(overridden_by("ORDERER_CONSENSUS_SNAPDIR"), Some(Place::Ignored(Raft)));
+        assert_eq!(overridden_by("ORDERER_CONSENSUS_TYPE"), Some(Place::Ignored(Raft)));
         for nothing in ["ORDERER_GENERAL_TLS", "ORDERER_KAFKAESQUE", "ORDERER_", "GENERAL_LISTENPORT", "ORDERER_PORT"] {
             assert_eq!(overridden_by(nothing), None, "{nothing}");
         }

@@ -6,7 +6,7 @@ use input_files::{FileError, value};
 
 use super::error::OrdererYamlError;
 use super::journals;
-use super::keys::{KEY_STORE, WAL_DIR};
+use super::keys::{KEY_STORE, SNAP_DIR, WAL_DIR};
 use super::notice::Notice;
 use super::settings::{Settings, Written};
 
@@ -82,5 +82,7 @@ fn locate_one(settings: &Settings, key: &str, written: &str, working_dir: &Path,
 fn starts_at_working_dir(key: &str) -> bool {
     let is_file = ["Certificate", "PrivateKey", "ClientRootCAs"].iter().any(|end| key.ends_with(end));
     let sections = ["Admin.TLS.", "Operations.TLS.", "General.Cluster.Server"];
-    (is_file && sections.iter().any(|start| key.starts_with(start))) || key == WAL_DIR || key.starts_with(KEY_STORE)
+    (is_file && sections.iter().any(|start| key.starts_with(start)))
+        || [WAL_DIR, SNAP_DIR].contains(&key)
+        || key.starts_with(KEY_STORE)
 }

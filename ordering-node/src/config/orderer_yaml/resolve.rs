@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use blockcutter::Verification;
 use input_files::value;
@@ -13,9 +13,8 @@ use replica_host::settings::{FaultModel, WrittenSettings};
 use super::bccsp;
 use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
-use super::error::{OrdererYamlError, SettingSource};
-use super::journals::SAMPLE_WAL;
-use super::keys::{KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS, WAL_DIR};
+use super::error::OrdererYamlError;
+use super::keys::{JOURNAL_DIR, KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS};
 use super::notice::Notice;
 use super::settings::Settings;
 use crate::config::common::{Common, Ordering};
@@ -43,7 +42,7 @@ pub(super) fn resolve(
     let data_dir = settings.file("FileLedger.Location")?.unwrap_or_else(|| PathBuf::from(DEFAULT_LEDGER));
     // A wrong value is refused even where the audit log is not asked for.
     audit(settings)?;
-    let (token, journal_dir) = (bccsp::token(settings, notices)?, journal_dir(settings, &data_dir, notices)?);
+    let (token, journal_dir) = (bccsp::token(settings, notices)?, settings.file(JOURNAL_DIR)?);
     let common = Common {
         listen_address,
         msp: msp(settings)?,
@@ -134,25 +133,6 @@ fn msp(settings: &Settings) -> Resolving<LocalMspFiles> {
     Ok(LocalMspFiles { dir, keystore, id })
 }
 
-/// Where journals live: where Fabric's write-ahead log does. The value of Fabric's sample file says nothing when the
-/// ledger was moved elsewhere by a deployer who knows of one volume only.
-fn journal_dir(settings: &Settings, data_dir: &Path, notices: &mut Vec<Notice>) -> Resolving<Option<PathBuf>> {
-    let key = WAL_DIR;
-    let Some(dir) = settings.file(key)? else { return Ok(None) };
-    let is_left_from_the_sample = dir == Path::new(SAMPLE_WAL)
-        && matches!(settings.origin(key), SettingSource::Line(..))
-        && data_dir != Path::new(DEFAULT_LEDGER);
-    if is_left_from_the_sample {
-        let text = format!(
-            "{key} has the value of Fabric's sample file, but FileLedger.Location does not: journals are kept in {}",
-            data_dir.display()
-        );
-        notices.push(Notice::information(text));
-        return Ok(None);
-    }
-    Ok(Some(dir))
-}
-
 fn ordering(settings: &Settings) -> Resolving<Ordering> {
     let models = [("byzantine", FaultModel::Byzantine), ("crash", FaultModel::Crash)];
     Ok(Ordering {
@@ -191,6 +171,15 @@ fn http_listener(settings: &Settings, section: &str) -> Resolving<Option<HttpLis
 }
 
 fn admin(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Option<HttpListener>> {
+    // That is how our sample file comes, and the node must start with it.
+    let lacks_keys = ["Certificate", "PrivateKey"].iter().all(|name| !settings.is_set(&format!("Admin.TLS.{name}")));
+    if lacks_keys && settings.is_on("Admin.TLS.Enabled")? {
+        notices.push(Notice::warning(
+            "Admin.TLS has no certificate, so osnadmin cannot connect: set Admin.TLS.Certificate, PrivateKey and \
+             ClientRootCAs. With Admin.TLS.Enabled false, whoever reaches the port can fetch blocks and remove channels",
+        ));
+        return Ok(None);
+    }
     let admin = http_listener(settings, "Admin")?;
     match &admin {
         None => notices.push(Notice::warning(
@@ -281,6 +270,6 @@ fn throttling(settings: &Settings) -> Resolving<Throttling> {
 
 const DEFAULT_HOST: &str = "127.0.0.1";
 const DEFAULT_PORT: u16 = 7050;
-const DEFAULT_LEDGER: &str = "/var/hyperledger/production/orderer";
+pub(super) const DEFAULT_LEDGER: &str = "/var/hyperledger/production/orderer";
 /// The sizes of messages are signed 32-bit numbers in Fabric.
 const MESSAGE_BYTES_MAX: u32 = i32::MAX as u32;

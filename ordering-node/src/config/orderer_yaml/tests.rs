@@ -52,10 +52,23 @@ fn pair(certificate: &str, key: &str) -> CertificateFiles {
 fn the_documented_sample_shows_the_defaults() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/orderer.yaml");
     let text = std::fs::read_to_string(&path).unwrap();
-    let mut sample = config(&text);
+    let Loaded { config: mut sample, notices, .. } = parse_with(&text, &[]).unwrap();
+    assert_eq!(notices.len(), 1, "only that osnadmin needs a certificate: {notices:?}");
     let operations = sample.operations.take().unwrap();
     assert_eq!((operations.address.to_string(), operations.tls), ("127.0.0.1:8443".to_owned(), None));
-    assert_eq!(sample, config(MINIMAL));
+    assert_eq!(sample, Resolved { admin: None, ..config(MINIMAL) });
+}
+
+#[test]
+fn the_sample_serves_osnadmin_without_tls_only_if_the_operator_turns_tls_off() {
+    let sample = include_str!("../../../../configs/orderer.yaml");
+    let admin = |variables: &[(&str, &str)]| parse_with(sample, variables).unwrap().config.admin;
+    let everywhere = ("ORDERER_ADMIN_LISTENADDRESS", "0.0.0.0:9443");
+    assert_eq!((admin(&[]), admin(&[everywhere])), (None, None));
+    assert!(notices(sample, &[everywhere])[0].starts_with("Admin.TLS has no certificate"));
+    let keys = [("ORDERER_ADMIN_TLS_CERTIFICATE", "a.crt"), ("ORDERER_ADMIN_TLS_PRIVATEKEY", "a.key")];
+    assert!(admin(&keys).unwrap().tls.unwrap().client_auth_required);
+    assert_eq!(admin(&[("ORDERER_ADMIN_TLS_ENABLED", "false")]).unwrap().tls, None);
 }
 
 #[test]
@@ -133,8 +146,9 @@ Admin:
   ListenAddress: 0.0.0.0:9443
   TLS: {Enabled: true, Certificate: m.crt, PrivateKey: m.key, ClientAuthRequired: true, ClientRootCAs: mca.crt}
 ChannelParticipation: {Enabled: true, MaxRequestBodySize: 10 KB}
-Consensus: {WALDir: /wal}
+Consensus: {WALDir: /fabric}
 BFT:
+  JournalDir: /wal
   Durability: none
   Verification: frontends
   EmbeddedFrontend: true
@@ -264,7 +278,7 @@ fn what_older_versions_and_raft_left_over_is_ignored_in_one_line_for_each_reason
     assert_eq!(
         notices(&text, &variables),
         [
-            "Consensus.SnapDir, Consensus.EvictionSuspicion, Consensus.WhatEver: not needed: they belong to Raft",
+            "Consensus.EvictionSuspicion, Consensus.WhatEver: not needed: they belong to Raft",
             "Kafka, FileLedger.Prefix, ORDERER_GENERAL_GENESISPROFILE, ORDERER_KAFKA_VERBOSE: left over from older \
              versions of Fabric",
         ]
@@ -287,22 +301,10 @@ fn what_weakens_the_node_is_warned_of() {
 }
 
 #[test]
-fn the_journal_follows_the_ledger_unless_the_operator_says_where() {
-    let wal = "Consensus:\n  WALDir: /var/hyperledger/production/orderer/etcdraft/wal\n";
-    let text = format!("{MINIMAL}{wal}");
-    let stock = parse_with(&text, &[]).unwrap();
-    assert_eq!(
-        stock.config.journal_dir.as_deref(),
-        Some(Path::new("/var/hyperledger/production/orderer/etcdraft/wal"))
-    );
-    let moved = parse_with(&text, &[("ORDERER_FILELEDGER_LOCATION", "/data")]).unwrap();
-    assert_eq!(moved.config.journal_dir, None);
-    assert!(moved.notices[0].text.ends_with("journals are kept in /data"), "{:?}", moved.notices);
-    let meant = [
-        ("ORDERER_FILELEDGER_LOCATION", "/data"),
-        ("ORDERER_CONSENSUS_WALDIR", "/var/hyperledger/production/orderer/etcdraft/wal"),
-    ];
-    assert!(parse_with(&text, &meant).unwrap().config.journal_dir.is_some());
+fn journals_follow_the_ledger_unless_our_own_key_names_a_folder() {
+    let journal_dir = |variable| parse_with(MINIMAL, &[(variable, "/disk")]).unwrap().config.journal_dir;
+    assert_eq!(journal_dir("ORDERER_CONSENSUS_WALDIR"), None);
+    assert_eq!(journal_dir("ORDERER_BFT_JOURNALDIR"), Some("/disk".into()));
 }
 
 #[test]

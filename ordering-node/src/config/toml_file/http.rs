@@ -25,6 +25,10 @@ impl WrittenHttp {
     pub(crate) fn resolve(self, place: &Place<'_>, section: &'static str) -> Result<HttpListener, ConfigError> {
         let address = place.address(section, &self.listen_address)?;
         let server = match (self.certificate, self.key) {
+            (None, None) if section == "admin" && !self.client_root_cas.is_empty() => {
+                let why = "`client_root_cas` needs TLS, or the port would admit everybody: add `certificate` and `key`";
+                return Err(place.wrong(section, why));
+            }
             (None, None) => return Ok(HttpListener { address, tls: None }),
             (Some(certificate), Some(key)) => {
                 CertificateFiles { certificate: place.file(certificate), key: place.file(key) }

@@ -128,4 +128,16 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     disk(["ordering_disk_free_bytes", "ordering_disk_total_bytes"], "data folder", snapshot.disk);
     let of_journal = ["ordering_journal_disk_free_bytes", "ordering_journal_disk_total_bytes"];
     disk(of_journal, "journals, if it is another one", snapshot.journal_disk);
+    let inodes = [(snapshot.disk, "data"), (snapshot.journal_disk, "journals")]
+        .map(|(space, disk)| space.and_then(|space| space.inodes).map(|inodes| (inodes, disk)));
+    families.gauge(
+        "ordering_disk_free_inodes",
+        "Inodes free on the disk of the data folder or of the journals, if its file system counts them.",
+        inodes.iter().flatten().map(|(inodes, disk)| Sample::new(inodes.free).label("disk", disk)),
+    );
+    families.gauge(
+        "ordering_disk_total_inodes",
+        "Inodes in all on that disk.",
+        inodes.iter().flatten().map(|(inodes, disk)| Sample::new(inodes.total).label("disk", disk)),
+    );
 }

@@ -125,6 +125,9 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
     if let Some(disk) = disk {
         let gib = |bytes: u64| bytes as f64 / f64::from(1 << 30);
         line(out, format_args!("disk: {:.1} of {:.1} GiB free", gib(disk.free_bytes), gib(disk.total_bytes)));
+        if let Some(inodes) = disk.inodes.filter(|inodes| inodes.free < inodes.warned_below()) {
+            line(out, format_args!("disk: only {} of {} inodes free", inodes.free, inodes.total));
+        }
     }
     let overrides = report.sections.get(super::ADDRESS_OVERRIDES);
     let overrides = overrides.and_then(|overrides| BTreeMap::<String, String>::deserialize(overrides).ok());

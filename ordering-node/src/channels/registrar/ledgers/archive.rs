@@ -10,7 +10,7 @@ use block_store::consenter_history::last_config;
 use block_store::ledger::{Ledger, StoredBlock};
 use fabric_proto::common::Block;
 use prost::Message as _;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use crate::node::owned::resolve;
 use crate::operations::DiskSpace;
@@ -115,12 +115,10 @@ fn beside(dir: &Path, suffix: &str) -> PathBuf {
 
 fn write_blocks(ledger: &Ledger, numbers: &(impl Iterator<Item = u64> + Clone), dir: &Path) -> anyhow::Result<()> {
     let existing = dir.ancestors().position(Path::exists).unwrap_or_default();
-    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
+    private::create_folder(dir).with_context(|| format!("cannot create {}", dir.display()))?;
     if let Some(space) = DiskSpace::of(dir) {
         check_space(ledger, numbers.clone(), dir, &space)?;
-    }
-    if let Ok(found) = nix::sys::statvfs::statvfs(dir) {
-        check_inodes(numbers.clone(), dir, found.files_available(), found.files())?;
+        space.inodes.map_or(Ok(()), |inodes| check_inodes(numbers.clone(), dir, inodes.free, inodes.total))?;
     }
     let mut unsynced = Vec::new();
     for number in numbers.clone() {
@@ -187,7 +185,7 @@ fn read(ledger: &Ledger, number: u64) -> anyhow::Result<Arc<StoredBlock>> {
 /// Adds the statement of a pruning below block `first`.
 pub(super) fn write_statement(statement: &[u8], first: u64, dir: &Path) -> anyhow::Result<()> {
     let path = dir.join(format!("pruned-{first}.json"));
-    fs::write(&path, statement).with_context(|| format!("cannot write {}", path.display()))?;
+    private::write(&path, statement).with_context(|| format!("cannot write {}", path.display()))?;
     sync(&path).and_then(|()| sync(dir))
 }
 
@@ -200,7 +198,7 @@ fn write_block(block: &StoredBlock, path: &Path) -> anyhow::Result<()> {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         Err(error) => return Err(error.into()),
     }
-    Ok(fs::write(path, encoded)?)
+    Ok(private::write(path, encoded)?)
 }
 
 fn sync(path: &Path) -> anyhow::Result<()> {
@@ -257,8 +255,9 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger();
         world.grow(&ledger, 4, 4);
-        let check =
-            |free_bytes| check_space(&ledger, 0..4, folder.path(), &DiskSpace { free_bytes, total_bytes: 1 << 40 });
+        let check = |free_bytes| {
+            check_space(&ledger, 0..4, folder.path(), &DiskSpace { free_bytes, total_bytes: 1 << 40, inodes: None })
+        };
         check(RESERVE_BYTES_MAX * 2).unwrap();
         write(&ledger, 3, folder.path()).unwrap();
         let error = check(RESERVE_BYTES_MAX).unwrap_err().to_string();

@@ -1,7 +1,7 @@
 //! What earlier takeovers have left in a data folder, and Fabric's chains do not show.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -10,7 +10,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use mod_smart::GroupId;
 use prost::Message as _;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use super::is_ours;
 use super::stock::block_at;
@@ -35,7 +35,7 @@ pub(super) fn pass_groups_on(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
     let text: String = groups(data_dir)?.into_iter().map(|group| hex::encode(group.0) + "\n").collect();
     let path = to.join(FORMER_GROUPS);
     let write = || {
-        let mut file = File::create(&path)?;
+        let mut file = private::create(&path)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()
     };

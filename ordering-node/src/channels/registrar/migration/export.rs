@@ -19,7 +19,7 @@ use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
 use ordering_frontend::release::Stamp;
 use prost::Message as _;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use super::stock::block_at;
 use super::{Obstacles, Progress, bytes_in, check_space, earlier, is_ours, sync_dir};
@@ -113,6 +113,8 @@ pub fn export(node: &NodeBuilder, arguments: &ExportArgs) -> anyhow::Result<()> 
     check_not_outdated(data_dir, &chains)?;
     let _lock = claim_target(&arguments.to)?;
     check_target(&arguments.to, &joins.joined, &chains)?;
+    // An earlier export may have left files that stay.
+    private::tighten(&arguments.to, |_| true);
     open_target(&arguments.to)?;
     for chain in &chains {
         let written = chain.write(&arguments.to);
@@ -176,7 +178,7 @@ fn claim_target(to: &Path) -> anyhow::Result<[File; 2]> {
         "{} is neither empty nor an export: name a new folder",
         to.display()
     );
-    let mark = fs::create_dir_all(to).and_then(|()| File::create(to.join(MADE_BY_EXPORT)));
+    let mark = private::create_folder(to).and_then(|()| private::create(&to.join(MADE_BY_EXPORT)));
     let mark = mark.with_context(|| format!("cannot write to {}", to.display()))?;
     let folder = File::open(to).with_context(|| format!("cannot read {}", to.display()))?;
     // The mark may be deleted, and some network file systems cannot lock a folder.
@@ -220,7 +222,7 @@ fn open_target(to: &Path) -> anyhow::Result<()> {
     let (unfinished, chains) = (to.join(UNFINISHED), to.join(CHAINS));
     let has_chains = presence::exists(&chains)?;
     let open = || {
-        if has_chains { fs::rename(&chains, &unfinished) } else { fs::create_dir_all(&unfinished) }?;
+        if has_chains { fs::rename(&chains, &unfinished) } else { private::create_folder(&unfinished) }?;
         sync_dir(to)
     };
     open().with_context(|| format!("cannot write to {}", to.display()))

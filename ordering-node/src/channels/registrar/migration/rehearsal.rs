@@ -19,6 +19,7 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use fabric_channel::join_block::JoinBlockError;
 use fabric_proto::ChannelId;
 use mod_smart::{FaultModel, GroupId};
+use replica_host::disk::private;
 
 use super::stock::{self, Found, REHEARSAL};
 use super::{Obstacles, bytes_in, check_space, earlier, is_ours};
@@ -180,7 +181,7 @@ impl Rehearsal<'_> {
         make_marks_portable(&mut tree)?;
         let file = self.config.data_dir.join(REHEARSAL).join(format!("{}.pb", config.channel_id()));
         let update = UpdateDraft::new(config.bundle(), &tree)?.envelope();
-        fs::write(&file, update).with_context(|| format!("cannot write {}", file.display()))?;
+        private::write(&file, update).with_context(|| format!("cannot write {}", file.display()))?;
         Ok(format!(
             "this service has ordered with these consenters before, so it needs a new group: have the administrators sign \
              the update {} of one node, and send it to Fabric's orderers (docs/return-to-fabric.md#migrate-again)",

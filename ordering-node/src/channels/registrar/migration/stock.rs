@@ -14,7 +14,7 @@ use fabric_channel::join_block;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use prost::Message as _;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use super::{Progress, sync_dir};
 use crate::channels::registrar::join_block::{JoinBlock, check_type};
@@ -108,7 +108,7 @@ pub fn adopt_copy(copy: &Path, dir: &Path, ledger_dir: &Path) -> anyhow::Result<
     let Some(ledgers) = ledger_dir.parent().filter(|_| is_due) else { return Ok(()) };
     let locked = Ledger::open(copy)?;
     ensure!(is_copy_of(&locked, dir), "the chain does not have its newest block");
-    fs::create_dir_all(ledgers)?;
+    private::create_folder(ledgers)?;
     fs::rename(copy, ledger_dir)?;
     ledgers.ancestors().take(2).try_for_each(sync_dir)
 }

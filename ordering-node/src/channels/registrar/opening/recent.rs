@@ -10,6 +10,7 @@ use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use blockcutter::ordered::{EnvelopeDigest, OrderedDigests};
 use fabric_proto::common::Block;
 use prost::Message as _;
+use replica_host::disk::private;
 use sha2::{Digest as _, Sha256};
 
 /// The digests up to a block.
@@ -82,7 +83,8 @@ impl Recent {
     /// The file holds a checksum, the header hash, and the digests.
     pub(in crate::channels::registrar) fn save(&self, file: &Path) -> anyhow::Result<()> {
         let content = [&self.header_hash[..], self.newest_first.as_flattened()].concat();
-        channel_report::replace_file(file, &[&Sha256::digest(&content)[..], &content].concat())
+        let written = private::write(file, [&Sha256::digest(&content)[..], &content].concat());
+        written.map_err(|error| anyhow::Error::new(error).context(file.display().to_string()))
     }
 }
 

@@ -15,7 +15,7 @@ use fabric_channel::recovery::Proposal;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, BlockHeader, MetadataSignature};
 use prost::Message;
-use replica_host::disk::{DirDisk, Disk as _, presence};
+use replica_host::disk::{DirDisk, Disk as _, presence, private};
 use sha2::{Digest as _, Sha256};
 
 pub(super) struct Exchange(DirDisk);
@@ -63,7 +63,7 @@ impl Exchange {
     pub(super) fn note_finished(folder: &Path, channel: &ChannelId) {
         let dir = folder.join(channel.as_str());
         if check_plain(&dir).is_ok() {
-            drop(fs::File::create_new(dir.join(FINISHED)));
+            drop(private::create_new(&dir.join(FINISHED)));
         }
     }
 

@@ -3,14 +3,14 @@
 //! The first has a line with the absolute path of each export. It only grows, because the chains may go on in any of them.
 //! A third, which a rehearsal leaves in the export, lets a start take the chains back.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use block_store::fabric_ledger::CHAINS;
 use fabric_proto::ChannelId;
-use replica_host::disk::presence;
+use replica_host::disk::{presence, private};
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::migration::stock::{self, REHEARSAL};
@@ -92,7 +92,8 @@ pub(in crate::channels::registrar) fn note_passed<'a>(
         return Ok(());
     }
     let (file, names) = (passed_file(data_dir), channels.map(ChannelId::as_str).collect::<Vec<_>>());
-    let written = fs::create_dir_all(data_dir.join(REHEARSAL)).and_then(|()| fs::write(&file, names.join("\n")));
+    let written =
+        private::create_folder(&data_dir.join(REHEARSAL)).and_then(|()| private::write(&file, names.join("\n")));
     written.with_context(|| format!("cannot write {}", file.display()))
 }
 
@@ -147,7 +148,7 @@ pub(in crate::channels::registrar) fn add(data_dir: &Path, line: &str) -> anyhow
     let mark = data_dir.join(EXPORTED);
     let earlier = read(&mark)?;
     let append = || {
-        let mut file = File::options().create(true).append(true).open(&mark)?;
+        let mut file = private::options().create(true).append(true).open(&mark)?;
         if earlier.split('\n').all(|known| known != line) {
             // A crash or an editor may have left the last line open.
             let end = if earlier.is_empty() || earlier.ends_with('\n') { "" } else { "\n" };

@@ -121,6 +121,8 @@ fn scripts_of_nano_bash() {
             ("ORDERER_CONSENSUS_SNAPDIR", "/w/data/orderer/consensus/snap"),
             ("ORDERER_OPERATIONS_LISTENADDRESS", "127.0.0.1:8443"),
             ("ORDERER_ADMIN_LISTENADDRESS", "127.0.0.1:9443"),
+            // Its `orderer.yaml` is Fabric's sample, which says this.
+            ("ORDERER_ADMIN_TLS_ENABLED", "false"),
         ],
     );
     assert_no_other_warning(&loaded);
@@ -131,7 +133,7 @@ fn scripts_of_nano_bash() {
             "127.0.0.1:6050 /w/crypto-config/orderer/tls/server.crt /w/crypto-config/orderer/tls/server.key",
             "client authentication false",
             "OrdererMSP /w/crypto-config/orderer/msp",
-            "/w/data/orderer Some(\"/w/data/orderer/consensus/wal\")",
+            "/w/data/orderer None",
             "admin 127.0.0.1:9443 in the clear",
             "operations 127.0.0.1:8443 in the clear",
             "Disabled true debug:cauthdsl,policies,msp,common.configtx,common.channelconfig=info",
@@ -180,7 +182,7 @@ fn config_maps_of_the_kubernetes_sample() {
             "0.0.0.0:6050 /var/hyperledger/fabric/config/tls/tls.crt /var/hyperledger/fabric/config/tls/tls.key",
             "client authentication false",
             "OrdererMSP /var/hyperledger/fabric/organizations/org0-orderer1/msp",
-            "/var/hyperledger/fabric/data/orderer1 Some(\"/var/hyperledger/fabric/data/orderer1/etcdraft/wal\")",
+            "/var/hyperledger/fabric/data/orderer1 None",
             "admin 0.0.0.0:9443 /var/hyperledger/fabric/config/tls/tls.crt with clients of \
              [/var/hyperledger/fabric/organizations/org0-orderer1/msp/cacerts/ca.pem]",
             "operations 0.0.0.0:8443 in the clear",
@@ -310,7 +312,7 @@ fn config_maps_of_fabric_operator() {
             "0.0.0.0:7050 /certs/tls/signcerts/cert.pem /certs/tls/keystore/key.pem",
             "client authentication false",
             "Org0MSP /certs/msp",
-            "/ordererdata/ledger/ibporderer Some(\"/ordererdata/raft/ibporderer/wal\")",
+            "/ordererdata/ledger/ibporderer None",
             "admin 0.0.0.0:9443 /certs/tls/signcerts/cert.pem with clients of [/certs/msp/tlscacerts/cacert-0.pem]",
             "operations 0.0.0.0:8443 /certs/tls/signcerts/cert.pem without clients of [/certs/msp/tlscacerts/cacert-0.pem]",
             "Disabled true info",
@@ -352,6 +354,8 @@ fn processes_of_microfab() {
         ("ORDERER_OPERATIONS_TLS_ENABLED", "true"),
         ("ORDERER_OPERATIONS_TLS_CERTIFICATE", "/opt/microfab/data/orderer/tls/cert.pem"),
         ("ORDERER_OPERATIONS_TLS_PRIVATEKEY", "/opt/microfab/data/orderer/tls/key.pem"),
+        // Its `orderer.yaml` is Fabric's sample, which says this.
+        ("ORDERER_ADMIN_TLS_ENABLED", "false"),
     ];
     let error = parse_with(MINIMAL, &variables).unwrap_err().to_string();
     assert!(error.starts_with("ORDERER_GENERAL_BOOTSTRAPMETHOD: General.BootstrapMethod = \"file\""), "{error}");
@@ -365,7 +369,7 @@ fn processes_of_microfab() {
             "0.0.0.0:2000 /opt/microfab/data/orderer/tls/cert.pem /opt/microfab/data/orderer/tls/key.pem",
             "client authentication false",
             "OrdererMSP /opt/microfab/data/orderer/msp",
-            "/opt/microfab/data/orderer/data Some(\"/opt/microfab/data/orderer/data/etcdraft/wal\")",
+            "/opt/microfab/data/orderer/data None",
             "admin 127.0.0.1:9443 in the clear",
             "operations 0.0.0.0:2001 /opt/microfab/data/orderer/tls/cert.pem without clients of []",
             "Prometheus true info",

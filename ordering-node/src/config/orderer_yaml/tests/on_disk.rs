@@ -32,10 +32,12 @@ impl Machine {
         load_and_check(&environment(&[&[("FABRIC_CFG_PATH", "config")], variables].concat()), self.0.path())
     }
 
-    /// Where the journals go if `Consensus.WALDir` is `wal`, and what is said about it.
-    fn journals(&self) -> (Option<PathBuf>, String) {
-        let loaded = self.load(&[("ORDERER_CONSENSUS_WALDIR", "wal")]).unwrap();
-        (loaded.config.journal_dir, loaded.notices.into_iter().map(|notice| notice.text).collect())
+    /// Where the journals are, and where a start moves them, if `Consensus.WALDir` is `wal`.
+    fn journals(&self, more: &[(&str, &str)]) -> (Option<PathBuf>, Option<JournalMove>) {
+        let variables =
+            environment(&[&[("FABRIC_CFG_PATH", "config"), ("ORDERER_CONSENSUS_WALDIR", "wal")], more].concat());
+        let (loaded, _, fabric) = load_to_start(&variables, self.0.path()).unwrap();
+        (loaded.config.journal_dir, fabric.journal_move)
     }
 }
 
@@ -102,23 +104,25 @@ fn a_keystore_that_fabric_ignores_need_not_exist() {
 }
 
 #[test]
-fn deleting_the_log_that_fabric_left_deletes_no_journal() {
+fn new_journals_never_go_into_fabrics_folder() {
     let machine = Machine::with(&["a.crt", "a.key"]);
-    assert_eq!(machine.journals(), (Some(machine.path("config/wal")), String::new()), "Fabric was never here");
+    assert_eq!(machine.journals(&[]), (None, None), "Fabric was never here");
     machine.add("wal/channel/0000000000000000-0000000000000000.wal");
-    let (place, said) = machine.journals();
-    assert!(place.is_none() && said.contains("apart from the write-ahead log of Fabric"), "{place:?} {said}");
+    assert_eq!(machine.journals(&[]), (None, None));
+    let own = [("ORDERER_BFT_JOURNALDIR", "disk")];
+    assert_eq!(machine.journals(&own), (Some(machine.path("config/disk")), None));
     machine.add(&format!("data/groups/{}/journal/journal-000001.log", "a".repeat(64)));
-    std::fs::remove_dir_all(machine.path("wal")).unwrap();
-    assert_eq!(machine.journals().0, None, "they are still found");
+    assert_eq!(machine.journals(&own), (None, None), "those in the data folder stay");
 }
 
 #[test]
-fn journals_that_lie_beside_the_log_of_fabric_are_still_found() {
+fn journals_in_fabrics_folder_are_found_and_moved_unless_our_own_key_names_it() {
     let journal = format!("wal/{}/journal-000001.log", "a".repeat(64));
     let machine = Machine::with(&["a.crt", "a.key", "wal/channel/0.wal", &journal, "config/wal/other"]);
-    let (place, said) = machine.journals();
-    assert!(place == Some(machine.path("wal")) && said.contains("never delete"), "{place:?} {said}");
+    let wal = machine.path("wal");
+    assert_eq!(machine.journals(&[]), (Some(wal.clone()), Some(JournalMove { from: wal.clone(), to: None })));
+    let own = [("ORDERER_BFT_JOURNALDIR", wal.to_str().unwrap())];
+    assert_eq!(machine.journals(&own), (Some(wal.clone()), None));
 }
 
 #[test]
@@ -126,8 +130,8 @@ fn a_start_learns_of_fabrics_log_although_its_folder_is_not_used() {
     let machine = Machine::with(&["a.crt", "a.key", "wal/ch/0000000000000001.wal"]);
     let roots = ("ORDERER_ADMIN_TLS_CLIENTROOTCAS", "a.crt");
     let variables = environment(&[("FABRIC_CFG_PATH", "config"), roots, ("ORDERER_CONSENSUS_WALDIR", "wal")]);
-    let (loaded, _, wal) = load_to_start(&variables, machine.0.path()).unwrap();
-    assert_eq!((loaded.config.journal_dir, wal), (None, Some(machine.path("wal"))));
+    let (loaded, _, fabric) = load_to_start(&variables, machine.0.path()).unwrap();
+    assert_eq!((loaded.config.journal_dir, fabric.wal), (None, Some(machine.path("wal"))));
 }
 
 #[test]
@@ -135,7 +139,7 @@ fn journals_in_two_places_stop_the_node() {
     let group = "a".repeat(64);
     let inside = format!("data/groups/{group}/journal/journal-000001.log");
     let machine = Machine::with(&["a.crt", "a.key", &inside, &format!("wal/{group}/lock")]);
-    assert_eq!(machine.journals().0, None, "the folder that a failed start has left is no journal");
+    assert_eq!(machine.journals(&[]).0, None, "the folder that a failed start has left is no journal");
     machine.add(&format!("wal/{group}/journal-000007.log"));
     let error = machine.load(&[("ORDERER_CONSENSUS_WALDIR", "wal")]).unwrap_err().to_string();
     assert!(error.contains("Consensus.WALDir holds journals") && error.contains("vote twice"), "{error}");

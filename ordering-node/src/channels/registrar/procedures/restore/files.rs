@@ -12,7 +12,7 @@ use block_store::consenter_history::{config_of, last_config};
 use block_store::ledger::{Ledger, LedgerOptions};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use replica_host::disk::{OverlayDisk, presence};
+use replica_host::disk::{OverlayDisk, presence, private};
 
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::join_block::JoinBlock;
@@ -201,8 +201,8 @@ fn files(dir: &Path) -> anyhow::Result<Vec<PathBuf>> {
 fn copy_into(file: &Path, dir: &Path) -> anyhow::Result<PathBuf> {
     let to = dir.join(file.file_name().unwrap_or_default());
     let copy = || {
-        fs::create_dir_all(dir)?;
-        let mut copy = File::create(&to)?;
+        private::create_folder(dir)?;
+        let mut copy = private::create(&to)?;
         std::io::copy(&mut File::open(file)?, &mut copy)?;
         copy.sync_all()
     };
@@ -212,7 +212,7 @@ fn copy_into(file: &Path, dir: &Path) -> anyhow::Result<PathBuf> {
 
 fn move_to(from: &Path, to: &Path) -> anyhow::Result<()> {
     let dir = to.parent().context("a file without a folder")?;
-    let moved = fs::create_dir_all(dir).and_then(|()| fs::rename(from, to));
+    let moved = private::create_folder(dir).and_then(|()| fs::rename(from, to));
     moved.with_context(|| format!("cannot move {} to {}", from.display(), to.display()))?;
     sync_dir(dir)
 }

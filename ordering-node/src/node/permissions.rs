@@ -1,0 +1,35 @@
+//! Takes the access of other users from what earlier releases and Fabric's orderer have stored.
+
+use std::path::Path;
+
+use replica_host::disk::{presence, private};
+
+use super::journal_folder;
+use super::owned::is_owned;
+use crate::config::orderer_yaml::{FabricFolders, holds_fabrics_log, holds_fabrics_snapshots, is_group_name};
+
+/// For the data folder of a node or a frontend. Names that an operator has added keep their modes.
+pub(crate) fn tighten_data(data_dir: &Path) {
+    private::tighten(data_dir, |name| is_owned(name) || OTHER_NAMES.contains(&name) || name.starts_with("rolled-back"));
+}
+
+/// For the folders of journals, write-ahead logs and snapshots. One that holds none of these may be anybody's.
+pub(super) fn tighten_consensus(journal_dir: Option<&Path>, fabric: &FabricFolders) {
+    for folder in [journal_dir, fabric.wal.as_deref(), fabric.snapshots.as_deref()].into_iter().flatten() {
+        let is_ours = |name: &str| {
+            let path = folder.join(name);
+            is_group_name(name)
+                || name == journal_folder::ID
+                || name.starts_with("set-aside-")
+                || holds_fabrics_log(&path)
+                || holds_fabrics_snapshots(&path)
+        };
+        if presence::names(folder).is_ok_and(|names| names.iter().any(|name| is_ours(name))) {
+            private::tighten(folder, is_ours);
+        }
+    }
+}
+
+/// Those of a frontend, of an export that has become the data folder, and of Fabric's sample settings.
+const OTHER_NAMES: [&str; 7] =
+    ["channels", "frontend", "former-groups", "made-by-export", "wal", "snapshots", "etcdraft"];
