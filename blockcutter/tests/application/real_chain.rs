@@ -72,8 +72,9 @@ fn a_real_config_is_ordered_in_one_spelling_and_from_a_writer_only() {
     let update = Envelope::decode(canonical::encode(&update.payload, &update.signature)).unwrap();
     let change = ConfigChange::evaluate(chain.config().bundle(), &update, ExpiryCheck::Skip).unwrap();
     assert_eq!(change.check_orderable().unwrap().batch_size().max_message_count, 20);
-    let wrapped_by_nobody = Envelope::decode(wrap(&change)).unwrap();
-    let refused = chain.on_config(InstanceId(1), &wrapped_by_nobody, 0);
+    let wrapped = Envelope::decode(wrap(&change)).unwrap();
+    let signed_by_nobody = Envelope::decode(canonical::encode(wrapped.payload(), b"signature")).unwrap();
+    let refused = chain.on_config(InstanceId(1), &signed_by_nobody, 0);
     let Err(SkipReason::Envelope(EnvelopeReject::Config(why))) = &refused else { panic!("{refused:?}") };
     assert_matches!(&**why, ConfigTransactionReject::Filter(FilterReject::NotAWriter(_)), "{why}");
 }

@@ -7,7 +7,7 @@ use blockcutter::{Command, CutBlock, Ordering, Output, SkipReason, command};
 use bytes::Bytes;
 use fabric_channel::config_change::ConfigChange;
 use fabric_channel::config_transaction::{self, EnvelopeSigner, SignError};
-use fabric_channel::{ChannelConfig, ExpiryCheck, derived_bft_policy};
+use fabric_channel::{ChannelConfig, ExpiryCheck, derived_bft_policy, serialise};
 use fabric_proto::common::signature_policy::{self, NOutOf};
 use fabric_proto::common::{
     Block, BlockData, BlockHeader, ChannelHeader, ConfigEnvelope, ConfigGroup, ConfigPolicy, ConfigUpdate,
@@ -17,6 +17,9 @@ use fabric_proto::common::{
 use fabric_proto::orderer::{BatchSize, BatchTimeout};
 use fabric_proto::{ChannelId, block, canonical, metadata};
 use mod_smart::{Client, FrontendId, GroupId, InstanceId, ReplicaId, View};
+use p256::ecdsa::signature::Signer as _;
+use p256::ecdsa::{Signature, SigningKey};
+use p256::pkcs8::DecodePrivateKey as _;
 use prost::Message;
 
 pub const FRONTEND: Client = Client::Frontend(FrontendId([7; 32]));
@@ -134,9 +137,9 @@ pub fn next_config(current: &ChannelConfig, count: u32) -> Bytes {
     wrap(&change)
 }
 
-/// The CONFIG envelope around a change, signed by nobody.
+/// The CONFIG envelope around a change, signed by the first orderer of the real channel.
 pub fn wrap(change: &ConfigChange) -> Bytes {
-    config_transaction::wrap(change, &Nobody, [7; 24], 1_700_000_000).unwrap()
+    config_transaction::wrap(change, &Orderer, [7; 24], 1_700_000_000).unwrap()
 }
 
 /// An unsigned CONFIG_UPDATE of the count of envelopes in a block.
@@ -203,15 +206,25 @@ pub fn without_consenter(current: &ChannelConfig, id: u32) -> Bytes {
     wrap(&ConfigChange::evaluate(current.bundle(), &update, ExpiryCheck::Skip).unwrap())
 }
 
-struct Nobody;
+/// Its signatures are deterministic, so the same change gives the same envelope.
+struct Orderer;
 
-impl EnvelopeSigner for Nobody {
+impl Orderer {
+    fn file(name: &str) -> String {
+        let member = "ordererOrganizations/orderer.example.com/orderers/o1.orderer.example.com/msp";
+        let crypto = concat!(env!("CARGO_MANIFEST_DIR"), "/../integration/tests/data/crypto");
+        std::fs::read_to_string(format!("{crypto}/{member}/{name}")).unwrap()
+    }
+}
+
+impl EnvelopeSigner for Orderer {
     fn creator(&self) -> Bytes {
-        Bytes::from_static(b"creator")
+        serialise("OrdererMSP", Self::file("signcerts/o1.orderer.example.com-cert.pem").as_bytes())
     }
 
-    fn sign(&self, _: &[u8]) -> Result<Bytes, SignError> {
-        Ok(Bytes::from_static(b"signature"))
+    fn sign(&self, payload: &[u8]) -> Result<Bytes, SignError> {
+        let signature: Signature = SigningKey::from_pkcs8_pem(&Self::file("keystore/priv_sk")).unwrap().sign(payload);
+        Ok(Bytes::copy_from_slice(signature.normalize_s().to_der().as_bytes()))
     }
 }
 
