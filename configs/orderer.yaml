@@ -239,6 +239,9 @@ BFT:
     ScrubMiBPerSecond: 2
     # Also serve the clients of channels that this node only follows (docs/frontends.md#a-follower-as-a-frontend).
     ServeFollowed: false
+    # Consenters that a takeover from Fabric's orderers does not wait for, as in [orderer4.example.com:7050]. A block
+    # that only they have is lost (docs/migrate-from-fabric.md#if-a-node-does-not-come-back).
+    TakeOverWithout: []
 
     # This and the next five must be equal on all nodes and standalone frontends of a group. A channel can name
     # its own, and only those can change once it is joined (docs/configuration.md#shared-settings).

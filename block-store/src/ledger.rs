@@ -80,6 +80,8 @@ pub struct Ledger {
     swept: Mutex<u32>,
     /// That of the index, for readers that must not take the lock.
     first: AtomicU64,
+    /// See [`Ledger::offer_from`].
+    offered_from: AtomicU64,
     /// That of the index, likewise.
     tip: Mutex<Option<Tip>>,
     /// The end of the missing blocks, likewise. It may be out of date below the height.
@@ -157,6 +159,7 @@ impl Ledger {
         Ok(Self {
             swept: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
+            offered_from: AtomicU64::new(0),
             tip: Mutex::new(index.tip()),
             missing_until: AtomicU64::new(0),
             state: Mutex::new(State { files, index, backlog: None, spool }),

@@ -88,14 +88,11 @@ impl Life {
         let mut steps = Vec::new();
         match input {
             Input::ResumeRemoval(id) => {
-                // The disk does not tell whether the blocks were to be kept.
-                let rest = finish_removal(&id, ChannelStep::SetLedgerAside, true);
-                steps.extend(rest.map(|it| Step::Channel(id.clone(), it)));
+                steps.extend(finish_removal(&id, true).map(|it| Step::Channel(id.clone(), it)));
             }
             Input::Start(found) => self.on_start(found, &mut steps),
             Input::Join { channel, had_ledger } => self.on_join(&channel, Occasion::Join { had_ledger }, &mut steps),
-            Input::Remove(id) => self.on_remove(&id, ChannelStep::DeleteLedger, &mut steps),
-            Input::RemoveKeepingBlocks(id) => self.on_remove(&id, ChannelStep::SetLedgerAside, &mut steps),
+            Input::Remove(id) => self.on_remove(&id, &mut steps),
             Input::Forgotten(id) => drop(self.channels.remove(&id)),
             Input::Surveyed(id, survey) => self.turn(&id, &mut steps, |turn| turn.on_surveyed(survey)),
             Input::Name(id, name) => self.turn(&id, &mut steps, |turn| turn.on_name(name)),
@@ -153,11 +150,11 @@ impl Life {
         self.turn(id, steps, |turn| turn.take(join));
     }
 
-    fn on_remove(&mut self, id: &ChannelId, disposal: ChannelStep, steps: &mut Vec<Step>) {
+    fn on_remove(&mut self, id: &ChannelId, steps: &mut Vec<Step>) {
         if !self.channels.contains_key(id) {
             return steps.push(Step::Refuse(Refusal::NotFound));
         }
-        self.turn(id, steps, |turn| turn.remove(disposal));
+        self.turn(id, steps, |turn| turn.remove());
     }
 
     fn turn(&mut self, id: &ChannelId, steps: &mut Vec<Step>, take: impl FnOnce(&mut Turn<'_>)) {

@@ -1,15 +1,16 @@
 //! What becomes of the envelopes that a group orders after their channel has moved.
 //!
 //! They were acknowledged, so every member that moves along resubmits them to the new group, which drops duplicates as
-//! far as it remembers (docs/internals/membership.md#succession). Times are by any steady clock that begins with the
-//! process.
+//! far as it remembers (docs/internals/membership.md#succession). A backlog waits for as long as that takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
-use mod_smart::GroupId;
+use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
+
+use crate::serving::Presence;
 
 /// Which group orders each channel at this node, with whatever the host needs to submit there.
 #[derive(Debug)]
@@ -17,10 +18,6 @@ pub struct Destinations<D> {
     here: BTreeMap<ChannelId, (GroupId, D)>,
     /// Channels that have gone to groups without this node. Any other one may be ordered here soon.
     elsewhere: BTreeSet<ChannelId>,
-    /// Channels that wait for their operator. No other node may have their backlog.
-    failed: BTreeSet<ChannelId>,
-    /// When a channel was ordered here last, or stopped being failed.
-    absent_since: BTreeMap<ChannelId, Duration>,
 }
 
 /// Where the backlog of a group goes.
@@ -36,12 +33,7 @@ pub enum Onward<D> {
 
 impl<D> Default for Destinations<D> {
     fn default() -> Self {
-        Self {
-            here: BTreeMap::new(),
-            elsewhere: BTreeSet::new(),
-            failed: BTreeSet::new(),
-            absent_since: BTreeMap::new(),
-        }
+        Self { here: BTreeMap::new(), elsewhere: BTreeSet::new() }
     }
 }
 
@@ -49,8 +41,6 @@ impl<D> Destinations<D> {
     /// This group orders the channel now.
     pub fn set(&mut self, channel: ChannelId, group: GroupId, destination: D) {
         self.elsewhere.remove(&channel);
-        self.failed.remove(&channel);
-        self.absent_since.remove(&channel);
         self.here.insert(channel, (group, destination));
     }
 
@@ -59,16 +49,9 @@ impl<D> Destinations<D> {
         self.elsewhere.insert(channel.clone());
     }
 
-    /// The channel has failed here.
-    pub fn set_failed(&mut self, channel: &ChannelId) {
-        self.failed.insert(channel.clone());
-    }
-
     /// No group orders it here any more.
-    pub fn remove(&mut self, channel: &ChannelId, now: Duration) {
-        if self.here.remove(channel).is_some() | self.failed.remove(channel) {
-            self.absent_since.insert(channel.clone(), now);
-        }
+    pub fn remove(&mut self, channel: &ChannelId) {
+        self.here.remove(channel);
     }
 
     /// Where it is ordered here.
@@ -86,12 +69,48 @@ impl<D> Destinations<D> {
             _ => Onward::Unknown,
         }
     }
+}
 
-    /// For how long this node has not ordered the channel. None if it does, or if the channel has failed.
+/// What a consenter that was removed from a channel knows of the group that it has left. The members that stay may need
+/// its signature on the last block, and its votes to order the backlog.
+#[derive(Clone, Copy, Debug)]
+pub struct Leaver<'a> {
+    /// The channel.
+    pub channel: &'a ChannelId,
+    /// The group that it has left.
+    pub view: &'a View,
+    /// What is heard of the other members of that group.
+    pub others: &'a [(ReplicaId, Presence)],
+    /// The number of the block that removed this node.
+    pub last: u64,
+    /// The number of blocks in the ledger here.
+    pub height: u64,
+    /// The last instance that this node has delivered. None while the group orders other channels, which keep the
+    /// node in it.
+    pub delivered: Option<InstanceId>,
+}
+
+impl Leaver<'_> {
+    /// The members that have not shown that they go on without this node. Empty once `f + 1` have, one of which is
+    /// correct and passes the backlog on.
     #[must_use]
-    pub fn absent_for(&self, channel: &ChannelId, now: Duration) -> Option<Duration> {
-        let since = self.absent_since.get(channel).copied().unwrap_or_default();
-        (!self.here.contains_key(channel) && !self.failed.contains(channel)).then(|| now.saturating_sub(since))
+    pub fn awaited(&self) -> Voters {
+        // A later block shows that the new group works.
+        let has_gone_on = self.height > self.last + 1;
+        let is_done = |presence: &Presence| match presence {
+            Presence::Away(_) | Presence::Linked => has_gone_on,
+            Presence::Reporting(report) => {
+                let (signs, tip) = (report.channels.contains(self.channel), report.samples_of(self.channel).first());
+                let has_last = tip.is_some_and(|tip| tip.number >= self.last);
+                let serves = signs && has_last && !report.unserved.contains(self.channel);
+                // It has removed the channel, or has left it too.
+                let lacks_channel = report.votes && !signs && tip.is_none();
+                (has_gone_on || serves || lacks_channel) && self.delivered.is_none_or(|ours| report.delivered >= ours)
+            }
+        };
+        let (done, awaited): (Vec<_>, Vec<_>) = self.others.iter().partition(|(_, presence)| is_done(presence));
+        let voters = |members: Vec<&(ReplicaId, Presence)>| members.into_iter().map(|(member, _)| *member).collect();
+        if self.view.is_any_correct(voters(done)) { Voters::NONE } else { voters(awaited) }
     }
 }
 
@@ -186,7 +205,10 @@ const MEMORIES_AFTER_A_MOVE: usize = 4;
 
 #[cfg(test)]
 mod tests {
+    use fabric_proto::block::Tip;
+
     use super::*;
+    use crate::report::MemberReport;
 
     #[test]
     fn a_former_group_takes_envelopes_only_while_the_new_one_cannot_have_forgotten_the_move() {
@@ -195,13 +217,29 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_channel_counts_as_absent_only_from_its_removal() {
-        let (mut known, hours) = (Destinations::<()>::default(), |count: u64| Duration::from_secs(3600 * count));
-        let id = ChannelId::new("one").expect("a name");
-        known.set_failed(&id);
-        assert_eq!(known.absent_for(&id, hours(9)), None);
-        known.remove(&id, hours(9));
-        assert_eq!(known.absent_for(&id, hours(10)), Some(hours(1)));
+    fn one_of_two_may_leave_once_the_other_serves_the_channel_and_has_all_decisions() {
+        let (id, view) = (ChannelId::new("one").expect("a name"), View::flat(GroupId([1; 32]), 2).expect("a view"));
+        let may_leave = |height, other: Presence| {
+            let (others, delivered) = (&[(ReplicaId(1), other)], Some(InstanceId(7)));
+            Leaver { channel: &id, view: &view, others, last: 3, height, delivered }.awaited().is_empty()
+        };
+        let reporting = |change: &dyn Fn(&mut MemberReport)| {
+            let (channels, tip) = ([id.clone()].into(), Tip { number: 3, header_hash: [0; 32] });
+            let samples = [(id.clone(), vec![tip])].into();
+            let mut report =
+                MemberReport { votes: true, delivered: InstanceId(7), channels, samples, ..MemberReport::default() };
+            change(&mut report);
+            Presence::Reporting(report.into())
+        };
+        assert!(may_leave(4, reporting(&|_| {})));
+        assert!(!may_leave(4, reporting(&|it| it.samples.clear())));
+        assert!(!may_leave(4, reporting(&|it| it.unserved = [id.clone()].into())));
+        assert!(!may_leave(5, reporting(&|it| it.delivered = InstanceId(6))));
+        assert!(
+            may_leave(4, reporting(&|it| (it.channels, it.samples) = Default::default())),
+            "it has removed the channel"
+        );
+        assert_eq!([4, 5].map(|height| may_leave(height, Presence::Away(None))), [false, true]);
     }
 
     #[test]

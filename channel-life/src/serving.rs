@@ -146,7 +146,8 @@ impl Judge {
             self.moving_since = None;
         }
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
-        let concerns_frontends = !matches!(self.verdict.reason(), Some(Reason::NotOpen | Reason::CutOff));
+        let concerns_frontends =
+            !matches!(self.verdict.reason(), Some(Reason::NotOpen | Reason::Takeover | Reason::CutOff));
         let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF && concerns_frontends;
         let is_unserved = self.unserved_since.is_some() && !self.verdict.takes_probes();
         self.warns_frontends = is_unserved && (self.warns_frontends || is_lasting);
@@ -299,7 +300,10 @@ impl Judge {
     fn obstacle(&mut self, now: Duration, role: &Role<'_>) -> Option<Obstacle> {
         match role {
             Role::Consenter(consenter) => {
-                self.progress.get_or_insert_default().obstacle(now, now.saturating_sub(self.advanced_at), consenter)
+                let quiet_for = now.saturating_sub(self.advanced_at);
+                let obstacle = self.progress.get_or_insert_default().obstacle(now, quiet_for, consenter)?;
+                let is_awaiting = obstacle.reason == Reason::NotOpen && !consenter.takeover_awaits.is_empty();
+                Some(if is_awaiting { Obstacle::awaiting(&consenter.takeover_awaits) } else { obstacle })
             }
             Role::Follower(follower) => {
                 let was_well = self.verdict == Verdict::Following;

@@ -4,7 +4,6 @@
 //! blocks of the other members before it votes.
 
 use std::fmt::Display;
-use std::time::Duration;
 
 use fabric_proto::block::Tip;
 use mod_smart::{View, Voters};
@@ -40,18 +39,19 @@ pub fn describe_log(log: impl Display) -> String {
     )
 }
 
-/// The wait for the other members' newest blocks.
+/// The wait for the other members' newest blocks. No clock ends it, because a silent member may have a block that peers
+/// have committed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wait {
-    quorum_since: Option<Duration>,
+    heard: Voters,
 }
 
 impl Wait {
-    /// Whether to vote for our newest block. `level` are the members that have no later one, with this node. Once they are a
-    /// quorum, the others are awaited for a while: longer if `copying` took long here, because they may have slower disks.
-    pub fn is_over(&mut self, now: Duration, view: &View, level: Voters, copying: Duration) -> bool {
-        self.quorum_since = view.is_quorum(level).then(|| self.quorum_since.unwrap_or(now));
-        view.is_everybody(level) || self.quorum_since.is_some_and(|since| now > since + SILENCE_MAX + copying * 3)
+    /// The members that must still answer before this node votes for its newest block. `level` are those that have just
+    /// shown that they have no later one, with this node. `absent` are those that the operator has given up.
+    pub fn awaited(&mut self, view: &View, level: Voters, absent: Voters) -> Voters {
+        self.heard = self.heard.iter().chain(level.iter()).collect();
+        view.replicas().filter(|member| !self.heard.contains(*member) && !absent.contains(*member)).collect()
     }
 }
 
@@ -62,4 +62,20 @@ pub fn continues(founded_at: Tip, opened: Tip, stored: Option<[u8; 32]>) -> bool
     opened == founded_at || opened.number > founded_at.number && stored.is_none_or(|hash| hash == opened.header_hash)
 }
 
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use mod_smart::GroupId;
+
+    use super::*;
+
+    #[test]
+    fn a_member_is_awaited_until_it_has_answered_once_or_is_named_absent() {
+        let (view, mut wait) = (View::flat(GroupId([1; 32]), 4).unwrap(), Wait::default());
+        let mut awaited = |level, absent| wait.awaited(&view, Voters::from_bits(level), Voters::from_bits(absent));
+        assert_eq!(awaited(0b0111, 0), Voters::from_bits(0b1000));
+        assert_eq!(awaited(0b0001, 0b0100), Voters::from_bits(0b1000), "another one is named");
+        assert_eq!(awaited(0b0001, 0b1000), Voters::NONE);
+        assert_eq!(awaited(0b1001, 0), Voters::NONE);
+    }
+}

@@ -6,12 +6,12 @@ use std::fmt::Write as _;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
 use clap::Subcommand;
 use fabric_proto::ChannelId;
 use ordering_frontend::process::status::{fetch, order};
 use replica_host::log::printable::{in_json, in_lines};
 
+use crate::channels::registrar::Disposal;
 pub use crate::operations::socket::status_socket;
 use crate::operations::socket::{ShortPath, Socket};
 use crate::operations::{prune, settings, status};
@@ -50,7 +50,7 @@ pub enum Command {
         #[command(flatten)]
         socket: Socket,
     },
-    /// Drop the old blocks of a channel from a running node. Its config blocks stay.
+    /// Move the old blocks of a channel from the ledger of a running node to an archive. Its config blocks stay.
     Prune {
         /// The channel's name.
         #[arg(long)]
@@ -58,9 +58,33 @@ pub enum Command {
         /// The first block to keep.
         #[arg(long, value_name = "NUMBER")]
         below: u64,
-        /// Let the node write the blocks to this folder first, for `channel verify`. A return to Fabric's orderer needs them.
+        /// The folder of the archive, which `channel verify` and a return to Fabric's orderer read. By default `archive/<CHANNEL>` in the data folder.
         #[arg(long, value_name = "DIR")]
         archive: Option<PathBuf>,
+        /// Write no archive. The node refuses unless another orderer has the blocks.
+        #[arg(long, conflicts_with = "archive")]
+        discard: bool,
+        /// With --discard: delete the blocks even if no other orderer has them.
+        #[arg(long, requires = "discard", conflicts_with = "archive")]
+        last_copy: bool,
+        /// Where the node listens.
+        #[command(flatten)]
+        socket: Socket,
+    },
+    /// Delete the blocks that a running node has set aside, as it does when a channel is removed.
+    Discard {
+        /// The channel's name.
+        #[arg(long)]
+        channel: ChannelId,
+        /// Where the node listens.
+        #[command(flatten)]
+        socket: Socket,
+    },
+    /// Remove a channel from a former consenter although the others may need it to order acknowledged envelopes.
+    ForceRemove {
+        /// The channel's name.
+        #[arg(long)]
+        channel: ChannelId,
         /// Where the node listens.
         #[command(flatten)]
         socket: Socket,
@@ -97,12 +121,17 @@ impl Command {
                 status::levels_text(&fetch(socket).await?)
             }
             Self::HandOver { to, .. } => command(socket, &format!("/hand-over/{to}")).await?,
-            Self::Prune { channel, below, archive, .. } => {
-                // The node has another working directory.
-                let archive = archive.map(std::path::absolute).transpose()?;
-                let archive = archive.as_deref().map(|dir| dir.to_str().context("--archive: the path is not UTF-8"));
-                command(socket, &prune::route(&channel, below, archive.transpose()?)).await?
+            Self::Prune { channel, below, archive, discard, last_copy, .. } => {
+                let disposal = match (discard, last_copy) {
+                    (true, true) => Disposal::DiscardLastCopy,
+                    (true, false) => Disposal::Discard,
+                    // The node has another working directory.
+                    (false, _) => Disposal::Archive(archive.map(std::path::absolute).transpose()?),
+                };
+                command(socket, &prune::route(&channel, below, &disposal)?).await?
             }
+            Self::Discard { channel, .. } => command(socket, &format!("/discard/{channel}")).await?,
+            Self::ForceRemove { channel, .. } => command(socket, &format!("/force-remove/{channel}")).await?,
         };
         Ok(report.write_str(&done)?)
     }
@@ -114,7 +143,9 @@ impl Command {
             Self::Status { socket, .. }
             | Self::Level { socket, .. }
             | Self::HandOver { socket, .. }
-            | Self::Prune { socket, .. } => socket,
+            | Self::Prune { socket, .. }
+            | Self::Discard { socket, .. }
+            | Self::ForceRemove { socket, .. } => socket,
         }
     }
 }

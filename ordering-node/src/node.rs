@@ -273,7 +273,7 @@ impl Node {
         let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
         spawn_blocking(move || journal_folder::pair(&data_dir, journal_dir.as_deref())).await??;
         drop(self.alone.take());
-        let registrar = Registrar::resume(setup, config.group_life, self.fabrics_wal.take()).await?;
+        let registrar = Registrar::resume(setup, config.group_life.clone(), self.fabrics_wal.take()).await?;
         for (path, block) in std::mem::take(&mut self.join_blocks) {
             begin_start_step(format!("joining the channel of {}", path.display()));
             if registrar.would_begin_again(block.clone()) {

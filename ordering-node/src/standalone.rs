@@ -139,8 +139,13 @@ impl Standalone {
         spawn_blocking(move || tighten_data(&data_dir)).await.map_err(other)?;
         let ((channels, extras), router) = (Channels::with_extras(&extras)?, Arc::new(Router::new()));
         let mut running = Self {
-            registrar: registrar(&settings, options.life, (channels.clone(), Arc::clone(&router)), reports.clone())
-                .await?,
+            registrar: registrar(
+                &settings,
+                options.life.clone(),
+                (channels.clone(), Arc::clone(&router)),
+                reports.clone(),
+            )
+            .await?,
             key: Arc::clone(settings.msp.identity().key()),
             addresses: Vec::new(),
             sockets: Vec::new(),

@@ -41,6 +41,18 @@ impl Ledger {
         self.first.load(Ordering::Acquire)
     }
 
+    /// The first block that other orderers may count on.
+    #[must_use]
+    pub fn first_offered(&self) -> u64 {
+        // In this order, because an announcement ends after its pruning.
+        self.offered_from.load(Ordering::SeqCst).max(self.first())
+    }
+
+    /// Announces that the blocks below this one are about to be discarded; 0 takes that back. They can still be read.
+    pub fn offer_from(&self, first: u64) {
+        self.offered_from.store(first, Ordering::SeqCst);
+    }
+
     /// Has this block been dropped?
     #[must_use]
     pub fn is_pruned(&self, number: u64) -> bool {

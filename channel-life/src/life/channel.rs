@@ -36,8 +36,6 @@ pub(super) struct Channel {
     /// How often the follower has been misled.
     attempt: usize,
     retry: Retry,
-    /// Has a removal set out to delete its blocks? One that fails leaves it stuck, which is no reason to keep them.
-    is_discarded: bool,
 }
 
 /// When a channel that has failed is taken up again.
@@ -90,7 +88,6 @@ impl Channel {
             before_join: None,
             attempt: 0,
             retry: Retry::Never,
-            is_discarded: false,
         }
     }
 
@@ -347,23 +344,23 @@ impl Turn<'_> {
         self.take([Do::ShowNotTakenOver(why)]);
     }
 
-    /// After a failure the name stays taken, and the administrator can ask again. `disposal` frees the ledger's place.
-    pub(super) fn remove(&mut self, disposal: Do) {
-        self.channel.is_discarded |= disposal == Do::DeleteLedger;
-        let disposal = if self.channel.is_discarded { Do::DeleteLedger } else { disposal };
+    /// After a failure the name stays taken, and the administrator can ask again.
+    pub(super) fn remove(&mut self) {
         let has_join_block = self.channel.not_taken_over.is_none();
         self.enter(Phase::Removing);
         self.take([Do::ShowRemoving, Do::SpendTakeover]);
         self.take(has_join_block.then_some(Do::BeginRemoval));
         self.take([Do::Leave]);
-        self.take(finish_removal(self.id, disposal, has_join_block));
+        self.take(finish_removal(self.id, has_join_block));
         self.take([Do::Forget]);
     }
 }
 
 /// The note comes late, because a removal must work on a full disk.
-pub(super) fn finish_removal(id: &ChannelId, disposal: Do, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
-    [disposal, Do::TryNote(Note::Removed(id.clone()))].into_iter().chain(has_join_block.then_some(Do::EndRemoval))
+pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
+    [Do::SetLedgerAside, Do::TryNote(Note::Removed(id.clone()))]
+        .into_iter()
+        .chain(has_join_block.then_some(Do::EndRemoval))
 }
 
 const RETRY_AFTER: Duration = Duration::from_secs(10);

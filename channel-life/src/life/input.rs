@@ -23,10 +23,8 @@ pub enum Input {
         /// Is there a ledger of this name?
         had_ledger: bool,
     },
-    /// The administrator removes a channel.
+    /// The administrator removes a channel. Its blocks are set aside, because they may be the only copy.
     Remove(ChannelId),
-    /// The same for one whose blocks [may be needed](crate::serving::Verdict::keeps_blocks_at_removal).
-    RemoveKeepingBlocks(ChannelId),
     /// The answer to [`ChannelStep::Survey`](super::ChannelStep::Survey).
     Surveyed(ChannelId, Survey),
     /// The answer to [`ChannelStep::LookAtName`](super::ChannelStep::LookAtName).

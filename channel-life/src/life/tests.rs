@@ -154,7 +154,7 @@ fn a_chain_that_was_not_taken_over_does_not_begin_again_until_it_is_removed() {
     node.on(Input::Start(found), "Gather; ShowNotTakenOver; StartGathered");
     assert_eq!(node.0.may_join(&ch()), Ok(()));
     assert_matches!(node.0.may_join_at_genesis(&ch(), None), Err(Refusal::Failed(why)) if why.contains("unreadable"));
-    node.on(Input::Remove(ch()), "ShowRemoving; SpendTakeover; Leave; DeleteLedger; note the removal; Forget");
+    node.on(Input::Remove(ch()), "ShowRemoving; SpendTakeover; Leave; SetLedgerAside; note the removal; Forget");
     node.on(Input::Forgotten(ch()), "");
     assert_eq!(node.0.may_join_at_genesis(&ch(), None), Ok(()));
 }
@@ -335,7 +335,7 @@ fn a_group_that_only_a_removed_chain_has_left_sleeps_with_its_requests() {
 fn a_removal_and_a_name_that_is_used_again() {
     let (mut node, _) = Node::started(new_chain());
     let removal =
-        "ShowRemoving; SpendTakeover; BeginRemoval; Leave; DeleteLedger; note the removal; EndRemoval; Forget";
+        "ShowRemoving; SpendTakeover; BeginRemoval; Leave; SetLedgerAside; note the removal; EndRemoval; Forget";
     node.on(Input::Remove(ch()), removal);
     node.on(Input::Failed(ch(), Failure::System(String::new())), "Leave; ShowNotRemoved; Refuse");
     assert_eq!(node.0.may_join(&ch()), Err(Refusal::Removing));
@@ -347,24 +347,6 @@ fn a_removal_and_a_name_that_is_used_again() {
     node.on(name(old, 0, Holders::Nobody), "HoldBack; vote true");
     node.on(name(None, 1, Holders::Nobody), "DropBacklog; note base 1; forget the removal; Survey");
     node.finds(new_chain(), "order in first (Vote, Here)");
-}
-
-#[test]
-fn a_removal_that_is_repeated_keeps_no_blocks_that_an_earlier_one_was_to_delete() {
-    let (mut node, _) = Node::started(new_chain());
-    let keeping = || Input::RemoveKeepingBlocks(ch());
-    for (input, disposal) in [
-        (keeping(), "SetLedgerAside"),
-        (keeping(), "SetLedgerAside"),
-        (Input::Remove(ch()), "DeleteLedger"),
-        (keeping(), "DeleteLedger"),
-    ] {
-        let steps = format!(
-            "ShowRemoving; SpendTakeover; BeginRemoval; Leave; {disposal}; note the removal; EndRemoval; Forget"
-        );
-        node.on(input, &steps);
-        node.on(Input::Failed(ch(), Failure::System(String::new())), "Leave; ShowNotRemoved; Refuse");
-    }
 }
 
 #[test]

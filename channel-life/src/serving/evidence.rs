@@ -54,6 +54,8 @@ pub struct Consenter<'a> {
     pub heights: Heights,
     /// Has the group opened the channel, and can envelopes reach it?
     pub is_open: bool,
+    /// The addresses of the members that a takeover [waits for](crate::takeover::Wait).
+    pub takeover_awaits: Vec<String>,
     /// Does the ledger hold blocks that this group must have ordered?
     pub has_blocks_of_group: bool,
     /// Has the group ordered its last block of the channel?

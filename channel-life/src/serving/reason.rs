@@ -31,6 +31,8 @@ pub enum Reason {
     Forked,
     /// The group has not opened the channel.
     NotOpen,
+    /// A member has not told how far its chain of Fabric's orderer goes.
+    Takeover,
     /// The group has an earlier chain of the channel's name.
     NameInUse,
     /// The members that sign the channel's blocks cannot certify one, though all together could.
@@ -77,7 +79,7 @@ pub enum Reason {
 
 impl Reason {
     /// Every reason.
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Starting,
         Self::NoQuorum,
         Self::TooFewVote,
@@ -90,6 +92,7 @@ impl Reason {
         Self::LedgerAhead,
         Self::Forked,
         Self::NotOpen,
+        Self::Takeover,
         Self::NameInUse,
         Self::TooFewSign,
         Self::Policy,
@@ -129,6 +132,7 @@ impl Reason {
             Self::LedgerAhead => "ledger_ahead",
             Self::Forked => "forked",
             Self::NotOpen => "not_open",
+            Self::Takeover => "takeover",
             Self::NameInUse => "name_in_use",
             Self::TooFewSign => "too_few_sign",
             Self::Policy => "policy",
@@ -202,6 +206,7 @@ impl Reason {
             Self::LedgerAhead => "the ledger has blocks that its ordering group does not know of here",
             Self::Forked => "the chain has forked: other nodes have different blocks under the same numbers",
             Self::NotOpen => "it is not open: too few of its consenters have joined it",
+            Self::Takeover => "its takeover waits for consenters that may have later blocks",
             Self::TooFewSign | Self::Policy => "its consenters cannot certify a block",
             Self::Standstill => "requests wait, and nothing is ordered",
             Self::NotCertified => "its blocks wait for signatures, so peers do not get them",
@@ -265,6 +270,11 @@ impl Reason {
             Self::NotOpen => {
                 "In a recovery or a migration, let the other consenters finish it, and see `status` at each. Otherwise \
                  join them with the same block (docs/channels.md#osnadmin)"
+            }
+            Self::Takeover => {
+                "Start them, or see their status. To go on without them and without any block that only they have, list \
+                 their addresses in BFT.Ordering.TakeOverWithout (ORDERER_BFT_ORDERING_TAKEOVERWITHOUT) on the other \
+                 nodes, and restart those (docs/migrate-from-fabric.md#if-a-node-does-not-come-back)"
             }
             Self::TooFewSign => "Start these nodes, or join them to the channel and let them catch up",
             Self::Policy => {

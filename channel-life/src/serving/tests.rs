@@ -102,6 +102,7 @@ impl World {
             is_starved: false,
             is_blocked: false,
             is_contradicted: false,
+            takeover_awaits: Vec::new(),
             has_storage_failed: false,
             identity_fault: None,
             link_fault: None,
@@ -658,22 +659,6 @@ fn a_follower_that_cannot_write_is_stuck_whatever_its_sources_have_said() {
         let mut judge = Judge::resumed(Duration::ZERO);
         assert_eq!(shown(judge.judge(Duration::ZERO, &Evidence { height: 10, role })), "stuck storage");
     }
-}
-
-#[test]
-fn a_removal_keeps_the_blocks_of_a_channel_that_does_not_work_if_the_disk_has_room() {
-    for reason in [Reason::Storage, Reason::Standstill, Reason::CatchingUp, Reason::Failed] {
-        let stuck = Verdict::Stuck(reason.into());
-        assert!(
-            stuck.keeps_blocks_at_removal(0, None) && !stuck.keeps_blocks_at_removal(9, Some("no space")),
-            "{stuck}"
-        );
-    }
-    for reason in [Reason::NoQuorum, Reason::TooFewSign, Reason::Starting, Reason::NoSource] {
-        let waiting = Verdict::Waiting(reason.into());
-        assert!(waiting.keeps_blocks_at_removal(2, None) && !waiting.keeps_blocks_at_removal(1, None), "{waiting}");
-    }
-    assert!(!Verdict::Serving.keeps_blocks_at_removal(9, None) && !Verdict::Following.keeps_blocks_at_removal(9, None));
 }
 
 #[test]

@@ -33,6 +33,12 @@ impl Obstacle {
         Self { reason, cause: cause.into() }
     }
 
+    /// For a takeover that waits for the members at these addresses.
+    #[must_use]
+    pub fn awaiting(addresses: &[String]) -> Self {
+        Self::new(Reason::Takeover, format!("{} ({})", Reason::Takeover.cause(), addresses.join(", ")))
+    }
+
     /// For a write that fails, unless a lack of space explains it. That has a remedy of its own.
     pub(super) fn unwritable(write_fault: Option<&str>, space_fault: Option<&str>) -> Option<Self> {
         write_fault.filter(|_| space_fault.is_none()).map(|fault| Self::new(Reason::Storage, fault))
@@ -109,17 +115,6 @@ impl Verdict {
     #[must_use]
     pub const fn takes_probes(&self) -> bool {
         matches!(self.reason(), Some(Reason::Blocked))
-    }
-
-    /// Does a removal set a ledger of this height aside? Unless the channel works here, it may be the last copy: nodes
-    /// tend to be stuck alike, and those that have lost the channel look like those that have removed it. A new channel
-    /// has nothing to lose, but the height of a stuck one may be unknown. On a full disk, space is what the removal is
-    /// for, though another reason may hide the lack of it.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn keeps_blocks_at_removal(&self, height: u64, space_fault: Option<&str>) -> bool {
-        let may_have_blocks = height > 1 || matches!(self, Self::Stuck(_));
-        !self.is_well() && may_have_blocks && space_fault.is_none()
     }
 
     /// What is the matter, if anything is.

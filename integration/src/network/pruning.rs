@@ -26,15 +26,16 @@ impl Network {
         Ok(command)
     }
 
-    /// The command that prunes the channel at a node.
+    /// The command that prunes the channel at a node. Without an archive it discards even the last copy.
     ///
     /// # Errors
     /// There is no such node.
     pub fn prune_command(&self, id: NodeId, below: u64, archive: Option<&Path>) -> anyhow::Result<Command> {
         let mut command = self.command(id, &["prune", "--channel", CHANNEL, "--below", &below.to_string()])?;
-        if let Some(archive) = archive {
-            command.arg("--archive").arg(archive);
-        }
+        match archive {
+            Some(archive) => command.arg("--archive").arg(archive),
+            None => command.args(["--discard", "--last-copy"]),
+        };
         Ok(command)
     }
 

@@ -18,6 +18,7 @@ use integration::ports::free_ports;
 use integration::site::{PATIENCE, wait_until};
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
+use orderer_node::channels::registrar::Disposal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::operations::prune;
 use orderer_node::operations::status::text;
@@ -69,7 +70,7 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     let asked = find(&network.file(2, ADMINISTRATORS), json!({"way": "status-socket", "action": "hand-over"})).await;
     assert_eq!((&asked["caller"], &asked["request"]), (&this_process(&network), &json!("POST /hand-over/9")));
     assert_eq!(asked["answer"], json!({"status": "409", "text": refusal}));
-    let route = prune::route(&ChannelId::new(CHANNEL).unwrap(), 1 << 40, None);
+    let route = prune::route(&ChannelId::new(CHANNEL).unwrap(), 1 << 40, &Disposal::Archive(None)).unwrap();
     let refusal = order(network.status_socket(2).unwrap(), &route).await.unwrap().unwrap_err();
     let asked = find(&network.file(2, ADMINISTRATORS), json!({"action": "prune", "channel": CHANNEL})).await;
     assert_eq!((&asked["request"], &asked["answer"]["text"]), (&json!(format!("POST {route}")), &json!(refusal)));

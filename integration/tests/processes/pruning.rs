@@ -1,6 +1,6 @@
 //! The procedures of docs/pruning.md, with real processes while clients send.
 //!
-//! They share one test, because a ledger can be pruned only with 65,536 envelopes, and by its bound only with 128 MiB.
+//! Most share one test, because a ledger can be pruned only with 65,536 envelopes, and by its bound only with 128 MiB.
 
 use std::fs;
 use std::path::Path;
@@ -95,6 +95,39 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     let config = restore_into_a_dead_group(&mut network, &config, end).await;
     change_consenters(&network, &config, end + 1).await;
     a_follower_at_an_endpoint_does_not_wait_for_itself(&mut network, end + 1).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_pruning_archives_unless_it_is_told_to_discard_and_the_last_node_with_the_blocks_refuses_that() {
+    let mut network = Network::prepare(&Cutting::default()).await.unwrap();
+    network.lengthen_chain(&[Filler { blocks: 12, envelopes: 1, data_bytes: 16 }, STAYING]).unwrap();
+    network.start_all().unwrap();
+    network.wait_until_open().await.unwrap();
+    broadcast(&network.endpoint(1).unwrap(), [network.user().transaction_of_size(100)]).await.unwrap();
+    network.wait_until_quiet(&network.ids()).await.unwrap();
+    let command = |id, below: u64, flags: &[&str]| {
+        network.command(id, &[&["prune", "--channel", CHANNEL, "--below", &below.to_string()], flags].concat()).unwrap()
+    };
+
+    let printed = output_of(command(1, 4, &[])).unwrap();
+    assert!(network.file(1, "data/archive").join(CHANNEL).join("3.block").exists(), "{printed}");
+    assert!(verify_archive(&printed).unwrap().contains("blocks         4 good"));
+    assert!(printed.contains("the archive is on the disk of the ledger"), "{printed}");
+    for id in [2, 3] {
+        output_of(command(id, 4, &["--discard"])).unwrap();
+        assert!(!network.file(id, "data/archive").exists());
+    }
+    let refusal = output_of(command(4, 4, &["--discard"])).unwrap_err().to_string();
+    assert!(refusal.contains("no other orderer shows that it has blocks 0 to 3"), "{refusal}");
+    let oldest = Seek { from: Position::Oldest, to: Position::Number(3), content: Content::Blocks };
+    assert_eq!(deliver(&network, 4, oldest).await.0.len(), 4);
+    output_of(command(4, 4, &["--discard", "--last-copy"])).unwrap();
+
+    // A playbook runs the command on all nodes at once.
+    let commands = [1, 2, 3, 4].map(|id| command(id, 8, &["--discard"]));
+    let outcomes = commands.map(|command| std::thread::spawn(|| output_of(command))).map(|it| it.join().unwrap());
+    assert!(outcomes.iter().any(Result::is_err), "{outcomes:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

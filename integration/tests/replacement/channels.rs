@@ -7,6 +7,7 @@ mod large_blocks;
 mod life;
 mod names;
 pub mod quiescence;
+mod removal;
 pub mod renewal;
 pub mod shared_settings;
 mod succession;

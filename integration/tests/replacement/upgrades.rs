@@ -3,4 +3,5 @@
 pub mod earlier_release;
 mod later_release;
 pub mod levels;
+mod rollback;
 mod upgrading;

@@ -3,6 +3,8 @@
 //! A release that stores something which earlier ones must not even look at raises `layout` first. Unknown keys are
 //! ignored.
 //!
+//! A folder has layout 2 only while an earlier release could fork a chain with it: see [`Stamp::bar_earlier_releases`].
+//!
 //! A wrong checksum means damage, which a node repairs. An unknown version, record or command with a correct checksum
 //! means a later release, so the program stops and changes nothing. Some files carry no version: those in `joined`, and
 //! `left-over`, `inherited`, `vote-keys` and `settings.toml`. A release that changes one of them, or the size of a
@@ -45,7 +47,7 @@ impl Stamp {
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()))),
         };
         let stamp = Self { dir: dir.to_owned(), found };
-        if stamp.found.as_ref().is_some_and(|found| found.layout > LAYOUT) {
+        if stamp.found.as_ref().is_some_and(|found| found.layout > LAYOUT_BARRED) {
             return Err(io::Error::new(ErrorKind::Unsupported, stamp.advice()));
         }
         Ok(stamp)
@@ -63,13 +65,39 @@ impl Stamp {
         if self.later().is_some() || self.found.as_ref().is_some_and(|found| found.release == VERSION) {
             return;
         }
-        if let Err(error) = self.write() {
+        // The layout may have changed during the start.
+        if let Err(error) = Self::read(&self.dir).map_err(Into::into).and_then(|now| now.write(now.layout())) {
             tracing::warn!(%error, "cannot note the release in the data folder");
         }
     }
 
-    fn write(&self) -> anyhow::Result<()> {
-        let text = toml::to_string(&Written { release: VERSION.to_owned(), layout: LAYOUT })?;
+    /// Makes earlier releases refuse the folder. That is for states which they would overlook: its chains were exported,
+    /// or its groups have lost their journals.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub fn bar_earlier_releases(dir: &Path) -> anyhow::Result<()> {
+        Self::read(dir)?.set_layout(LAYOUT_BARRED)
+    }
+
+    /// Takes [`Self::bar_earlier_releases`] back.
+    ///
+    /// # Errors
+    /// The file cannot be read or written.
+    pub fn admit_earlier_releases(dir: &Path) -> anyhow::Result<()> {
+        Self::read(dir)?.set_layout(LAYOUT)
+    }
+
+    fn layout(&self) -> u32 {
+        self.found.as_ref().map_or(LAYOUT, |found| found.layout)
+    }
+
+    fn set_layout(&self, layout: u32) -> anyhow::Result<()> {
+        if self.layout() == layout { Ok(()) } else { self.write(layout) }
+    }
+
+    fn write(&self, layout: u32) -> anyhow::Result<()> {
+        let text = toml::to_string(&Written { release: self.later().unwrap_or(VERSION).to_owned(), layout })?;
         // The audit log may be kept in this folder, and then holds its lock.
         Ok(DirDisk::open_shared(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
     }
@@ -82,6 +110,7 @@ impl Stamp {
 
 const FILE: &str = "release.toml";
 const LAYOUT: u32 = 1;
+const LAYOUT_BARRED: u32 = 2;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -99,5 +128,18 @@ mod tests {
         assert_eq!(renewed("release = '0.1.9'\nlayout = 1"), VERSION);
         assert_eq!(renewed("\0damage"), VERSION);
         assert_eq!(renewed("release = '0.100.0-rc.1'\nlayout = 1\nmore = true"), "0.100.0-rc.1");
+    }
+
+    #[test]
+    fn earlier_releases_stay_barred_until_they_are_admitted() {
+        let dir = tempfile::tempdir().unwrap();
+        let read = || Stamp::read(dir.path()).unwrap();
+        std::fs::write(dir.path().join(FILE), "release = '0.1.9'\nlayout = 2").unwrap();
+        read().renew();
+        assert_eq!(read().layout(), 2);
+        Stamp::admit_earlier_releases(dir.path()).unwrap();
+        assert_eq!(read().layout(), 1);
+        Stamp::bar_earlier_releases(dir.path()).unwrap();
+        assert_eq!(read().layout(), 2);
     }
 }

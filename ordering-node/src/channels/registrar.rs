@@ -32,8 +32,7 @@ mod trial;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
-use std::time::Duration;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::group::{OrderingGroup, ordering_group_after};
@@ -56,6 +55,7 @@ use self::fitness::{Seat, TlsKeys};
 use self::follower::Progress;
 pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
 use self::join_block::{JoinBlock, OurKeys, check_type};
+pub use self::ledgers::Disposal;
 pub(crate) use self::ledgers::empty_removed;
 use self::ledgers::{ChannelLocks, OpenLedgers};
 use self::life_lock::{LifeLock, Work};
@@ -111,8 +111,8 @@ struct Inner {
     remembered: Remembered,
     lanes: trial::Lanes,
     entries: Mutex<BTreeMap<ChannelId, Entry>>,
-    /// How long it took at this start to copy what an orderer of Fabric left.
-    took_over_in: OnceLock<Duration>,
+    /// The addresses of the consenters that no takeover waits for.
+    take_over_without: Vec<String>,
     /// Its lock serialises all changes of channels and groups.
     life: Arc<LifeLock>,
     /// Keep the folder of a ledger in place. Pruning and long readings hold one shared, and whatever deletes the folder
@@ -132,8 +132,8 @@ enum Entry {
     Consenter {
         group: GroupId,
         channel: Arc<JoinedChannel>,
-        /// Did it enter with a chain of Fabric's orderers that the group had still to take up?
-        awaits_takeover: bool,
+        /// Set if it entered with a chain of Fabric's orderers that the group had still to take up.
+        takeover: Option<takeover::Awaited>,
         /// Has a search for a move found that the other members have another chain, and does that still stand?
         is_contradicted: Arc<AtomicBool>,
         guarded: Arc<guarding::Guarded>,
@@ -263,7 +263,6 @@ impl Registrar {
             warnings.extend(self.0.findings(&id).iter().flat_map(|found| found.warnings.iter().cloned()));
         }
         warnings.extend(self.0.idle_consenters());
-        warnings.extend(self.0.ledgers_aside());
         warnings.extend(self.0.unserved_endpoints());
         warnings.extend(self.0.lone_logs().into_iter().map(|(id, text)| Warning::of_channel(&id, text)));
         warnings
@@ -316,17 +315,26 @@ impl Registrar {
         self.info(&id).ok_or(JoinError::PendingRemoval)
     }
 
-    /// Removes a channel and its blocks from this node. What its group orders goes on at the other nodes. The blocks of
-    /// a channel that does not work here are set aside, unless the disk is short of space.
+    /// Removes a channel from this node, and sets its blocks aside. What its group orders goes on at the other nodes.
     ///
     /// # Errors
-    /// [`RemoveError`]. After a disk error it can be called again.
+    /// [`RemoveError`], also while a group that the channel has left needs this node. It can be called again.
     pub async fn remove(&self, id: &ChannelId) -> Result<(), RemoveError> {
         self.remove_within(id, Patience::Unlimited).await
     }
 
     /// The same for a caller that may give up. The error then says whether the removal goes on.
     pub(crate) async fn remove_within(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
+        if let Some(need) = self.0.wait_until_released(id).await {
+            return Err(RemoveError::Failed(format!(
+                "{need}. If those nodes are lost for good, run `orderer force-remove --channel {id}` here"
+            )));
+        }
+        self.force_removal(id, patience).await
+    }
+
+    /// Removes a channel even if a group that it has left needs this node.
+    pub(crate) async fn force_removal(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
         let removing = spawn(async move { registrar.remove_in_turn(&id, patience).await });
         patience.outcome(&self.0.life, removing, LIST_CHANNEL).await.map_err(RemoveError::Failed)?
@@ -335,13 +343,7 @@ impl Registrar {
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let work = Work::Channel(id.clone(), "beginning its removal");
         let mut life = patience.lock(&self.0.life, work).await.map_err(RemoveError::Failed)?;
-        let space_fault = self.0.channels.room().lack().map(|lack| lack.reason.clone());
-        let stored = self.0.held(id).map_or(0, |(_, ledger)| ledger.height());
-        let keeps_blocks = self
-            .0
-            .service(id)
-            .is_some_and(|it| it.verdict.keeps_blocks_at_removal(stored.max(it.info.height), space_fault.as_deref()));
-        let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
+        let input = Input::Remove(id.clone());
         Performer::new(&self.0, &mut life).answer(input).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,
             Refusal::Failed(why) => RemoveError::Failed(why),

@@ -47,6 +47,7 @@ pub(super) struct Ordering {
     pub ledger_mib_max: Option<u32>,
     pub scrub_mib_per_second: Option<u32>,
     pub serve_followed: bool,
+    pub take_over_without: Vec<String>,
     pub group: WrittenSettings,
 }
 
@@ -145,6 +146,8 @@ impl Ordering {
             ledger_bytes_max: GroupLife::ledger_bytes_max(self.ledger_mib_max).map_err(|why| LEDGER_MAX.wrong(why))?,
             scrub_bytes_per_second: GroupLife::scrub_bytes_per_second(self.scrub_mib_per_second),
             serves_followed: self.serve_followed,
+            take_over_without: GroupLife::take_over_without(&self.take_over_without)
+                .map_err(|why| TAKE_OVER_WITHOUT.wrong(why))?,
         })
     }
 }
@@ -169,4 +172,5 @@ const CHECKPOINT_INTERVAL: Key = Key("BFT.Ordering.CheckpointInterval", "orderin
 const BATCH_REQUESTS: Key = Key("BFT.Ordering.BatchRequestsMax", "ordering.batch_requests_max");
 const LEVEL: Key = Key("BFT.Ordering.Level", "ordering.level");
 const REST_TIME: Key = Key("BFT.Ordering.RestTime", "ordering.rest_time_ms");
+const TAKE_OVER_WITHOUT: Key = Key("BFT.Ordering.TakeOverWithout", "ordering.take_over_without");
 const LEDGER_MAX: Key = Key("BFT.Ordering.LedgerMiBMax", "ordering.ledger_mib_max");

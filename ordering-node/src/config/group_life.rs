@@ -6,7 +6,7 @@ use block_store::limits::SCRUB_BYTES_PER_SECOND;
 use blockcutter::Level;
 
 /// One node's settings for the life cycle of its groups.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct GroupLife {
     /// The last level that this node consents to. It executes whichever its groups have reached.
@@ -21,6 +21,8 @@ pub struct GroupLife {
     pub(crate) scrub_bytes_per_second: u64,
     /// Does the node also serve the clients of channels that it only follows?
     pub(crate) serves_followed: bool,
+    /// The addresses of the consenters that no takeover waits for.
+    pub(crate) take_over_without: Vec<String>,
 }
 
 impl Default for GroupLife {
@@ -32,6 +34,7 @@ impl Default for GroupLife {
             ledger_bytes_max: None,
             scrub_bytes_per_second: SCRUB_BYTES_PER_SECOND,
             serves_followed: false,
+            take_over_without: Vec::new(),
         }
     }
 }
@@ -53,6 +56,17 @@ impl GroupLife {
     /// The same of the quiescence time. A group that starts again needs some time to be of use.
     pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
+    }
+
+    /// The same of the consenters that no takeover waits for. An id would mean another node in each `etcdraft` channel.
+    pub(crate) fn take_over_without(written: &[String]) -> Result<Vec<String>, String> {
+        let is_address = |name: &str| {
+            name.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
+        };
+        match written.iter().find(|name| !is_address(name)) {
+            Some(name) => Err(format!("{name:?} is not HOST:PORT: name each consenter by its address in the channel")),
+            None => Ok(written.to_vec()),
+        }
     }
 
     /// The pace of the scrub, which is written in MiB.

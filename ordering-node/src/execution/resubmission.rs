@@ -18,8 +18,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use channel_life::resubmission::time_in_memory;
 use fabric_proto::ChannelId;
-use futures::StreamExt as _;
 use futures::stream::{FuturesOrdered, FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _};
 use mod_smart::{GroupId, InstanceId};
 use ordering_frontend::admission::order::{Order, Submit, SubmitError};
 use replica_host::disk::DiskError;
@@ -78,9 +78,6 @@ struct Resubmission {
 pub trait Destinations: Send + Sync {
     /// Waits until the channel is ordered by another group than this one. None if it has gone there without this node.
     fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
-
-    /// For how long this node has not ordered the channel. None if it does, or will once a failure is mended.
-    fn absent_for(&self, channel: &ChannelId) -> Option<Duration>;
 
     /// Leaves out what the channel has ordered around its move from this group, as far as that may be forgotten there.
     fn not_ordered(
@@ -241,16 +238,26 @@ async fn resubmit_or_spool(
     }
 }
 
-/// Resubmits what is spooled. Never ends.
+/// Resubmits what is spooled. Never ends, and gives nothing up. The files of a channel that has no group here yet are not
+/// read, so they cost no memory and delay no other channel.
 async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
     // For each stuck channel, the rest of its first file. The other channels must not wait for it.
-    let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::new());
+    let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::<u64, Attempt>::new());
+    let mut without_group = Vec::new();
     loop {
         let Some((number, channel, discarded)) = spool.index.oldest(&stuck) else {
-            tokio::time::sleep(spool.after).await;
+            _ = timeout(spool.after, any_arrives(&without_group, group, destinations)).await;
             stuck.clear();
+            without_group.clear();
+            begun.retain(|_, attempt| spool.index.has(&attempt.what.channel));
             continue;
         };
+        if tokio::task::unconstrained(destinations.after(&channel, group)).now_or_never().is_none() {
+            begun.remove(&number);
+            without_group.push(channel.clone());
+            stuck.insert(channel);
+            continue;
+        }
         let mut attempt = match begun.remove(&number) {
             Some(attempt) => attempt,
             None => match on_disk(spool, (channel.clone(), number), Spool::read).await {
@@ -268,22 +275,30 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
             },
         };
         let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
-        if !is_passed_on && destinations.absent_for(&channel).is_none_or(|absent| absent < UNWANTED_AFTER) {
+        if !is_passed_on {
             spool.index.note_fault(&channel, number, None);
             // The others may pass them on before the next attempt.
             begun.insert(number, Attempt::new(attempt.what, true));
             stuck.insert(channel);
             continue;
         }
-        if !is_passed_on {
-            tracing::warn!(%channel, envelopes = attempt.what.envelopes.len(),
-                "this node has not ordered the channel for an hour, and drops what it has left over: these envelopes are lost unless another consenter has passed them on, so have clients check their transactions");
-        }
         if let Err(error) = on_disk(spool, (channel.clone(), number), Spool::remove).await {
             tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
             spool.index.note_fault(&channel, number, Some(error.to_string()));
             stuck.insert(channel);
         }
+    }
+}
+
+/// Waits until it is known where one of these channels has gone. For ever if there is none.
+async fn any_arrives(channels: &[ChannelId], group: GroupId, destinations: &impl Destinations) {
+    let mut arrivals = FuturesUnordered::new();
+    for channel in channels {
+        arrivals.push(destinations.after(channel, group));
+    }
+    let has_arrived = arrivals.next().await.is_some();
+    if !has_arrived {
+        std::future::pending().await
     }
 }
 
@@ -393,9 +408,6 @@ const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
 pub const KEPT_AFTER: Duration = Duration::from_secs(10);
-
-/// How long the spool keeps envelopes of a channel that this node does not order. It may order the channel again.
-const UNWANTED_AFTER: Duration = Duration::from_secs(3600);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use super::Snapshot;
 use super::health::short;
 use super::status::{
-    FLAWED_JOURNAL, GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS,
+    BACKLOGS, FLAWED_JOURNAL, GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS,
     REJOINING, SOLE_ENDPOINTS, ServiceReport,
 };
 use crate::channels::participation::{ChannelStatus, ConsensusRelation};
@@ -141,6 +141,7 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
     let mut needs: BTreeMap<_, _> = omissions.into_iter().map(|(id, why)| (id, Some(why))).collect();
     let may_pause = is_set(query, "may-pause");
     let mut sole_endpoints = by_channel(snapshot, SOLE_ENDPOINTS);
+    let mut backlogs = by_channel(snapshot, BACKLOGS);
     for ServiceReport { channel, need, is_always_needed, .. } in services {
         let omission = needs.remove(&channel).flatten();
         // The node cannot tell whether the others have the same flaw, and then none of them would come back.
@@ -148,7 +149,8 @@ pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
         let rejoining = omission.filter(|omission| omission.starts_with(REJOINING));
         let of_peers = sole_endpoints.remove(&channel).filter(|_| !may_pause);
         let need = need.filter(|_| !(may_pause && is_always_needed));
-        needs.insert(channel, flawed.or(need).or(rejoining).or(of_peers));
+        let backlog = backlogs.remove(&channel);
+        needs.insert(channel, flawed.or(backlog).or(need).or(rejoining).or(of_peers));
     }
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
 }

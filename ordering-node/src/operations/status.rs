@@ -17,6 +17,8 @@
 //! | `round_trips` | the shortest recent round trip to each member, for the planner |
 //! | `resting_groups`, `ended_groups` | groups without a channel of this node, and those of them that have ended |
 //! | `left_over`, `block_catch_up` | envelopes of moved channels that wait, and blocks that are being fetched |
+//! | `backlogs` | by channel, why its backlog needs this node to keep running, if it does |
+//! | `set_aside` | the folders of ledgers that only the operator deletes, if there are any |
 //! | `mesh`, `mesh_door`, `listeners` | links to each node, refused links, and handshakes |
 //! | `refused_connections` | how many connections of clients each limit has refused, if any |
 //! | `address_overrides` | what is dialled in place of addresses that channels name, if anything is |
@@ -115,7 +117,8 @@ impl NodeStatus {
         }
         let omissions = self.registrar.omissions(&self.counters);
         let mut warnings = self.warnings(working.iter().map(|group| &***group));
-        warnings.extend(groups.iter().flat_map(|group| warnings::of_backlogs(group)));
+        let joined = self.registrar.list();
+        warnings.extend(groups.iter().flat_map(|group| warnings::of_backlogs(group, &joined)));
         let lost_sockets = replica_host::net::unix::warnings();
         warnings.extend(lost_sockets.into_iter().map(|text| Warning { subject: Subject::Node, text }));
         warnings.extend(omissions.iter().map(|(id, omission)| Warning::of_channel(id, omission.clone())));
@@ -132,7 +135,13 @@ impl NodeStatus {
             );
         }
         let sole_endpoints = self.registrar.sole_endpoints();
-        for (name, texts) in [(OMISSIONS, omissions), (REFUSED_BY_PEERS, refusals), (SOLE_ENDPOINTS, sole_endpoints)] {
+        let backlogs = self.registrar.backlogs();
+        for (name, texts) in [
+            (OMISSIONS, omissions),
+            (REFUSED_BY_PEERS, refusals),
+            (SOLE_ENDPOINTS, sole_endpoints),
+            (BACKLOGS, backlogs),
+        ] {
             let texts: BTreeMap<_, _> = texts.into_iter().map(|(id, it)| (id.to_string(), it)).collect();
             if !texts.is_empty() {
                 section(&mut client_side.sections, name, &texts);
@@ -157,6 +166,10 @@ impl NodeStatus {
         let pruned: Vec<_> = self.registrar.pruned().into_iter().map(PrunedReport::of).collect();
         if !pruned.is_empty() {
             section(&mut client_side.sections, "pruned", &pruned);
+        }
+        let set_aside = self.registrar.ledgers_aside();
+        if !set_aside.is_empty() {
+            section(&mut client_side.sections, SET_ASIDE, &set_aside);
         }
         let damage = DiskDamage::all_of(&self.registrar);
         if !damage.is_empty() {
@@ -254,6 +267,12 @@ pub(super) const REFUSED_BY_PEERS: &str = "refused_by_peers";
 
 /// The section that says, by channel, that its peers can use no other endpoint than this node.
 pub(super) const SOLE_ENDPOINTS: &str = "sole_endpoints";
+
+/// The section that says, by channel, why its backlog needs this node to keep running.
+pub(super) const BACKLOGS: &str = "backlogs";
+
+/// The section that lists the folders of ledgers that were set aside. They are no warnings: every removal leaves one.
+const SET_ASIDE: &str = "set_aside";
 
 /// The complaint of a standalone frontend that would refuse every client.
 pub(super) const NO_CHANNEL: &str =

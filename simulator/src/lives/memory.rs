@@ -47,6 +47,7 @@ pub(super) struct Attached {
     pub era: Rc<Era>,
     pub vote: Option<Command>,
     pub takeover: Option<Wait>,
+    pub takeover_awaits: Vec<String>,
     pub is_open: bool,
     pub has_moved: bool,
     /// Since when the members have not agreed on the value of the block that is fetched next.
@@ -68,7 +69,15 @@ pub(super) struct State {
 
 impl Attached {
     pub fn new(era: &Rc<Era>, vote: Option<Command>, has_moved: bool) -> Self {
-        Self { era: Rc::clone(era), vote, takeover: None, is_open: false, has_moved, unclear_since: None }
+        Self {
+            era: Rc::clone(era),
+            vote,
+            takeover: None,
+            takeover_awaits: Vec::new(),
+            is_open: false,
+            has_moved,
+            unclear_since: None,
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use channel_life::recovery::is_by_recovery;
 use channel_life::resubmission::Destinations;
 use channel_life::serving::Judge;
 use fabric_proto::ChannelId;
-use mod_smart::{GroupId, Time};
+use mod_smart::GroupId;
 
 use super::chain::{Block, Era, Ledger};
 use super::follower::Follower;
@@ -33,6 +33,8 @@ pub(super) struct Node {
     pub refusal_after: Option<u32>,
     /// The nodes that its frontend cannot reach.
     pub cut_off_from: Vec<Place>,
+    /// The nodes that its operator has told it not to wait for in a takeover.
+    pub takes_over_without: Vec<Place>,
     /// Is the disk of a frontend full?
     pub is_full: bool,
 }
@@ -68,7 +70,6 @@ pub(super) struct Process {
     pub followers: BTreeMap<ChannelId, Follower>,
     pub destinations: Destinations<()>,
     pub fast_forwards: BTreeMap<ChannelId, Search>,
-    pub began: Time,
 }
 
 /// The folder of a group. The application's state is in the history of the world.
@@ -150,7 +151,6 @@ impl World {
             followers,
             destinations,
             fast_forwards,
-            began: self.now,
         });
         let Some(mut found) = self.import(place) else { return };
         for id in self.nodes[place].disk.removing.clone() {

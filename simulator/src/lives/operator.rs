@@ -368,18 +368,14 @@ impl World {
         Ok(if let Some(Err(Refusal::Failed(why))) = answer { Err(why) } else { Ok(()) })
     }
 
-    /// What the node has set out to keep must be there afterwards, even if it has crashed meanwhile.
+    /// The node's blocks must be there afterwards, even if it has crashed meanwhile.
     fn remove(&mut self, place: Place, id: &ChannelId) -> Done {
         let mut kept = None;
         self.wait_for("liveness", "a node answers a removal", |world| {
-            let ledger = world.ledger(place, id);
-            let verdict = world.verdict(place, id).cloned().unwrap_or_else(Verdict::starting);
-            let keeps_blocks = verdict.keeps_blocks_at_removal(ledger.height(), None);
             if world.process(place).is_some_and(|process| process.life.may_join(id).is_err()) {
-                kept = ledger.newest.filter(|_| keeps_blocks).map(|newest| newest.tip);
+                kept = world.ledger(place, id).newest.map(|newest| newest.tip);
             }
-            let input = if keeps_blocks { Input::RemoveKeepingBlocks(id.clone()) } else { Input::Remove(id.clone()) };
-            world.tell(place, input, None).is_some()
+            world.tell(place, Input::Remove(id.clone()), None).is_some()
         })?;
         let Some(tip) = kept else { return Ok(()) };
         self.count("removals that kept the blocks");

@@ -175,7 +175,7 @@ impl World {
             ChannelStep::Leave => {
                 self.set_role(place, id, Role::Waiting);
                 if let Some(process) = self.process_mut(place) {
-                    process.destinations.remove(id, Duration::from_nanos(now.0 - process.began.0));
+                    process.destinations.remove(id);
                     process.groups.values_mut().for_each(|hosted| drop(hosted.channels.remove(id)));
                 }
             }
@@ -193,7 +193,6 @@ impl World {
             | ChannelStep::ShowNotTakenOver(_)
             | ChannelStep::ShowNotRemoved(_)
             | ChannelStep::ShowShortfall => {
-                self.process_mut(place).into_iter().for_each(|process| process.destinations.set_failed(id));
                 self.set_role(place, id, Role::Failed);
             }
             ChannelStep::Forget => {

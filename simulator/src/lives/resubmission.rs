@@ -44,10 +44,7 @@ impl World {
         match process.destinations.after(id, group) {
             Onward::To(()) => {}
             Onward::Nowhere => return Some(()),
-            Onward::Unknown => {
-                let absent = process.destinations.absent_for(id, Duration::from_nanos(self.now.0 - process.began.0))?;
-                return (left.is_spooled && absent >= UNWANTED_AFTER).then_some(());
-            }
+            Onward::Unknown => return None,
         }
         let (route, ledger) = (self.route(place, id)?, self.ledger(place, id));
         // It may be in a block that is being fetched.
@@ -84,6 +81,3 @@ impl Ledger {
 
 const SPOOLED_AFTER: Duration = Duration::from_secs(10);
 const CHECKPOINT_WAIT_MAX: Duration = Duration::from_secs(20);
-
-/// A real node waits for an hour.
-const UNWANTED_AFTER: Duration = Duration::from_secs(40);

@@ -134,6 +134,7 @@ impl World {
             is_open: channel.is_open,
             has_blocks_of_group: heights.stored > channel.era.founded_at.number + 1
                 && (channel.is_open || channel.takeover.is_none()),
+            takeover_awaits: if channel.is_open { Vec::new() } else { channel.takeover_awaits.clone() },
             has_moved: channel.has_moved || newest.era.group.id() != seat.1,
             has_heartbeats: true,
             is_starved: heights.stored < heights.cut,

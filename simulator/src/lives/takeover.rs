@@ -6,6 +6,7 @@ use std::time::Duration;
 use channel_life::life::{Event, Found, Input};
 use channel_life::notes::Mark;
 use channel_life::takeover;
+use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
 
 use super::chain::Ledger;
@@ -47,7 +48,7 @@ impl World {
         id: &ChannelId,
         others: &[Option<Ledger>],
     ) -> Option<()> {
-        let (now, node) = (Duration::from_nanos(self.now.0), &mut self.nodes[place]);
+        let node = &mut self.nodes[place];
         let channel = node.process.as_mut()?.groups.get_mut(&seat.1)?.channels.get_mut(id)?;
         let wait = channel.takeover.as_mut()?;
         if channel.is_open {
@@ -58,7 +59,11 @@ impl World {
         let (era, ledger) = (&channel.era, node.disk.ledgers.get_mut(id)?);
         others.iter().flatten().filter_map(Ledger::certified).for_each(|block| ledger.take_certified(block));
         let level = era.members().filter(|it| others[*it].is_some()).filter_map(|it| era.replica_at(it)).collect();
-        let newest = ledger.newest.as_ref().filter(|_| wait.is_over(now, era.group.view(), level, Duration::ZERO))?;
+        let absent = node.takes_over_without.iter().filter_map(|it| era.replica_at(*it)).collect();
+        let awaited = wait.awaited(era.group.view(), level, absent);
+        let consenters = awaited.iter().filter_map(|member| era.group.consenter(member));
+        channel.takeover_awaits = consenters.map(Consenter::address).collect();
+        let newest = ledger.newest.as_ref().filter(|_| awaited.is_empty())?;
         node.disk.marks.insert(id.clone(), Mark::Asking(newest.tip.number));
         channel.vote = Some(newest.opening_vote());
         Some(())

@@ -44,11 +44,12 @@ impl World {
     pub(super) fn group_state(&self, seat: Seat) -> Option<GroupState> {
         let run = self.run_of(seat)?;
         let (requests, bytes) = run.replica.pending();
+        let roles = &self.process(seat.0)?.roles;
         Some(GroupState {
             id: seat.1,
             delivered: run.replica.delivered(),
             links: run.links,
-            is_busy: run.trials > 0 || !run.backlog.is_empty(),
+            is_busy: run.trials > 0 || run.backlog.iter().any(|it| !it.is_spooled || roles.contains_key(&it.channel)),
             holds_requests: !run.replica.is_silent() && have_content(requests, bytes),
             is_noted: run.is_noted,
             closing_votes: run.state.rules.closings().voted_by(run.me).cloned().collect(),

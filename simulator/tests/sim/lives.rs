@@ -52,6 +52,7 @@ fn a_hundred_worlds_of_channels_go_on_and_reach_the_rare_branches() {
         "steps that the system failed",
         "stops held back by a node that does no work",
         "takeovers that failed at a node",
+        "takeovers that waited for a late node",
     ];
     assert!(rare.iter().all(|what| summary.counts.contains_key(what)), "{}", summary.report());
 }

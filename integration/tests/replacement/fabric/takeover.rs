@@ -94,13 +94,33 @@ async fn chains_of_unequal_height_go_on_after_the_highest_block_that_any_node_ha
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "long tier: slow"]
-async fn a_node_that_comes_late_with_a_block_that_nobody_else_had_says_so_and_can_join_again() {
+async fn a_takeover_waits_for_a_node_that_may_have_the_newest_block_and_names_it_with_the_remedy() {
     let mut orderers = prepare(|id, length| if id == 4 { length } else { length / 2 }).await;
+    // It names no consenter.
+    orderers.set(1..=3, TAKE_OVER_WITHOUT, "[127.0.0.1:1]");
     for id in 1..=3 {
         orderers.start_again(id).await;
     }
-    wait_until_nobody_is_waited_for(&orderers, 1).await;
+    let cause = format!("its takeover waits for consenters that may have later blocks ({})", orderers.address(4));
+    assert_eq!(orderers.wait_for_page(1, "/readyz?all", &cause).await, 503);
+    orderers.wait_for_log(1, &cause).await;
+    for said in [orderers.command(1, &["status"]).unwrap(), orderers.said(1)] {
+        assert!(said.contains(&cause) && said.contains(TAKE_OVER_WITHOUT), "{said}");
+    }
+    orderers.start_again(4).await;
+    orderers.check_chain(&orderers.order(2, 1).await).await;
+    let chain: Vec<Block> = FabricBlocks::open(&fixture()).collect::<Result<_, _>>().unwrap();
+    assert_begins_with(&orderers, 1, &chain).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "long tier: slow"]
+async fn a_node_that_comes_late_with_a_block_that_nobody_else_had_says_so_and_can_join_again() {
+    let mut orderers = prepare(|id, length| if id == 4 { length } else { length / 2 }).await;
+    go_on_without(&mut orderers, 4);
+    for id in 1..=3 {
+        orderers.start_again(id).await;
+    }
     let mut sent = orderers.order(2, 20).await;
     orderers.start_again(4).await;
     let is_said = async || Ok(orderers.said(4).contains(IS_OTHERWISE));
@@ -222,12 +242,10 @@ pub async fn prepare(length_of: impl Fn(u16, usize) -> usize) -> Orderers {
     orderers
 }
 
-/// Waits until a node has given up waiting for one that does not come.
-pub async fn wait_until_nobody_is_waited_for(orderers: &Orderers, id: u16) {
-    // They wait a minute, and say so every ten seconds.
-    let asks = async || Ok(orderers.said(id).matches("the other consenters are asked").count() >= 4);
-    wait_until("a node waits", asks).await.unwrap();
-    wait_until("a node goes on", async || Ok(orderers.said(id).contains("asking the group to go on"))).await.unwrap();
+/// From their next start on, the nodes do not wait for this one in a takeover.
+pub fn go_on_without(orderers: &mut Orderers, absent: u16) {
+    let address = orderers.address(absent);
+    orderers.set(1..=ORDERERS, TAKE_OVER_WITHOUT, &address);
 }
 
 fn fixture() -> PathBuf {
@@ -350,6 +368,8 @@ pub fn stock_chain(orderers: &Orderers, id: u16) -> PathBuf {
 
 /// What a node says that comes late with a block that nobody else had.
 pub const IS_OTHERWISE: &str = "the other consenters went on with this channel before a block that is here";
+
+const TAKE_OVER_WITHOUT: &str = "ORDERER_BFT_ORDERING_TAKEOVERWITHOUT";
 
 pub const MIGRATION: &str = "docs/migrate-from-fabric.md";
 

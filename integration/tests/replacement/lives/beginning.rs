@@ -60,6 +60,7 @@ impl Life {
 
     async fn open(&mut self) {
         let (order, late) = (self.plan.order, self.late);
+        late.into_iter().for_each(|late| takeover::go_on_without(&mut self.orderers, late));
         for id in order.into_iter().rev().filter(|id| late != Some(*id)) {
             self.orderers.start_again(id).await;
             self.join_bystander(id).await;
@@ -70,9 +71,6 @@ impl Life {
                 Beginning::WronglyJoined if id == order[3] => self.join(id, &self.another_genesis).await,
                 _ => self.join(id, &self.orderers.genesis).await,
             }
-        }
-        if late.is_some() {
-            takeover::wait_until_nobody_is_waited_for(&self.orderers, order[0]).await;
         }
     }
 

@@ -196,7 +196,7 @@ async fn a_stuck_channel_that_is_removed_leaves_its_blocks() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_channel_that_is_removed_without_a_quorum_leaves_its_blocks_and_a_warning_until_they_are_deleted() {
+async fn a_channel_that_is_removed_without_a_quorum_leaves_its_blocks_which_the_status_lists_until_they_are_deleted() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.keep_quiet_between_steps();
     orderers.start_and_join(&[1, 2, 3, 4]).await;
@@ -210,10 +210,10 @@ async fn a_channel_that_is_removed_without_a_quorum_leaves_its_blocks_and_a_warn
     assert_eq!(Ledger::open(&aside).unwrap().height(), height);
 
     orderers.start_again(1).await;
-    orderers.wait_for_page(1, "/status.json", "are set aside in").await;
+    orderers.wait_for_page(1, "/status.json", "\"set_aside\"").await;
     fs::remove_dir_all(&aside).unwrap();
-    let is_quiet = async || Ok(!get(orderers.operations(1), "/status.json").await.text().contains("are set aside in"));
-    wait_until("the warning ends", is_quiet).await.unwrap();
+    let is_quiet = async || Ok(orderers.section(1, "set_aside").await.is_null());
+    wait_until("they are not listed any more", is_quiet).await.unwrap();
 }
 
 /// Returns the nodes, which are all stuck, and the height of their ledgers.
@@ -377,6 +377,7 @@ async fn a_slow_deletion_holds_up_neither_probes_nor_other_channels() {
         return say_skipped("a slow deletion needs strace, and the right to trace a process");
     };
     assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);
+    orderers.command(1, &["discard", "--channel", OTHER]).unwrap();
     assert_eq!(orderers.wait_for_page(1, "/readyz?all", "\"OK\"").await, 200);
     orderers.check_chain_at(&[1], &[sent, orderers.order(1, 1).await].concat()).await;
     assert!(removed.exists());

@@ -52,7 +52,7 @@ const CHANGES: [(&str, Change); 9] = [
         let sum = crc32c(&file[4..]);
         file[..4].copy_from_slice(&sum.to_be_bytes());
     }),
-    ("release.toml", |file| *file = b"release = '9.1.0'\nlayout = 2".to_vec()),
+    ("release.toml", |file| *file = b"release = '9.1.0'\nlayout = 3".to_vec()),
 ];
 
 #[tokio::test(flavor = "multi_thread")]

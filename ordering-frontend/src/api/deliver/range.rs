@@ -75,7 +75,7 @@ impl BlockRange {
         let height = *certified.borrow();
         let next = match start.r#type {
             Some(Position::Oldest(_)) if start == stop => 0,
-            Some(Position::Oldest(_)) => channel.ledger().first().min(height.saturating_sub(1)),
+            Some(Position::Oldest(_)) => channel.ledger().first_offered().min(height.saturating_sub(1)),
             Some(Position::Newest(_)) => height.saturating_sub(1),
             Some(Position::Specified(specified)) if specified.number <= height => specified.number,
             Some(Position::NextCommit(_)) => height,

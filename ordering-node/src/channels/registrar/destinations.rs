@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use block_store::body::read_body;
 use block_store::consenter_history::consenter_spans;
@@ -31,7 +31,6 @@ use crate::tasks::{spawn, spawn_blocking};
 #[derive(Clone)]
 pub(super) struct ChannelDestinations {
     known: watch::Sender<resubmission::Destinations<Destination>>,
-    began: Instant,
     /// The shared settings for channels that name none.
     settings: GroupSettings,
     /// Where the folders of groups are.
@@ -105,7 +104,7 @@ impl History {
 
 impl ChannelDestinations {
     pub(super) fn new(settings: GroupSettings, groups: PathBuf) -> Self {
-        Self { known: watch::Sender::default(), began: Instant::now(), settings, groups, quotas: Arc::default() }
+        Self { known: watch::Sender::default(), settings, groups, quotas: Arc::default() }
     }
 
     pub(super) fn set(&self, channel: ChannelId, group: GroupId, destination: Destination) {
@@ -116,12 +115,8 @@ impl ChannelDestinations {
         self.known.send_modify(|known| known.set_elsewhere(channel));
     }
 
-    pub(super) fn set_failed(&self, channel: &ChannelId) {
-        self.known.send_modify(|known| known.set_failed(channel));
-    }
-
     pub(super) fn remove(&self, channel: &ChannelId) {
-        self.known.send_modify(|known| known.remove(channel, self.began.elapsed()));
+        self.known.send_modify(|known| known.remove(channel));
     }
 
     fn history(&self, channel: &ChannelId) -> Option<Arc<History>> {
@@ -168,10 +163,6 @@ impl Destinations for ChannelDestinations {
         // Until then the members drop its requests, which would fill the frontend's window for all channels of the group.
         drop(joined.open.subscribe().wait_for(|is_open| *is_open).await);
         Some(Arc::new(Rationed { frontend, quota: self.quota_of(next) }))
-    }
-
-    fn absent_for(&self, channel: &ChannelId) -> Option<Duration> {
-        self.known.borrow().absent_for(channel, self.began.elapsed())
     }
 
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {

@@ -180,7 +180,7 @@ impl Hosting {
     pub(super) fn new(
         site: Site,
         setup: Option<HostingSetup>,
-        life: GroupLife,
+        life: &GroupLife,
         store: Arc<JoinStore>,
         relays: Relays,
     ) -> Self {
@@ -325,11 +325,6 @@ impl Hosting {
     /// A channel has gone to a group without this node.
     pub(super) fn set_elsewhere(&self, channel: &ChannelId) {
         self.destinations.set_elsewhere(channel);
-    }
-
-    /// A channel has failed here. Its backlog waits until it is mended or removed.
-    pub(super) fn set_failed(&self, channel: &ChannelId) {
-        self.destinations.set_failed(channel);
     }
 
     /// The envelopes of a channel that moves to another group wait from now on, and no more of its blocks are collected
@@ -497,6 +492,7 @@ impl Hosting {
             trials,
             read_ahead,
             given,
+            released: Mutex::default(),
         });
         self.ended().remove(&id);
         self.groups().insert(id, Running { hosted: Arc::clone(&hosted), origin, resubmissions, is_noted: false });

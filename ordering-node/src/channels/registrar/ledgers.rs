@@ -9,6 +9,7 @@ pub(super) mod kept_blocks;
 mod pruning;
 mod pull;
 pub(super) mod repair;
+mod set_aside;
 pub(super) mod statement;
 mod upkeep;
 
@@ -24,6 +25,7 @@ use fabric_proto::ChannelId;
 use replica_host::disk::{presence, private};
 
 pub(super) use self::channel_locks::ChannelLocks;
+pub use self::pruning::Disposal;
 pub(super) use self::repair::OpenLedgers;
 use self::repair::REMEDY;
 pub(super) use self::upkeep::watch;
@@ -32,7 +34,6 @@ use super::life_lock::Work;
 use super::store::JoinStore;
 use super::{Entry, Inner};
 use crate::config::orderer_yaml::group_folders;
-use crate::operations::status::subject::{Subject, Warning};
 use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
@@ -156,7 +157,7 @@ impl Inner {
         if !presence::exists(&self.ledger_dir(id))? {
             return Ok(());
         }
-        delete_later(vec![self.move_ledger(id, REMOVED)?]);
+        delete_later(vec![self.move_ledger(&self.ledger_dir(id), id, REMOVED)?]);
         Ok(())
     }
 
@@ -179,23 +180,11 @@ impl Inner {
         if !presence::exists(&self.ledger_dir(id))? {
             return Ok(());
         }
-        let to = self.move_ledger(id, SET_ASIDE)?;
+        let to = self.move_ledger(&self.ledger_dir(id), id, SET_ASIDE)?;
         tracing::warn!(channel = %id,
-            "the blocks that were here are now in {}: keep that folder for as long as it may hold the only copy of any",
+            "the blocks that were here are now in {}. They may be the only copy, and stay until the command `discard` deletes them",
             to.display());
         Ok(())
-    }
-
-    /// Nothing else would tell the operator that a removal has freed no space: its answer has no body. Reads a folder.
-    pub(super) fn ledgers_aside(&self) -> Option<Warning> {
-        let folder = self.data_dir.join(SET_ASIDE);
-        std::fs::read_dir(&folder).ok()?.flatten().find(|entry| entry.path().is_dir())?;
-        let text = format!(
-            "blocks that may be the only copy are set aside in {}. Delete each folder there once its channel works again or \
-             is given up, or move it elsewhere",
-            folder.display()
-        );
-        Some(Warning { subject: Subject::SetAside, text })
     }
 
     /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
@@ -208,13 +197,13 @@ impl Inner {
         }
     }
 
-    fn move_ledger(&self, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
-        let (from, folder) = (self.ledger_dir(id), self.data_dir.join(folder));
+    fn move_ledger(&self, from: &Path, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
+        let folder = self.data_dir.join(folder);
         private::create_folder(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
         let to = unused_name(&folder, id);
-        std::fs::rename(&from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
-        // After a loss of power, a ledger that came back would belong to no channel, and block its name.
-        from.parent().map_or(Ok(()), super::migration::sync_dir)?;
+        std::fs::rename(from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
+        // After a loss of power the ledger must be in its new place, and only there: it would block its name.
+        folder.ancestors().take(2).chain(from.parent()).try_for_each(super::migration::sync_dir)?;
         Ok(to)
     }
 }

@@ -296,7 +296,6 @@ impl<'a> Performer<'a> {
 
     /// It stays at the height it has. Its clients are sent to other nodes.
     fn show_failed(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
-        self.inner.hosting.set_failed(id);
         let mut entries = self.inner.entries();
         let height = entries.get(id).map_or(0, |entry| entry.info(id, self.inner.hosting.collects()).height);
         entries.insert(id.clone(), Entry::Failed { relation, height, why });

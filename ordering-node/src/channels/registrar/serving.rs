@@ -3,10 +3,12 @@
 //! A task does that several times a second, for Broadcast and Deliver. Whoever asks for a report gets a new verdict.
 //! Neither waits for a disk, so a disk that hangs is noticed too.
 
+mod backlog;
 mod evidence;
 mod info;
 mod omissions;
 mod reporting;
+mod rollback;
 mod sampling;
 
 use std::collections::BTreeMap;
@@ -19,6 +21,7 @@ use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, Outage};
 
 use self::evidence::Standing;
+pub(super) use self::rollback::guard_rollback;
 use self::sampling::Samples;
 pub(super) use self::sampling::{Headers, sample_chains};
 use super::{Following, Inner, Registrar};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -188,12 +188,12 @@ impl Parts {
             renewals: Renewals::default(),
             puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters() },
             channels,
-            hosting: Hosting::new(site, hosting, life, Arc::clone(&store), relays),
+            hosting: Hosting::new(site, hosting, &life, Arc::clone(&store), relays),
             store,
             remembered: Remembered::default(),
             lanes: trial::Lanes::default(),
             entries: Mutex::default(),
-            took_over_in: OnceLock::new(),
+            take_over_without: life.take_over_without.clone(),
             life: Arc::new(LifeLock::new(Life::new(life.rest_time, scope))),
             folders: ChannelLocks::default(),
             prunings: ChannelLocks::default(),
@@ -214,6 +214,9 @@ impl Parts {
         inner.judges.resume(inner.joined());
         faults.spawn_vital("judging", serving::watch(weak()));
         spawn(serving::sample_chains(weak()));
+        if scope != Scope::Frontend {
+            spawn(serving::guard_rollback(weak()));
+        }
         spawn(renewal::watch(weak()));
         spawn(log_hold_ups(Arc::downgrade(&inner.life)));
         faults.spawn_vital("registrar", performer::tick(weak(), life.rest_time));

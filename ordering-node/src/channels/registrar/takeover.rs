@@ -15,20 +15,23 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
+use arc_swap::ArcSwap;
 use block_store::consenter_history::config_of;
 use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::notes::Mark;
+use channel_life::serving::{Obstacle, Verdict};
 use channel_life::takeover::{self, Wait};
-use fabric_channel::consenter_set;
 use fabric_channel::join_block::JoinBlockError;
+use fabric_channel::{Consenter, consenter_set};
 use fabric_proto::ChannelId;
-use mod_smart::GroupId;
+use mod_smart::{GroupId, Voters};
 use tokio::time::{sleep, timeout};
 
 use super::life_lock::Work;
 use super::migration::stock::{self, Found};
 use super::opening::take_up_at;
+use super::recovery::ConsenterName;
 use super::stopped::export_mark::{self, FirstUse};
 use super::stopped::overtaken;
 use super::store::StoredJoins;
@@ -52,7 +55,7 @@ impl Inner {
     /// Joins the channels whose chains a Fabric orderer left here. Returns those that fail, with the causes. Blocks the
     /// thread.
     pub(super) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
-        let (began, mut failed) = (Instant::now(), Vec::new());
+        let mut failed = Vec::new();
         export_mark::check_not_exported(&self.data_dir)?;
         overtaken::check_for_start(&self.data_dir, &self.store)?;
         if let Err(error) = export_mark::forget_passed(&self.data_dir) {
@@ -86,8 +89,6 @@ impl Inner {
                 }
             }
         }
-        // Set once: a node starts once.
-        let _ = self.took_over_in.set(began.elapsed());
         Ok(failed)
     }
 
@@ -156,10 +157,17 @@ impl Inner {
     }
 }
 
+/// The addresses of the members that a takeover waits for. Clones share them.
+pub(super) type Awaited = Arc<ArcSwap<Vec<String>>>;
+
 /// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
-pub(super) async fn ask_to_go_on(inner: Weak<Inner>, id: ChannelId, group: GroupId, channel: Arc<JoinedChannel>) {
-    let mut asking =
-        Asking { id, group, channel, began: Instant::now(), wait: Wait::default(), asked: None, said: None };
+pub(super) async fn ask_to_go_on(
+    inner: Weak<Inner>,
+    (id, group): (ChannelId, GroupId),
+    channel: Arc<JoinedChannel>,
+    awaited: Awaited,
+) {
+    let mut asking = Asking { id, group, channel, wait: Wait::default(), awaited, asked: None, said: None };
     let mut open = asking.channel.open.subscribe();
     loop {
         if let Some(inner) = inner.upgrade().filter(|_| !*open.borrow())
@@ -181,8 +189,8 @@ struct Asking {
     id: ChannelId,
     group: GroupId,
     channel: Arc<JoinedChannel>,
-    began: Instant,
     wait: Wait,
+    awaited: Awaited,
     /// The tip that the group was asked to go on after.
     asked: Option<Tip>,
     /// When the wait was last logged.
@@ -209,13 +217,17 @@ impl Asking {
                 return Ok(());
             }
         }
-        let (level, copying) = (heard.members.iter().chain([hosted.me]), inner.took_over_in.get().copied());
-        if !self.wait.is_over(
-            self.began.elapsed(),
-            &hosted.group.sessions.view,
-            level.collect(),
-            copying.unwrap_or_default(),
-        ) {
+        let host = &hosted.group.sessions;
+        let is_named = |consenter: &Consenter| {
+            inner.take_over_without.iter().any(|name| name.parse().is_ok_and(|it: ConsenterName| it.means(consenter)))
+        };
+        let absent: Voters =
+            host.view.replicas().filter(|it| host.group.consenter(*it).is_some_and(is_named)).collect();
+        let awaited = self.wait.awaited(&host.view, heard.members.iter().chain([hosted.me]).collect(), absent);
+        let addresses =
+            awaited.iter().filter_map(|member| host.group.consenter(member)).map(Consenter::address).collect();
+        self.awaited.store(Arc::new(addresses));
+        if !awaited.is_empty() {
             self.say_what_is_waited_for(&heard);
             return Ok(());
         }
@@ -225,7 +237,7 @@ impl Asking {
             let command = spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
             self.asked = Some(tip);
-            tracing::info!(channel = %self.id, after = tip.number, silent = heard.silent.len(),
+            tracing::info!(channel = %self.id, after = tip.number, silent = heard.silent.join("; "),
                 "asking the group to go on with the channel after its newest block");
         }
         Ok(())
@@ -235,7 +247,7 @@ impl Asking {
         if self.said.is_none_or(|said| said.elapsed() > PROGRESS_INTERVAL) && !heard.silent.is_empty() {
             self.said = Some(Instant::now());
             tracing::info!(channel = %self.id, height = self.channel.ledger.height(), silent = heard.silent.join("; "),
-                "before the channel goes on, the other consenters are asked whether they have later blocks");
+                "the channel does not go on: {}", Verdict::Waiting(Obstacle::awaiting(&self.awaited.load())));
         }
     }
 

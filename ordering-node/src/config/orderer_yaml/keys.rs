@@ -266,6 +266,7 @@ const KEYS: &[(&str, Use)] = &[
     ("BFT.Ordering.LedgerMiBMax", Read),
     ("BFT.Ordering.ScrubMiBPerSecond", Read),
     ("BFT.Ordering.ServeFollowed", Read),
+    ("BFT.Ordering.TakeOverWithout", Read),
     ("BFT.Ordering.FaultModel", Read),
     ("BFT.Ordering.Delta", Read),
     ("BFT.Ordering.Heavy", Read),

@@ -146,6 +146,7 @@ fn ordering(settings: &Settings) -> Resolving<Ordering> {
         ledger_mib_max: settings.number("BFT.Ordering.LedgerMiBMax")?,
         scrub_mib_per_second: settings.number("BFT.Ordering.ScrubMiBPerSecond")?,
         serve_followed: settings.is_on("BFT.Ordering.ServeFollowed")?,
+        take_over_without: settings.items("BFT.Ordering.TakeOverWithout"),
         group: WrittenSettings {
             fault_model: settings.choice("BFT.Ordering.FaultModel", &models)?,
             delta: settings.number("BFT.Ordering.Delta")?,

@@ -22,6 +22,8 @@ pub(super) struct WrittenOrdering {
     scrub_mib_per_second: Option<u32>,
     #[serde(default)]
     serve_followed: bool,
+    #[serde(default)]
+    take_over_without: Vec<String>,
     fault_model: Option<FaultModel>,
     delta: Option<usize>,
     heavy: Option<Vec<u32>>,
@@ -44,6 +46,7 @@ impl From<WrittenOrdering> for Ordering {
             ledger_mib_max: written.ledger_mib_max,
             scrub_mib_per_second: written.scrub_mib_per_second,
             serve_followed: written.serve_followed,
+            take_over_without: written.take_over_without,
             group: WrittenSettings { fault_model, delta, heavy, leaders, window, tentative },
         }
     }

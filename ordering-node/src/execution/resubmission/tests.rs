@@ -40,10 +40,6 @@ impl Destinations for Map {
         (channel.as_str() != "not-ours").then(|| Arc::new(self.0.clone()) as Arc<dyn Submit>)
     }
 
-    fn absent_for(&self, _: &ChannelId) -> Option<Duration> {
-        None
-    }
-
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
         channel.as_str() == "with-gap"
     }
@@ -226,6 +222,26 @@ async fn a_file_that_is_damaged_while_it_waits_holds_back_no_later_one() {
     assert_eq!(elsewhere.0.lock().unwrap().1, ["intact"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_backlog_waits_for_days_without_being_read_and_is_passed_on_as_soon_as_its_channel_is_back() {
+    let (disk, elsewhere, is_back) = (MemDisk::default(), Elsewhere::default(), watch::Sender::new(false));
+    let spool = spool(&disk, KEPT_AFTER);
+    let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
+    spool.keep(&what, &CancellationToken::new()).unwrap();
+    let ((_resubmissions, queue), map) = (resubmissions(), Map(elsewhere.clone(), is_back.subscribe()));
+    tokio::spawn(pass_on(queue, GroupId([1; 32]), Arc::new(map), Arc::clone(&spool)));
+    tokio::time::sleep(Duration::from_hours(48) + SOON).await;
+    assert!(!spool.waiting().is_empty());
+    // A read would fail, and be noted.
+    disk.run_out_of_descriptors();
+    tokio::time::sleep(5 * KEPT_AFTER).await;
+    assert!(spool.index.faults().is_empty());
+    disk.heal();
+    is_back.send_replace(true);
+    tokio::time::sleep(KEPT_AFTER / 2).await;
+    assert_eq!(elsewhere.0.lock().unwrap().1, ["kept"]);
+}
+
 /// Answers the first attempt to open a file with EIO.
 #[derive(Debug, Default)]
 struct FailsOnce {
@@ -282,13 +298,13 @@ async fn a_file_that_the_disk_fails_to_read_is_tried_again() {
 
 #[tokio::test(start_paused = true)]
 async fn a_file_that_cannot_be_read_is_told_until_it_can() {
-    let (disk, never) = (MemDisk::default(), watch::Sender::new(false));
+    let (disk, channel) = (MemDisk::default(), ChannelId::new("with-gap").unwrap());
     let spool = spool(&disk, KEPT_AFTER);
-    let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
+    let what = Envelopes { channel, sequence: 0, envelopes: vec!["kept".into()] };
     spool.keep(&what, &CancellationToken::new()).unwrap();
     disk.run_out_of_descriptors();
-    let ((_resubmissions, queue), map) = (resubmissions(), Map(Elsewhere::default(), never.subscribe()));
-    tokio::spawn(pass_on(queue, GroupId([1; 32]), Arc::new(map), Arc::clone(&spool)));
+    let (_resubmissions, queue) = resubmissions();
+    tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&Elsewhere::default()), Arc::clone(&spool)));
     tokio::time::sleep(5 * KEPT_AFTER).await;
     assert!(spool.index.faults()[&what.channel].contains(".left-over"));
     disk.heal();

@@ -25,8 +25,6 @@ pub(crate) enum Subject {
     /// Whether peers reach this node and the blocks that they need, in this channel or in all. A sound setup or a
     /// stranger can cause such a warning, so nothing fails for it.
     Reach(Option<String>),
-    /// Ledgers that wait for the operator to delete them. They harm no channel, so no check fails for it.
-    SetAside,
     /// A panic that the process has survived. The warning lasts until a restart, so no check fails for it.
     Bug,
 }
@@ -45,7 +43,7 @@ impl fmt::Display for Warning {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let text = &self.text;
         match &self.subject {
-            Subject::Node | Subject::Reach(None) | Subject::SetAside | Subject::Bug => f.write_str(text),
+            Subject::Node | Subject::Reach(None) | Subject::Bug => f.write_str(text),
             Subject::Group(digits) => write!(f, "group {digits}: {text}"),
             Subject::Channel(id) | Subject::WeakPolicy(id) | Subject::Reach(Some(id)) => {
                 write!(f, "channel {id}: {text}")

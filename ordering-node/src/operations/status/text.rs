@@ -54,6 +54,9 @@ pub fn text(report: &StatusReport) -> String {
     for pruned in section::<PrunedReport>(report, "pruned") {
         line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));
     }
+    for folder in section::<String>(report, super::SET_ASIDE) {
+        line(&mut out, format_args!("blocks are set aside in {folder}; the command `discard` deletes them"));
+    }
     let levels = section::<LevelReport>(report, "levels");
     for ordering in section::<OrderingReport>(report, "ordering") {
         show_group(&mut out, &ordering);

@@ -72,10 +72,10 @@ impl NodeStatus {
     }
 }
 
-/// Also of a group that is quiescent.
-pub(super) fn of_backlogs(hosted: &HostedGroup) -> Vec<Warning> {
+/// Also of a group that is quiescent. The backlog of a channel that is not `joined` takes nothing further.
+pub(super) fn of_backlogs(hosted: &HostedGroup, joined: &[ChannelId]) -> Vec<Warning> {
     let (spool, group, mib) = (&hosted.spool, hosted.id().to_string(), SPOOLED_BYTES_MAX >> 20);
-    let full = spool.waiting().into_keys().filter(|id| spool.index.is_full(id));
+    let full = spool.waiting().into_keys().filter(|id| spool.index.is_full(id) && joined.contains(id));
     let full = full.map(|id| (id, format!("has reached {mib} MiB, {NO_MORE_TAKEN}")));
     let unkept = spool.unkept().into_iter().map(|(id, error)| (id, format!("{UNKEPT}: {error}. {REPAIR}")));
     let stuck = spool.index.faults().into_iter().map(|(id, error)| (id, format!("{STUCK}: {error}. {REPAIR}")));

@@ -1,10 +1,12 @@
-//! The operators replace Fabric's orderers, which have stopped at different blocks. One may have left damaged files.
+//! The operators replace Fabric's orderers, which have stopped at different blocks. One may have left damaged files, or
+//! come late.
 
 use std::rc::Rc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use channel_life::notes::Mark;
+use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 
 use super::updates::Change;
@@ -12,6 +14,7 @@ use super::{Done, mishap};
 use crate::checkers::Violation;
 use crate::lives::checks::Peer;
 use crate::lives::{NODES, World};
+use crate::queue::Place;
 
 impl World {
     pub(super) fn migrate(&mut self, id: &ChannelId) -> Done {
@@ -30,16 +33,37 @@ impl World {
             self.nodes[place].disk.old_chains.insert(id.clone(), end.map(|end| Rc::clone(&chain[end])));
         }
         self.begin("channels taken over");
-        for place in self.in_some_order() {
+        let [first @ .., last] = self.in_some_order();
+        for place in first {
             self.start(place);
             self.pause();
         }
+        if damaged.is_none() && self.random.bool() {
+            self.count("takeovers that waited for a late node");
+            self.run_until(LATE_BY, |_| false);
+        }
+        self.start(last);
         if let Some(place) = damaged {
             self.count("takeovers that failed at a node");
             self.check_complaint(place, id)?;
+            self.take_over_without(place, id)?;
             self.join_existing(place, id)?;
         }
         self.settle()
+    }
+
+    /// The operator follows the remedy of the nodes that wait.
+    fn take_over_without(&mut self, absent: Place, id: &ChannelId) -> Done {
+        let others = || (0..NODES).filter(|place| *place != absent);
+        self.wait_for("takeover", "the others say that they wait for a node", |world| {
+            others().all(|place| world.verdict(place, id).and_then(Verdict::reason) == Some(Reason::Takeover))
+        })?;
+        for place in others() {
+            self.stop(place);
+            self.nodes[place].takes_over_without = vec![absent];
+            self.start(place);
+        }
+        Ok(())
     }
 
     /// Fabric's orderers had removed a consenter, which follows. Only the blocks tell it that its takeover is over.
@@ -78,3 +102,6 @@ impl World {
         self.settle()
     }
 }
+
+/// Longer than anybody would let a takeover wait by the clock.
+const LATE_BY: Duration = Duration::from_secs(120);

@@ -92,9 +92,13 @@ impl Hosting {
         self.ended().values().flatten().filter(is_meant).for_each(|on_call| on_call.mesh.knock());
     }
 
-    /// Does this group have envelopes that are not resubmitted yet?
-    pub(in crate::channels::registrar) fn has_resubmissions(&self, hosted: &HostedGroup) -> bool {
-        self.is_resubmitting(hosted) || !hosted.spool.waiting().is_empty()
+    /// Does this group have envelopes to resubmit? Those of a channel that is not joined only lie on the disk.
+    pub(in crate::channels::registrar) fn has_resubmissions(
+        &self,
+        hosted: &HostedGroup,
+        is_joined: impl Fn(&ChannelId) -> bool,
+    ) -> bool {
+        self.is_resubmitting(hosted) || hosted.spool.waiting().keys().any(is_joined)
     }
 
     /// May some of them be of this channel?

@@ -42,6 +42,8 @@ pub struct HostedGroup {
     pub(in crate::channels::registrar) read_ahead: ReadAhead,
     /// The channels that its executor has been given, and has not been told to leave.
     pub(super) given: Mutex<BTreeSet<ChannelId>>,
+    /// The channels that have left it without this node, and whose other members have shown that they go on alone.
+    pub(in crate::channels::registrar) released: Mutex<BTreeSet<ChannelId>>,
 }
 
 /// The configurations that a group is being tried for. Its members are reached as these say too. Clones share them.

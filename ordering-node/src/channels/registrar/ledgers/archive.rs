@@ -15,13 +15,18 @@ use replica_host::disk::{presence, private};
 use crate::node::owned::resolve;
 use crate::operations::DiskSpace;
 
+/// The folder `archive` beside that of the `ledgers`.
+pub(super) fn own_folder(ledgers: &Path) -> anyhow::Result<PathBuf> {
+    let ledgers = std::path::absolute(ledgers)?;
+    Ok(resolve(ledgers.parent().unwrap_or(&ledgers))?.join("archive"))
+}
+
 /// Refuses a folder that the node may delete, or whose files it would take for its own.
 pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
     ensure!(dir.is_absolute(), "the path of the archive must be absolute");
-    let ledgers = std::path::absolute(ledgers)?;
-    let (dir, data_dir) = (resolve(dir)?, resolve(ledgers.parent().unwrap_or(&ledgers))?);
-    let is_beside = !dir.starts_with(&data_dir) && !dir.starts_with(resolve(&ledgers)?);
-    let own = data_dir.join("archive");
+    let (dir, own) = (resolve(dir)?, own_folder(ledgers)?);
+    let is_in_data_dir = own.parent().is_some_and(|data_dir| dir.starts_with(data_dir));
+    let is_beside = !is_in_data_dir && !dir.starts_with(resolve(&std::path::absolute(ledgers)?)?);
     ensure!(
         is_beside || dir.starts_with(&own),
         "the archive must lie below {}, or outside the node's folders",

@@ -4,6 +4,7 @@
 //! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#fast-forward).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -142,7 +143,7 @@ impl Inner {
         limit.begin_attempt();
         while let Some((first, name)) = attempt.next_start() {
             if !want.was_asked_for {
-                let answers = join_all(sources.iter().map(|source| has_blocks_from(source, want.next))).await;
+                let answers = join_all(sources.iter().map(|source| has_blocks(source, want.next..want.next + 1))).await;
                 ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
             }
             let is_long = keeps_own && want.ledger.bytes() > SMALL_LEDGER_BYTES;
@@ -270,10 +271,11 @@ pub(super) async fn first_of(source: &Source) -> anyhow::Result<u64> {
     Ok(block.and_then(|block| block.header).context("no block")?.number)
 }
 
-/// Succeeds if the source has neither pruned this block nor still to get it.
-async fn has_blocks_from(source: &Source, number: u64) -> anyhow::Result<()> {
-    ensure!(first_of(source).await? <= number, "it is pruned");
-    let seek = Seek::range(number, number).with_content(Content::HeadersWithSignatures);
+/// Succeeds if the source has neither pruned one of these blocks nor still to get it.
+pub(super) async fn has_blocks(source: &Source, numbers: Range<u64>) -> anyhow::Result<()> {
+    ensure!(first_of(source).await? <= numbers.start, "it is pruned");
+    let last = numbers.end.saturating_sub(1);
+    let seek = Seek::range(last, last).with_content(Content::HeadersWithSignatures);
     the_one(&mut source.open(seek, ANSWER_TIMEOUT).await?).await.map(drop)
 }
 

@@ -1,6 +1,8 @@
 //! Prunes the ledger of a channel, as far as that harms nothing (docs/internals/pruning.md#what-must-stay).
 
-use std::path::PathBuf;
+use std::ops::Range;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
@@ -9,16 +11,47 @@ use block_store::ledger::{Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use channel_life::pruning::{self, Needs};
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockData;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use mod_smart::GroupId;
 use prost::Message as _;
 use tokio::time::Instant;
 
+use super::fast_forward::has_blocks;
 use super::{Change, archive, kept_blocks, statement};
 use crate::channels::registrar::life_lock::Work;
 use crate::channels::registrar::{Entry, HostedGroup, Inner, Patience, Registrar};
 use crate::tasks::spawn_blocking;
+
+/// What becomes of the blocks that a pruning drops.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Disposal {
+    /// They are written to this folder first, or else to `archive/<channel>` in the data folder.
+    Archive(Option<PathBuf>),
+    /// They are deleted, if another orderer has them.
+    Discard,
+    /// They are deleted in any case.
+    DiscardLastCopy,
+}
+
+/// Hides blocks from other orderers that look for a copy, until it is dropped.
+struct Withdrawal<'a>(&'a Ledger);
+
+impl<'a> Withdrawal<'a> {
+    fn below(first: u64, ledger: &'a Ledger) -> Self {
+        ledger.offer_from(first);
+        Self(ledger)
+    }
+}
+
+impl Drop for Withdrawal<'_> {
+    fn drop(&mut self) {
+        self.0.offer_from(0);
+    }
+}
 
 /// The highest block that a ledger may begin with.
 struct Limit {
@@ -28,15 +61,14 @@ struct Limit {
 }
 
 impl Registrar {
-    /// Drops the blocks of a channel below `first`, after writing them to the archive if one is named. Returns what was
-    /// done, for the operator.
-    pub(crate) async fn prune(&self, id: ChannelId, first: u64, archive: Option<PathBuf>) -> anyhow::Result<String> {
+    /// Drops the blocks of a channel below `first`. Returns what was done, for the operator.
+    pub(crate) async fn prune(&self, id: ChannelId, first: u64, disposal: Disposal) -> anyhow::Result<String> {
         // A pruning that has begun has no time limit, so none begins while the node's changes are held up.
         let work = Work::Channel(id.clone(), "beginning its pruning");
         drop(Patience::Since(Instant::now()).lock(&self.0.life, work).await.map_err(anyhow::Error::msg)?);
         let _turn = self.0.prunings.of(&id).write_owned().await;
-        let ledger = self.0.entries().get(&id).and_then(Entry::ledger).cloned();
-        let ledger = ledger.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;
+        let held = self.0.held(&id);
+        let (config, ledger) = held.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;
         ensure!(first > ledger.first(), "the ledger of channel {id} begins at block {} already", ledger.first());
         let limit = self.0.limit(&id, &ledger).await?;
         ensure!(
@@ -45,14 +77,27 @@ impl Registrar {
             limit.why,
             limit.first
         );
+        // Before the question: one of the addresses may lead to this node, and another node may be asking just now.
+        let _withdrawal = (!matches!(disposal, Disposal::Archive(_))).then(|| Withdrawal::below(first, &ledger));
+        let archive = match disposal {
+            Disposal::Archive(Some(named)) => Some(named),
+            Disposal::Archive(None) => Some(archive::own_folder(&self.0.ledgers_dir)?.join(id.as_str())),
+            Disposal::Discard => self.0.check_kept_elsewhere(&config, ledger.first()..first).await.map(|()| None)?,
+            Disposal::DiscardLastCopy => None,
+        };
         let (bytes, mut report) = (ledger.bytes(), String::new());
-        let verify = self.0.prune(&id, &ledger, first, archive).await?;
-        if let Some(arguments) = verify {
-            report = format!("the archive is written; check it with: channel verify {arguments}\n");
+        let verify = self.0.prune(&id, &ledger, first, archive.clone()).await?;
+        if let Some((dir, arguments)) = archive.zip(verify) {
+            report =
+                format!("the archive is written to {}; check it with: channel verify {arguments}\n", dir.display());
+            if are_on_one_disk(&dir, &self.0.ledger_dir(&id)) {
+                report +=
+                    "the archive is on the disk of the ledger, so that disk gains space only when you move it away\n";
+            }
         }
         let freed = bytes.saturating_sub(ledger.bytes()) >> 20;
         report.extend(too_much_kept(&ledger).map(|warning| format!("warning: {warning}\n")));
-        Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed"))
+        Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed in its ledger"))
     }
 
     /// The pruned channels, each with its first block and its statement.
@@ -85,6 +130,26 @@ impl Inner {
         Ok(())
     }
 
+    /// Fails unless another orderer shows that it has these blocks.
+    async fn check_kept_elsewhere(&self, config: &ChannelConfig, blocks: Range<u64>) -> anyhow::Result<()> {
+        let sources = self.other_addresses(config);
+        let mut answers = FuturesUnordered::new();
+        for source in &sources {
+            answers.push(has_blocks(source, blocks.clone()));
+        }
+        while let Some(answer) = answers.next().await {
+            if answer.is_ok() {
+                return Ok(());
+            }
+        }
+        anyhow::bail!(
+            "nothing is pruned, because no other orderer shows that it has blocks {} to {}, so this may be their last copy. \
+             Leave out --discard to archive them, or add --last-copy to delete them all the same",
+            blocks.start,
+            blocks.end - 1
+        )
+    }
+
     /// Returns the arguments for `channel verify`, if an archive was written.
     async fn prune(
         self: &Arc<Self>,
@@ -100,8 +165,8 @@ impl Inner {
             let statement = statement::sign(inner.keys.identity.as_deref(), &channel, last)?;
             let Some(dir) = archive else { return anyhow::Ok((statement, None)) };
             archive::check_place(&dir, &inner.ledgers_dir).context("nothing is pruned")?;
-            let verify = archive::write(&read, first, &dir).context("nothing is pruned")?;
-            archive::write_statement(&statement, first, &dir).context("nothing is pruned")?;
+            let verify = archive::write(&read, first, &dir).context(NOT_ARCHIVED)?;
+            archive::write_statement(&statement, first, &dir).context(NOT_ARCHIVED)?;
             Ok((statement, Some(verify)))
         });
         let (statement, verify) = preparing.await??;
@@ -169,6 +234,11 @@ impl Inner {
     }
 }
 
+fn are_on_one_disk(one: &Path, other: &Path) -> bool {
+    let device = |path: &Path| std::fs::metadata(path).map(|found| found.dev()).ok();
+    device(one) == device(other)
+}
+
 /// Warns somewhat early, since decoded blocks count for more than stored ones.
 fn too_much_kept(ledger: &Ledger) -> Option<String> {
     let (kept, limit) = (ledger.kept_bytes(), kept_blocks::BYTES_MAX);
@@ -195,6 +265,8 @@ fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
     }
     Ok(ledger.first())
 }
+
+const NOT_ARCHIVED: &str = "nothing is pruned, because the archive cannot be written (--archive names another folder)";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

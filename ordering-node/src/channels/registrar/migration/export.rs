@@ -230,6 +230,9 @@ fn open_target(to: &Path) -> anyhow::Result<()> {
 
 fn hand_over(data_dir: &Path, to: &Path, line: &str) -> anyhow::Result<()> {
     earlier::pass_groups_on(data_dir, to)?;
+    // Before the mark, which releases before 0.3.0 ignore. The node must be able to read the file afterwards.
+    AsOwner::of(data_dir).and_then(|_owner| Stamp::bar_earlier_releases(data_dir))?;
+    Stamp::bar_earlier_releases(to)?;
     export_mark::add(data_dir, line)?;
     // Fabric's orderer may be started on the wrong folder, where it would go on from the takeover.
     for stale in [CHAINS, INDEX].map(|name| data_dir.join(name)).into_iter().filter(|dir| presence::may_exist(dir)) {

@@ -23,7 +23,7 @@ use super::{Performer, Reporter};
 use crate::channels::registrar::hosting::Joining;
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::registrar::opening::opening_vote;
-use crate::channels::registrar::takeover::ask_to_go_on;
+use crate::channels::registrar::takeover::{Awaited, ask_to_go_on};
 use crate::channels::registrar::{Entry, Inner, fitness, guarding, move_detection};
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 use crate::tasks::{spawn, spawn_blocking};
@@ -54,15 +54,15 @@ impl Performer<'_> {
         });
         // A member that learnt of the move from a tombstone has not been told its configuration.
         channel.on_config(span.config.clone());
-        let awaits_takeover = opening == Opening::Takeover;
+        let takeover = (opening == Opening::Takeover).then(Awaited::default);
         let is_contradicted = Arc::new(AtomicBool::new(false));
-        let mut tasks = inner.watch_consenter(&reporter, &joining.group, &channel, awaits_takeover, &is_contradicted);
+        let mut tasks = inner.watch_consenter(&reporter, &joining.group, &channel, takeover.clone(), &is_contradicted);
         let guarded = Arc::new(guarding::Guarded::new(Arc::clone(&channel.served), inner.hosting.settings().clone()));
         tasks.push(AbortOnDropHandle::new(spawn(guarding::log_findings(Arc::clone(&guarded)))));
         let entry = Entry::Consenter {
             group,
             channel: Arc::clone(&channel),
-            awaits_takeover,
+            takeover,
             is_contradicted,
             guarded,
             _tasks: tasks,
@@ -177,7 +177,7 @@ impl Inner {
         reporter: &Reporter,
         group: &OrderingGroup,
         channel: &Arc<JoinedChannel>,
-        awaits_takeover: bool,
+        takeover: Option<Awaited>,
         is_contradicted: &Arc<AtomicBool>,
     ) -> Vec<AbortOnDropHandle<()>> {
         let joined = || Arc::clone(channel);
@@ -186,8 +186,13 @@ impl Inner {
             spawn(move_detection::watch_for_move(reporter.clone(), group.id(), joined(), Arc::clone(is_contradicted))),
             spawn(fitness::watch_consenter(self.keys.clone(), joined())),
         ];
-        if awaits_takeover {
-            tasks.push(spawn(ask_to_go_on(reporter.inner.clone(), reporter.id.clone(), group.id(), joined())));
+        if let Some(awaited) = takeover {
+            tasks.push(spawn(ask_to_go_on(
+                reporter.inner.clone(),
+                (reporter.id.clone(), group.id()),
+                joined(),
+                awaited,
+            )));
         }
         if group.settings().concern_policies() {
             tasks.push(spawn(guarding::remark_on_policy(group.clone(), Arc::clone(&channel.served))));

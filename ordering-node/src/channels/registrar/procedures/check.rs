@@ -154,7 +154,7 @@ fn findings(report: &StatusReport, id: &ChannelId) -> Vec<String> {
             groups.iter().any(|it| it.group.starts_with(digits.as_str())).then(|| warning.to_string())
         }
         Subject::Channel(name) | Subject::WeakPolicy(name) => (name == id.as_str()).then(|| warning.text.clone()),
-        Subject::Reach(_) | Subject::SetAside | Subject::Bug => None,
+        Subject::Reach(_) | Subject::Bug => None,
     });
     let away = groups.iter().flat_map(|it| &it.members).filter(|it| !it.is_us && !it.is_linked);
     let away = away.map(|it| format!("consenter {} at {} has no link with this node", it.id, it.address));

@@ -35,7 +35,7 @@ use self::chain::Chain;
 use self::consent::warn_of_level;
 use self::exchange::Exchange;
 pub(crate) use self::guide::{GuideArgs, note_finished};
-use self::naming::ConsenterName;
+pub(super) use self::naming::ConsenterName;
 pub(crate) use self::running::{recovered_channels, routes};
 use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;

@@ -15,7 +15,7 @@ pub(crate) enum ConsenterName {
 }
 
 impl ConsenterName {
-    pub(super) fn means(&self, consenter: &Consenter) -> bool {
+    pub(in crate::channels::registrar) fn means(&self, consenter: &Consenter) -> bool {
         match self {
             Self::Id(id) => consenter.id == *id,
             Self::Address(address) => consenter.address().replace(['[', ']'], "").eq_ignore_ascii_case(address),

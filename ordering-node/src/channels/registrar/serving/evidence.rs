@@ -10,13 +10,14 @@ use mod_smart::GroupId;
 use ordering_frontend::channels::{Channel, ChannelState, Outage};
 
 use crate::channels::registrar::performer::awaited;
+use crate::channels::registrar::takeover::Awaited;
 use crate::channels::registrar::{Entry, Following, HostedGroup, Inner};
 use crate::execution::embedded::EmbeddedFrontend;
 use crate::execution::joined::JoinedChannel;
 
 /// An entry, as it can be looked at without the lock of all entries.
 pub(super) enum Standing {
-    Consenter { group: GroupId, channel: Arc<JoinedChannel>, awaits_takeover: bool, is_contradicted: bool },
+    Consenter { group: GroupId, channel: Arc<JoinedChannel>, takeover: Option<Awaited>, is_contradicted: bool },
     Follower(Following),
     HeldBack(GroupId),
     Other(Role<'static>),
@@ -25,10 +26,10 @@ pub(super) enum Standing {
 impl Standing {
     pub(super) fn of(entry: &Entry) -> Self {
         match entry {
-            Entry::Consenter { group, channel, awaits_takeover, is_contradicted, .. } => Self::Consenter {
+            Entry::Consenter { group, channel, takeover, is_contradicted, .. } => Self::Consenter {
                 group: *group,
                 channel: Arc::clone(channel),
-                awaits_takeover: *awaits_takeover,
+                takeover: takeover.clone(),
                 is_contradicted: is_contradicted.load(Ordering::Relaxed),
             },
             Entry::Follower { following, .. } => Self::Follower(following.clone()),
@@ -49,7 +50,7 @@ impl Inner {
         groups: &'a mut BTreeMap<GroupId, Option<Group>>,
     ) -> Evidence<'a> {
         let role = match standing {
-            Standing::Consenter { group: id, channel, awaits_takeover, is_contradicted } => {
+            Standing::Consenter { group: id, channel, takeover, is_contradicted } => {
                 let hosted = self.hosting.find(*id);
                 let group = groups
                     .entry(*id)
@@ -65,7 +66,7 @@ impl Inner {
                 let evidence = self.consenter_evidence(
                     (*id, hosted.as_deref(), group),
                     channel,
-                    *awaits_takeover,
+                    takeover.as_ref(),
                     *is_contradicted,
                 );
                 Role::Consenter(Box::new(evidence))
@@ -95,7 +96,7 @@ impl Inner {
         &self,
         (group_id, hosted, group): (GroupId, Option<&HostedGroup>, Option<&'a Group>),
         channel: &JoinedChannel,
-        awaits_takeover: bool,
+        takeover: Option<&Awaited>,
         is_contradicted: bool,
     ) -> Consenter<'a> {
         let (served, collects) = (&channel.served, self.hosting.collects());
@@ -119,7 +120,8 @@ impl Inner {
             signers: served.signers(),
             heights,
             is_open: is_opened && (!collects || served.is_said_to_be_open()),
-            has_blocks_of_group: heights.stored > channel.opened_at.number + 1 && (is_opened || !awaits_takeover),
+            has_blocks_of_group: heights.stored > channel.opened_at.number + 1 && (is_opened || takeover.is_none()),
+            takeover_awaits: takeover.filter(|_| !is_opened).map(|it| it.load().to_vec()).unwrap_or_default(),
             has_moved,
             has_heartbeats: !served.has_outage(Outage::NoQuorum),
             is_starved,

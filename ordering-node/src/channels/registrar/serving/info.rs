@@ -47,7 +47,7 @@ pub(super) fn status(judge: &Judge, evidence: &Evidence<'_>, standing: &Standing
         && matches!(&evidence.role, Role::Consenter(it) if it.heights.stored == 1 && it.heights.cut <= 1)
         || matches!(evidence.role, Role::HeldBack(_)) && evidence.height == 1;
     let is_taken_over = matches!(standing,
-        Standing::Consenter { channel, awaits_takeover: true, .. } if channel.served.state() == ChannelState::Opening);
+        Standing::Consenter { channel, takeover: Some(_), .. } if channel.served.state() == ChannelState::Opening);
     let follows = matches!(&evidence.role, Role::Follower(it) if !it.is_member && !it.is_onboarding);
     match judge.verdict() {
         Verdict::Serving | Verdict::Following => ChannelStatus::Active,

@@ -25,6 +25,9 @@ impl Inner {
         let away = hosted.presences().into_iter().filter(|(_, presence)| matches!(presence, Presence::Away(_)));
         // On an idle channel no verdict shows it, and the others would count on this node.
         let hangs = hung_disk().is_some();
+        // The last verdict may be from before the move. A consenter that leaves must not take it for one of the next group.
+        let is_moving = |id: &ChannelId| self.ordered(id).is_some_and(|channel| channel.moved.borrow().is_some());
+        let is_unserved = |id: &ChannelId| hangs || is_moving(id) || self.judges.last_verdict(id) != Verdict::Serving;
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
@@ -32,7 +35,7 @@ impl Inner {
             client_key: self.tls_keys.load().client_key(),
             channels: channels().collect(),
             samples: samples.collect(),
-            unserved: channels().filter(|id| hangs || self.judges.last_verdict(id) != Verdict::Serving).collect(),
+            unserved: channels().filter(is_unserved).collect(),
             unlinked: away.map(|(member, _)| member).collect(),
         });
         let Some(frontend) = &hosted.frontend else { return };
