@@ -150,10 +150,10 @@ impl FrontendReport {
 }
 
 /// Should a frontend refuse the envelopes of a channel, by whether each node that it has a session with serves it? It
-/// does if one of them does not, and the others are too few to be believed.
+/// does if one of them does not, and the others are too few to acknowledge an envelope.
 pub fn is_unserved(view: &View, serves: impl Iterator<Item = (ReplicaId, bool)>) -> bool {
     let (serving, refusing): (Vec<_>, Vec<_>) = serves.partition(|(_, serves)| *serves);
-    !refusing.is_empty() && !view.is_believable(serving.into_iter().map(|(replica, _)| replica).collect())
+    !refusing.is_empty() && !view.can_acknowledge(serving.into_iter().map(|(replica, _)| replica).collect())
 }
 
 /// Leaves out what exceeds a bound, because a malformed control message would close the link.

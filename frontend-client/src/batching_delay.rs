@@ -3,7 +3,7 @@
 //! Every request costs each node one signature verification, whatever its size. While acknowledgements come as fast as
 //! they can, a batch is sent at once. When they come later, the nodes are overloaded and larger batches help: a batch
 //! waits half of the extra latency. Network distance does not count, because the fastest acknowledgements include it.
-//! No single node can delay a frontend, because an acknowledgement takes `f + 1` nodes.
+//! No single node can delay a frontend, because an acknowledgement waits only for the fastest nodes.
 //!
 //! With fast disks, nodes answer in time however small the batches are, and spend most of their processor time on seals
 //! and votes. So an envelope is also delayed briefly if it follows a batch sooner than a client could have had its last

@@ -1,7 +1,7 @@
 //! Tracks a frontend's requests until the nodes hold them.
 //!
-//! A request goes to every node at once. It is *held* when `f + 1` nodes report it durable: one of them is correct and
-//! will get it ordered (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged
+//! A request goes to every node at once. It is *held* when [enough](View::holders_needed) nodes report it durable
+//! (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged
 //! it, or some time after it is held. A request that a node could not take, being disconnected, behind or overloaded,
 //! is *owed* to it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to
 //! that node; ending a session takes `f + 1` nodes, and so does raising the next session's number.
@@ -464,7 +464,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.nodes[replica.index()].observe(Observation::Held);
         request.held.insert(replica);
         let mut waiters = Vec::new();
-        if !request.is_settled && self.view.is_any_correct(request.held) {
+        if !request.is_settled && self.view.can_acknowledge(request.held) {
             request.is_settled = true;
             self.delay.on_held(now.saturating_duration_since(request.sent_at), now);
             waiters = std::mem::take(&mut request.waiters);

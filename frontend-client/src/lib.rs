@@ -2,7 +2,7 @@
 //!
 //! The programs, the simulator and the laboratory share this crate. It is pure: it reads no clock and touches no
 //! socket. [`dispatch`] decides which frontend of a group submits an envelope. [`in_flight`] follows requests until
-//! `f + 1` nodes hold them. [`pushed_blocks`], [`tally`] and [`body_search`] turn what nodes push into certified blocks.
+//! enough nodes hold them. [`pushed_blocks`], [`tally`] and [`body_search`] turn what nodes push into certified blocks.
 //! [`late_start`] decides where a ledger goes on whose next block the nodes have pruned.
 #![forbid(unsafe_code)]
 

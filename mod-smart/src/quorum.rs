@@ -9,7 +9,8 @@
 //!
 //! Three thresholds exist. A *quorum* is counted by weight. *Any correct* (`f + 1`: enough that one of them is correct)
 //! and *all correct* (`n - f`: the most that a replica may wait for) count replicas. Two more follow from the fault
-//! model: how many votes bind an instance, and how many equal copies make a block final.
+//! model: how many votes bind an instance, and how many equal copies make a block final. The last is how many replicas
+//! must store a request before its client is told so.
 
 mod voters;
 
@@ -318,6 +319,20 @@ impl View {
     #[must_use]
     pub fn is_any_correct(&self, voters: Voters) -> bool {
         self.heads(voters) > self.faults
+    }
+
+    /// How many replicas must have a request on their disks before its client is answered with SUCCESS. Of `f + 1` one
+    /// is correct. A group of two or three has `f = 0`, but orders nothing without two members. So it can wait for a
+    /// second disk at no cost in availability.
+    #[must_use]
+    pub fn holders_needed(&self) -> usize {
+        (self.faults + 1).max(self.n().min(2))
+    }
+
+    /// Whether these replicas are [enough](Self::holders_needed) to acknowledge a request.
+    #[must_use]
+    pub fn can_acknowledge(&self, holders: Voters) -> bool {
+        self.heads(holders) >= self.holders_needed()
     }
 
     /// Whether something that these replicas all say must be true: `f + 1` say it, or one where replicas only crash.

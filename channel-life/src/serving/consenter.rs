@@ -222,7 +222,7 @@ fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Ob
 
 /// Envelopes travel by sessions, which are connections of their own and can fail while the links stand.
 fn cut_off(group: &Group) -> Option<Obstacle> {
-    let sessions = group.sessions.filter(|sessions| !group.view.is_any_correct(*sessions))?;
+    let sessions = group.sessions.filter(|sessions| !group.view.can_acknowledge(*sessions))?;
     let what = format!("{}: no session with {}", Reason::CutOff.cause(), group.names_outside(sessions));
     Some(Obstacle::new(Reason::CutOff, what))
 }

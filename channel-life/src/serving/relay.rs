@@ -113,7 +113,7 @@ impl Relay {
 
     /// To acknowledge an envelope, and to certify its block.
     fn are_enough(&self, members: Voters) -> bool {
-        self.view.is_any_correct(members) && self.view.is_delivery_quorum(members)
+        self.view.can_acknowledge(members) && self.view.is_delivery_quorum(members)
     }
 
     fn claimed_height(&self) -> u64 {

@@ -143,6 +143,19 @@ fn a_request_is_held_at_exactly_f_plus_one_distinct_nodes() {
 }
 
 #[test]
+fn a_group_of_two_or_three_needs_two_holders_and_a_lone_node_only_itself() {
+    for n in [2, 3] {
+        let mut world = world(n);
+        world.submit("a");
+        assert!(world.answer(0, 1, Answer::Held).is_empty(), "one disk of {n}");
+        assert_eq!(world.answer(1, 1, Answer::Held), ["a"]);
+    }
+    let mut world = world(1);
+    world.submit("a");
+    assert_eq!(world.answer(0, 1, Answer::Held), ["a"]);
+}
+
+#[test]
 fn an_answer_about_another_request_counts_for_nothing() {
     let mut world = world(4);
     world.submit("a");

@@ -51,6 +51,20 @@ fn any_two_quorums_share_a_correct_replica() {
 }
 
 #[test]
+fn an_acknowledgement_needs_two_disks_unless_one_replica_decides_and_never_more_than_a_quorum() {
+    let mut views = views();
+    views.extend((1..=7).map(|n| View::crash_only(GROUP, n).unwrap()));
+    views.extend((0..=3).map(|delta| View::crash_only_weighted(GROUP, 1, delta, Voters::from_bits(1)).unwrap()));
+    for view in views {
+        for voters in (0..1_u128 << view.n()).map(Voters::from_bits) {
+            let is_safe = view.is_any_correct(voters) && (voters.len() > 1 || view.is_quorum(voters));
+            assert_eq!(view.can_acknowledge(voters), is_safe, "{view:?} {voters:?}");
+            assert!(is_safe || !view.is_quorum(voters), "a decision acknowledges too: {view:?} {voters:?}");
+        }
+    }
+}
+
+#[test]
 fn the_survivors_of_any_f_crashes_are_a_quorum() {
     for view in views() {
         let all = (1_u128 << view.n()) - 1;

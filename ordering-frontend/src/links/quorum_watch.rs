@@ -69,9 +69,9 @@ impl QuorumWatch {
         }
     }
 
-    /// A frontend of its own can take envelopes with `f + 1` nodes. Its verdict tells whether it gets blocks.
+    /// A frontend of its own needs only the nodes that acknowledge an envelope. Its verdict tells whether it gets blocks.
     fn is_enough(&self, in_reach: Voters) -> bool {
-        if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.is_any_correct(in_reach) }
+        if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
 
     fn report(&self, channel: &Channel, silences: &[Duration], timeout: Duration) {

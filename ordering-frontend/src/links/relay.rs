@@ -1,7 +1,7 @@
 //! Carries envelopes to the nodes: the frontend as a client of Mod-SMaRt.
 //!
 //! Waiting envelopes are batched into one request; configurations get commands of their own. [`Lanes`] says which
-//! envelopes go together, and when. A client's future completes when `f + 1` nodes hold its request
+//! envelopes go together, and when. A client's future completes when enough nodes hold its request
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
@@ -301,7 +301,7 @@ impl Relay {
     /// Are there sessions with so many nodes that what they hold cannot be lost?
     pub(crate) fn is_in_reach(&self) -> bool {
         let connected = self.nodes.iter().filter(|node| node.is_connected());
-        self.view.is_any_correct(connected.map(|node| node.replica).collect())
+        self.view.can_acknowledge(connected.map(|node| node.replica).collect())
     }
 
     /// See [`Lanes::blocked`].

@@ -80,7 +80,7 @@ pub enum Observation<'a> {
     Submitted(&'a Sealed<Request>),
     /// A replica tells a client that it holds a request.
     Held(ReplicaId, RequestId, Digest),
-    /// `f + 1` replicas have told a client so.
+    /// Enough replicas have told a frontend so, and it answers SUCCESS.
     Acknowledged(RequestId, Digest),
     /// A record is durable.
     Durable(ReplicaId, &'a Record),

@@ -26,15 +26,15 @@ struct Refusal {
 }
 
 impl FrontendAccess {
-    /// Draws refusals. Each honest frontend is admitted by `f + 1` correct nodes at all times; with fewer nothing is
-    /// promised, because no correct node need hold its requests. All nodes may refuse the malicious client.
+    /// Draws refusals. Each honest frontend is at all times admitted by as many correct nodes as an acknowledgement
+    /// needs. With fewer, nothing is promised. All nodes may refuse the malicious client.
     pub fn draw(view: &View, adversaries: Voters, frontends: usize, random: &mut Rng) -> Self {
         let mut correct: Vec<Place> =
             view.replicas().filter(|id| !adversaries.contains(*id)).map(|id| id.index()).collect();
         let mut closed = Vec::new();
         for client in 0..=frontends {
             random.shuffle(&mut correct);
-            let open = if client < frontends { view.f() + 1 } else { 0 };
+            let open = if client < frontends { view.holders_needed() } else { 0 };
             for node in correct.iter().skip(open).copied() {
                 if random.u8(..3) == 0 {
                     continue;

@@ -1,7 +1,7 @@
 //! A model peer for each channel, and what must hold whenever the operator has finished a procedure.
 //!
 //! A group and an instance have one decision, ever. Every certified block extends the model peer's chain, has no
-//! envelope twice unless its first block is pruned, and has none that was sent for another chain of the name. What `f + 1` nodes have acknowledged gets
+//! envelope twice unless its first block is pruned, and has none that was sent for another chain of the name. What a frontend has acknowledged gets
 //! into a certified block. No node deletes the chain that its operator has joined. After each procedure every node has
 //! every block and votes in each of its groups that can work, and every channel orders an envelope.
 

@@ -1,4 +1,4 @@
-//! Frontends: they send a request to every member, and acknowledge it when `f + 1` hold it.
+//! Frontends: they send a request to every member, and acknowledge it when enough hold it.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -56,7 +56,7 @@ impl World {
     /// None while the frontend waits.
     pub(super) fn is_acknowledged(&self, number: u64) -> Option<bool> {
         let submission = self.submissions.get(&number)?;
-        let is_acknowledged = submission.era.group.view().is_believable(submission.holders);
+        let is_acknowledged = submission.era.group.view().can_acknowledge(submission.holders);
         (is_acknowledged || self.now > submission.deadline).then_some(is_acknowledged)
     }
 
@@ -113,7 +113,7 @@ impl World {
         let Some(submission) = self.submissions.get_mut(&number).filter(|it| self.now <= it.deadline) else { return };
         submission.holders = submission.holders.iter().chain([holder]).collect();
         if let Command::Envelopes { envelopes, .. } = &submission.command
-            && submission.era.group.view().is_believable(submission.holders)
+            && submission.era.group.view().can_acknowledge(submission.holders)
         {
             envelopes.clone().iter().for_each(|envelope| self.on_acknowledged(envelope));
         }

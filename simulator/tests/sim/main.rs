@@ -99,6 +99,16 @@ fn run_those_that_once_failed(is_once: bool) {
     }
 }
 
+/// Their `f` is 0, and no seed draws them by itself.
+#[test]
+fn groups_of_two_and_three_acknowledge_with_two_holders() {
+    for (n, is_crash_only) in [(2, false), (2, true), (3, false)] {
+        let options = Options { n: Some(n), is_crash_only, ..Options::default() };
+        let summary = run(&Campaign { from: 0, seeds: 2, jobs: 2, is_once: true, options, failures_max: 1 });
+        assert!(summary.counts.acknowledged > 0);
+    }
+}
+
 #[test]
 fn a_world_runs_alike_twice() {
     run(&Campaign { from: 0, seeds: 3, jobs: 1, is_once: false, options: Options::default(), failures_max: 1 });
