@@ -16,7 +16,8 @@ use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
-use crate::guard::{Known, check_without, name};
+use crate::guard::reach::refusal;
+use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
 
 /// How long a member tries. A new group that lacks two leaders in a row begins within it.
@@ -89,17 +90,18 @@ impl Census<'_> {
     ///
     /// # Errors
     /// The cause and the remedies.
-    pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), String> {
+    pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), Refusal> {
         if self.may_take_channel(votes) {
             return Ok(());
         }
         let wait = if self.view.n() > 1 { "Try again once the others run and vote. " } else { "" };
-        Err(format!(
+        let why = format!(
             "the ordering group of these consenters has worked before, and too few of those that run have a journal of it. \
              {wait}If the journals are lost, do not join a channel that exists, but recover it \
              (docs/disaster-recovery.md). {}",
             advice_for_genesis(config, now)
-        ))
+        );
+        Err(refusal(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
     }
 
     /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word
@@ -130,24 +132,33 @@ impl Census<'_> {
     ///
     /// # Errors
     /// The cause and the remedy.
-    pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), String> {
+    pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), Refusal> {
         if self.is_lost() {
             let lost = names(next, self.those(|standing| !standing.votes));
-            return Err(format!(
+            return Err(Refusal::Stops(format!(
                 "it leads to an ordering group that has worked before and cannot decide any more, because its journals \
                  are lost at {lost}. {}",
                 move_elsewhere(next, now)
-            ));
+            )));
         }
         let holders = self.those(|standing| standing.holds_channel);
         if self.has_older() || can_begin(self.view, founders(current, next), holders) {
             return Ok(());
         }
-        let others = names(next, self.view.replicas().filter(|member| !holders.contains(*member)).collect());
-        Err(format!(
-            "it would leave the channel without a live quorum: too few of its consenters have the channel; it is missing \
-             at {others}. Start these nodes and join them with the present config block first"
-        ))
+        let unjoined = self.those(|standing| !standing.holds_channel);
+        let may_hold: Voters = self.view.replicas().filter(|member| !unjoined.contains(*member)).collect();
+        let silent: Voters = may_hold.iter().filter(|member| !holders.contains(*member)).collect();
+        let mut why = String::from(
+            "it would leave the channel without a live quorum: too few of its consenters are known to have the channel",
+        );
+        if !unjoined.is_empty() {
+            let names = names(next, unjoined);
+            why += &format!("; it is missing at {names}: join these nodes with the present config block first");
+        }
+        if !silent.is_empty() {
+            why += &format!("; no answer from {}: send the update again once these nodes run", names(next, silent));
+        }
+        Err(refusal(why, can_begin(self.view, founders(current, next), may_hold)))
     }
 
     /// Whether an etcdraft channel of one consenter may go without a trial to a newcomer that has yet to join, as in
@@ -171,6 +182,12 @@ impl Census<'_> {
         let mut members = self.view.replicas().zip(next.consenters().iter().zip(self.replies));
         let is_second = current.consenters().len() == 1 && self.view.n() == 2 && !founders.is_empty();
         is_second && members.all(is_ready) && takes_any_orderer(current, next)
+    }
+
+    /// The replies with a good one in the place of each that has not come.
+    fn at_best(&self) -> Vec<Reply> {
+        let well = Reply::Standing(Standing { has_begun: true, votes: true, holds_channel: true, is_on_call: true });
+        self.replies.iter().map(|reply| if *reply == Reply::None { well } else { *reply }).collect()
     }
 
     fn those(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
@@ -214,6 +231,23 @@ pub fn check_outcomes(
     known: Known<'_>,
     outcomes: &[Option<Outcome>],
     now: SystemTime,
+) -> Result<(), Refusal> {
+    check_passed(view, next, known, outcomes, now).map_err(|why| {
+        let at_best = |outcome: &Option<Outcome>| match outcome {
+            Some(Outcome(Err(Refusal::Stops(_)))) => outcome.clone(),
+            _ => Some(Outcome(Ok(()))),
+        };
+        let at_best: Vec<_> = outcomes.iter().map(at_best).collect();
+        refusal(why, check_passed(view, next, known, &at_best, now).is_ok())
+    })
+}
+
+fn check_passed(
+    view: &View,
+    next: &ChannelConfig,
+    known: Known<'_>,
+    outcomes: &[Option<Outcome>],
+    now: SystemTime,
 ) -> Result<(), String> {
     let members = || view.replicas().zip(next.consenters()).zip(outcomes);
     let passed = members().filter(|(_, outcome)| matches!(outcome, Some(Outcome(Ok(())))));
@@ -229,7 +263,8 @@ pub fn check_outcomes(
     }
     Err(format!(
         "the ordering group that it leads to has not shown that it can decide, so the channel stays where it is ({}). \
-         Mend these nodes and send the update again. If they all run: {}",
+         See to these nodes and send the update again. Only if they all run, are not overloaded, and the answer stays \
+         the same: {}",
         reasons.join("; "),
         move_elsewhere(next, now)
     ))
@@ -262,6 +297,8 @@ fn move_elsewhere(next: &ChannelConfig, now: SystemTime) -> String {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use fabric_proto::common::Block;
     use mod_smart::GroupId;
     use mod_smart::settings::GroupSettings;
@@ -293,17 +330,15 @@ mod tests {
         SystemTime::UNIX_EPOCH + Duration::from_secs(1_800_000_000)
     }
 
-    fn judged(replies: [Reply; 4]) -> Result<(), String> {
+    fn judged(replies: [Reply; 4]) -> Result<(), Refusal> {
         Census { view: &view(4), replies: &replies }.check_move(&config(), &config(), now())
     }
 
     #[test]
     fn a_group_is_lost_when_those_who_may_still_have_their_journals_are_no_quorum() {
         for replies in [[KEEPS, KEEPS, NEW, NEW], [LOST, LOST, LOST, Reply::None], [LOST, LOST, KEEPS, Reply::Older]] {
-            assert!(
-                judged(replies).unwrap_err().contains("`channel update incarnation --to 1800000000`"),
-                "{replies:?}"
-            );
+            let remedy = "`channel update incarnation --to 1800000000`";
+            assert_matches!(judged(replies), Err(Refusal::Stops(ref why)) if why.contains(remedy), "{replies:?}");
         }
         assert_eq!(judged([KEEPS, KEEPS, KEEPS, LOST]), Ok(()));
         assert!(!Census { view: &view(4), replies: &[KEEPS, KEEPS, LOST, Reply::None] }.is_lost());
@@ -317,8 +352,9 @@ mod tests {
 
     #[test]
     fn a_refused_join_names_no_group_that_an_earlier_refusal_has_led_to() {
-        let refusal =
-            |now| Census { view: &view(4), replies: &[LOST; 4] }.check_join(&config(), false, now).unwrap_err();
+        let refusal = |now| {
+            Census { view: &view(4), replies: &[LOST; 4] }.check_join(&config(), false, now).unwrap_err().to_string()
+        };
         assert!(refusal(now()).contains("MOD_SMART_INCARNATION_1800000000 "));
         assert!(refusal(now() + Duration::from_secs(1)).contains("MOD_SMART_INCARNATION_1800000001 "));
     }
@@ -339,14 +375,16 @@ mod tests {
     #[test]
     fn a_lone_member_that_has_lost_its_journal_begins_no_chain_again() {
         let join = |reply, votes| Census { view: &view(1), replies: &[reply] }.check_join(&config(), votes, now());
-        assert!(join(LOST, false).unwrap_err().contains("recover it"));
+        assert_matches!(join(LOST, false), Err(Refusal::Stops(ref why)) if why.contains("recover it"));
         assert_eq!(join(KEEPS, true), Ok(()));
     }
 
     #[test]
     fn only_members_that_have_the_channel_count_unless_one_cannot_be_asked() {
         assert_eq!(judged([NEW, NEW, NEW, NOT_JOINED]), Ok(()));
-        assert!(judged([NEW, NEW, Reply::None, NOT_JOINED]).unwrap_err().contains("consenter 4 at"));
+        let names_both = |why: &str| why.contains("missing at consenter 4 at") && why.contains("from consenter 3 at");
+        assert_matches!(judged([NEW, NEW, Reply::None, NOT_JOINED]), Err(Refusal::Undecided(ref why)) if names_both(why));
+        assert_matches!(judged([NEW, Reply::None, NOT_JOINED, NOT_JOINED]), Err(Refusal::Stops(_)));
         assert_eq!(judged([NEW, NEW, Reply::Older, Reply::Older]), Ok(()));
     }
 
@@ -370,12 +408,34 @@ mod tests {
 
     #[test]
     fn a_trial_is_passed_by_members_that_can_change_the_leader() {
-        let (passed, failed) = (Some(Outcome(Ok(()))), Some(Outcome(Err("no disk".to_owned()))));
+        let (passed, failed) = (Some(Outcome(Ok(()))), Some(Outcome(Err(Refusal::Stops("no disk".to_owned())))));
         let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
         let check =
             |third| check_outcomes(&view(4), &config(), known, &[passed.clone(), passed.clone(), third, None], now());
         assert_eq!(check(passed.clone()), Ok(()));
-        let why = check(failed).unwrap_err();
+        let why = check(failed).unwrap_err().to_string();
         assert!(why.contains(": no disk; consenter 4 at") && why.contains(": no answer)"), "{why}");
+    }
+
+    #[test]
+    fn a_trial_fails_for_good_only_by_what_members_have_found_wrong() {
+        let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
+        let [passed, late, wrong] =
+            [Ok(()), Err(Refusal::Undecided(String::new())), Err(Refusal::Stops(String::new()))]
+                .map(|it| Some(Outcome(it)));
+        let check = |outcomes: [&Option<Outcome>; 4]| {
+            check_outcomes(&view(4), &config(), known, &outcomes.map(Clone::clone), now())
+        };
+        assert_matches!(check([&late; 4]), Err(Refusal::Undecided(_)));
+        assert_matches!(check([&passed, &passed, &None, &wrong]), Err(Refusal::Undecided(_)));
+        assert_matches!(check([&passed, &late, &wrong, &wrong]), Err(Refusal::Stops(_)));
+    }
+
+    #[test]
+    fn a_join_that_lacks_only_answers_is_undecided() {
+        let join =
+            |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.check_join(&config(), false, now());
+        assert_matches!(join(Reply::None), Err(Refusal::Undecided(_)));
+        assert_matches!(join(LOST), Err(Refusal::Stops(_)));
     }
 }

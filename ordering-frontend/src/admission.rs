@@ -22,6 +22,7 @@ pub(crate) mod copies;
 pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;
+mod repeated_update;
 pub(crate) mod submission;
 mod update_refusal;
 pub(crate) mod update_tracker;
@@ -37,7 +38,7 @@ use fabric_channel::filters::{self, FilterReject, Unverified};
 use fabric_channel::{ChannelConfig, first_release};
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::{Envelope, EnvelopeError, canonical};
-use replica_host::log::printable::bounded;
+use replica_host::log::printable::printable;
 use replica_host::stages::Stage;
 
 use crate::admission::authentication::Moment;
@@ -64,6 +65,14 @@ pub enum Admissible {
     Ordinary(Order),
     /// A configuration update, wrapped.
     Update(Box<WrappedUpdate>),
+    /// A copy of a configuration update that is in force. Nothing is ordered for it.
+    UpdateInForce,
+}
+
+impl Admissible {
+    pub(crate) const fn is_update(&self) -> bool {
+        !matches!(self, Self::Ordinary(_))
+    }
 }
 
 /// The answer to an envelope that is not admitted.
@@ -76,10 +85,10 @@ pub struct Refusal {
 }
 
 impl Refusal {
-    /// A refusal with this text, cut if it is long: it may quote the envelope, and waits for its turn under no quota.
+    /// A refusal with this text in one printable line, cut if it is long: it may quote the envelope, and waits for its turn under no quota.
     pub fn new(status: Status, info: impl Into<String>) -> Self {
         let info: String = info.into();
-        Self { status, info: bounded(&info).into_owned() }
+        Self { status, info: printable(&info).into_owned() }
     }
 
     fn unavailable(info: String) -> Self {
@@ -166,7 +175,8 @@ struct Validation {
 
 enum Contents {
     Ordinary(Box<Ordinary>),
-    Update(Box<WrappedUpdate>),
+    /// An update has passed all checks.
+    Update(Admissible),
 }
 
 /// An ordinary envelope that has passed all checks but its signature and the Writers policy.
@@ -210,9 +220,9 @@ impl Validation {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
-                Contents::Update(update) => Admissible::Update(update),
+                Contents::Update(update) => update,
             };
-            if let Err(refusal) = check_ready(&channel, matches!(what, Admissible::Update(_))) {
+            if let Err(refusal) = check_ready(&channel, what.is_update()) {
                 // Another orderer may take it. It then comes again in a request, which this node must not verify anew
                 // while it tries to catch up.
                 copies::keep(&channel, &what);
@@ -245,10 +255,26 @@ fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<C
         Ok(HeaderType::OrdererTransaction) => Err(reject_type("message is of type that is no longer supported")),
         Ok(HeaderType::ConfigUpdate) => {
             let signer = rules.signer.ok_or_else(reject_without_signer)?;
-            Ok(Contents::Update(Box::new(wrap_update_at(channel, &channel.config(), envelope, signer, rules.moment)?)))
+            examine_update(channel, envelope, signer, rules.moment).map(Contents::Update)
         }
         // Every other number is a normal message.
         _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel, envelope, rules.moment)?))),
+    }
+}
+
+fn examine_update(
+    channel: &Channel,
+    update: &Envelope,
+    signer: &dyn EnvelopeSigner,
+    moment: Moment,
+) -> Result<Admissible, Refusal> {
+    let config = channel.config();
+    match wrap_update_at(channel, &config, update, signer, moment) {
+        Ok(wrapped) => Ok(Admissible::Update(Box::new(wrapped))),
+        // The disk of a channel that is out of service may hang.
+        Err(refusal) if channel.refusal(true).is_some() => Err(refusal),
+        Err(refusal) => repeated_update::check_in_force(channel, &config, update, moment, refusal)
+            .map(|()| Admissible::UpdateInForce),
     }
 }
 
@@ -291,7 +317,7 @@ fn reject_type(info: &str) -> Refusal {
     Refusal::new(Status::BadRequest, info)
 }
 
-fn reject_without_signer() -> Refusal {
+pub(crate) fn reject_without_signer() -> Refusal {
     let info = "this orderer takes no config updates: it has no MSP identity to sign their results with";
     Refusal::new(Status::ServiceUnavailable, info)
 }
@@ -440,6 +466,12 @@ mod tests {
         let bundle = Bundle::from_tree(channel.id().as_str(), tree).unwrap();
         channel.install_config(ChannelConfig::from_bundle(bundle).unwrap());
         check_code_precedes("normal transactions are rejected: maintenance mode", &channels, &channel);
+    }
+
+    #[test]
+    fn the_reason_of_another_node_cannot_command_a_terminal() {
+        let Refusal { info, .. } = SubmitError::Undecided("a\x1b[2J\nb".to_owned()).into();
+        assert_eq!(info, "a\\u{1b}[2J\\nb");
     }
 
     #[test]

@@ -11,6 +11,7 @@ mod governed;
 pub mod known;
 mod level;
 mod outage;
+pub(crate) mod recent_updates;
 pub mod room;
 mod service;
 pub mod settings;
@@ -41,6 +42,7 @@ use self::known::KnownEnvelopes;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
 use self::outage::Outages;
+use self::recent_updates::RecentUpdates;
 use self::service::Service;
 use self::settings::{ChannelSettings, FileSettings};
 use crate::audit::AuditLog;
@@ -106,6 +108,7 @@ pub struct Channel {
     service: Service,
     signers: ArcSwap<Signers>,
     governed: Governed,
+    recent_updates: RecentUpdates,
     level: ChannelLevel,
     settings: ArcSwapOption<ChannelSettings>,
     tentative: TentativeBlocks,
@@ -252,6 +255,7 @@ impl Channels {
             service: Service::default(),
             signers: ArcSwap::default(),
             governed: Governed::default(),
+            recent_updates: RecentUpdates::default(),
             level: ChannelLevel::default(),
             settings: ArcSwapOption::empty(),
             tentative: TentativeBlocks::default(),

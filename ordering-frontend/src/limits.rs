@@ -58,8 +58,8 @@ pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same when others need its quota: 10 MB may take more than two minutes.
 pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
-/// HTTP/2 streams a client may have open on one connection; further ones wait at the client. A gateway opens one for
-/// each transaction.
+/// HTTP/2 streams a client may have open on one connection, unless the operator sets another bound. Further ones wait at
+/// the client. A gateway opens one for each transaction.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
 /// Client connections that a process has open at a time, unless the operator sets another bound, and if it may open
@@ -69,6 +69,10 @@ pub const CONNECTIONS_MAX: usize = 8_192;
 /// Streams that a process serves at a time, half of them for one host; further ones are refused as unavailable. Each
 /// costs about ten kilobytes.
 pub const STREAMS_MAX: usize = 100_000;
+
+/// How long a Broadcast stream may go without an envelope, if the operator limits the number of such streams. It is
+/// Fabric's time.
+pub const BROADCAST_IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
 pub const THROTTLED_CLIENTS_MAX: usize = 10_000;
@@ -109,22 +113,19 @@ pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 /// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
 pub const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
-/// Bytes of configuration updates that were taken and are not known to be in force: the updates and what they were
+/// Bytes of configuration updates that wait for their answer: the updates and what they were
 /// wrapped into. Further ones are refused.
 pub const UPDATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// Bytes charged for each update besides its own.
 pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 
-/// How long an update is tracked after it was taken.
-pub const UPDATE_TRACKED_MAX: Duration = Duration::from_secs(10 * 60);
+/// How much longer than an ordinary envelope an update waits for its answer. Its block must be decided meanwhile, which
+/// may take a change of the leader.
+pub const UPDATE_DECISION_WAIT: Duration = Duration::from_secs(13);
 
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "an update is offered for as long as it is tracked")]
-pub const UPDATE_ATTEMPTS_MAX: usize = 60;
-
-/// The pause between offers of an update that was overtaken, while the nodes are out of reach.
-pub const UPDATE_RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Among so many of a channel's newest updates, one that is sent again is recognised.
+pub const UPDATES_REMEMBERED: usize = 16;
 
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.
 pub const PREFACE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -2,24 +2,38 @@
 //!
 //! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
 //! how each node is found now, and not what an earlier configuration says of it.
+//!
+//! A refusal is final only if it rests on what nodes have shown. One that rests on their silence is undecided.
 
 use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::Known;
 use super::certifying::check_without;
 use super::roll::name;
+use super::{Known, Refusal};
 use crate::trial::{can_begin, founders};
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sighting {
-    /// Does its TLS server key answer at its address?
-    pub answers: bool,
+    /// What the server at its address has shown.
+    pub handshake: Handshake,
     /// Does the present group have it, with this address and these TLS keys?
     pub is_unchanged: bool,
     /// What the frontend has of it as a member of the present group.
     pub session: Session,
+}
+
+/// The result of dialling a consenter's address.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Handshake {
+    /// No TLS handshake has ended in time.
+    #[default]
+    None,
+    /// The server has the key that the configuration names.
+    NamedKey,
+    /// The server has shown another key.
+    OtherKey,
 }
 
 /// A frontend's session with the node that a consenter names.
@@ -36,8 +50,6 @@ pub enum Session {
     OtherClientKey,
     /// The node at its address has it as a member with another enrolment key.
     OtherSigningKey,
-    /// It is no member, and the server at its address shows another TLS key.
-    OtherServerKey,
 }
 
 /// Whether an update changes a member, an address or a TLS key.
@@ -55,8 +67,10 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 ///
 /// # Errors
 /// Who is missing, and the remedy.
-pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
-    check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
+pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
+    judge(sightings, |sightings| {
+        check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
+    })
 }
 
 /// Checks a move that gets no trial, as beside an earlier release: those who are seen must also be able to certify
@@ -69,17 +83,22 @@ pub fn check_untried(
     (current, next): (&ChannelConfig, &ChannelConfig),
     known: Known<'_>,
     sightings: &[(&Consenter, Sighting)],
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     check_move(view, Voters::NONE, sightings)?;
     // A change to type BFT pins other keys of the same nodes, and has a check of its own.
     let is_bft = current.consenters().iter().chain(next.consenters()).all(|it| it.identity.is_some());
     let staying = founders(current, next);
-    let absent = view.replicas().zip(sightings).filter_map(|(member, (it, seen))| {
-        let unchecked = (is_bft && !staying.contains(member)).then_some(UNCHECKED_KEY);
-        Some((it.id, name(it) + seen.absence_from_move().or(unchecked)?))
-    });
-    let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
-    check_without(next, known, &ids, &reasons)
+    let check_signers = |sightings: &[(&Consenter, Sighting)], unchecked: Option<&'static str>| {
+        let absent = view.replicas().zip(sightings).filter_map(|(member, (it, seen))| {
+            let unchecked = unchecked.filter(|_| is_bft && !staying.contains(member));
+            Some((it.id, name(it) + seen.absence_from_move().or(unchecked)?))
+        });
+        let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
+        check_without(next, known, &ids, &reasons)
+    };
+    // A connection that has merely broken looks like an earlier release too, so an unchecked key is no verdict.
+    check_signers(sightings, Some(UNCHECKED_KEY))
+        .map_err(|why| refusal(why, check_signers(&at_best(sightings), None).is_ok()))
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
@@ -87,10 +106,29 @@ pub fn check_untried(
 ///
 /// # Errors
 /// Who would be cut off, and the remedy.
-pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), String> {
+pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
-    let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
-    check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
+    judge(sightings, |sightings| {
+        let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
+        check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
+    })
+}
+
+/// The refusal of a check that has failed. It is undecided if the check would pass with good answers from all nodes that
+/// have given none.
+pub(crate) fn refusal(why: String, passes_at_best: bool) -> Refusal {
+    if passes_at_best { Refusal::Undecided(why) } else { Refusal::Stops(why) }
+}
+
+fn judge<'c>(
+    sightings: &[(&'c Consenter, Sighting)],
+    check: impl Fn(&[(&'c Consenter, Sighting)]) -> Result<(), String>,
+) -> Result<(), Refusal> {
+    check(sightings).map_err(|why| refusal(why, check(&at_best(sightings)).is_ok()))
+}
+
+fn at_best<'c>(sightings: &[(&'c Consenter, Sighting)]) -> Vec<(&'c Consenter, Sighting)> {
+    sightings.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
 }
 
 fn check(
@@ -104,23 +142,26 @@ fn check(
     }
     let missing: Vec<String> =
         sightings.iter().filter_map(|(consenter, it)| Some(name(consenter) + absence(*it)?)).collect();
-    let last_resort = match sightings.len() {
-        2 => "To give one of two consenters a new key, remove it, restart its node with that key, and add it again",
-        _ => {
-            "If that is not enough, first start the node at its new address and with its new keys, and send the update to \
-             another one"
-        }
-    };
-    Err(format!(
-        "it would leave the channel without a live quorum: of its {} consenters {} are in reach, which is too few; not in \
-         reach: {}. Where a node has another key, check the certificates and the address that the update names. Start the \
-         nodes that do not run, and join new ones with the present config block first. Change keys or addresses of one \
-         consenter at a time, and restart its node with what the channel then names before you change the next. \
-         {last_resort}",
-        sightings.len(),
-        sightings.len() - missing.len(),
+    let (count, found) = (sightings.len(), sightings.len() - missing.len());
+    let mut why = format!(
+        "it would leave the channel without a live quorum: of its {count} consenters {found} are in reach, which is too \
+         few; not in reach: {}. Send the update again once they answer at these addresses. Start the nodes that do not \
+         run, and join new ones with the present config block first",
         missing.join(", ")
-    ))
+    );
+    if sightings.iter().any(|(_, it)| absence(*it).is_some() && it.casts_doubt_on_keys()) {
+        why += ". Where a node has another key, check the certificates and the address that the update names. Change keys \
+                or addresses of one consenter at a time, and restart its node with what the channel then names before you \
+                change the next. ";
+        why += match count {
+            2 => "To give one of two consenters a new key, remove it, restart its node with that key, and add it again",
+            _ => {
+                "If that is not enough, first start the node at its new address and with its new keys, and send the update \
+                 to another one"
+            }
+        };
+    }
+    Err(why)
 }
 
 impl Sighting {
@@ -131,18 +172,35 @@ impl Sighting {
 
     /// What is said after the name of a consenter that could not take part; none if it could.
     const fn absence(self) -> Option<&'static str> {
-        match self.session {
-            Session::UnknownClientKey => Some(" (its node has no link that shows its TLS client key)"),
-            Session::OtherClientKey => Some(" (its node has another TLS client key)"),
-            Session::OtherSigningKey => Some(" (its node has another enrolment key)"),
-            Session::OtherServerKey => {
+        match (self.session, self.handshake) {
+            (Session::OtherClientKey, _) => Some(" (its node has another TLS client key)"),
+            (Session::OtherSigningKey, _) => Some(" (its node has another enrolment key)"),
+            (_, Handshake::OtherKey) => {
                 Some(" (a server answers there, but with another key than that of the named TLS server certificate)")
             }
-            Session::Stands if !self.answers => Some(" (its node has another address or TLS server key)"),
-            Session::None if !self.answers => Some(""),
-            Session::None if self.is_unchanged => Some(" (its node answers, but is not in the present group)"),
-            Session::Stands | Session::None => None,
+            (_, Handshake::None) => Some(" (no answer)"),
+            (Session::UnknownClientKey, _) => Some(" (its node has no link that shows its TLS client key)"),
+            (Session::None, _) if self.is_unchanged => {
+                Some(" (its node answers, but has given this orderer no session in the present group)")
+            }
+            (Session::Stands | Session::None, Handshake::NamedKey) => None,
         }
+    }
+
+    fn casts_doubt_on_keys(self) -> bool {
+        self.handshake == Handshake::OtherKey || !matches!(self.session, Session::None | Session::Stands)
+    }
+
+    /// The same node with a good answer in the place of each that it has not given.
+    fn at_best(self) -> Self {
+        if self.handshake == Handshake::OtherKey {
+            return self;
+        }
+        let session = match self.session {
+            Session::None | Session::UnknownClientKey => Session::Stands,
+            shown => shown,
+        };
+        Self { handshake: Handshake::NamedKey, session, ..self }
     }
 }
 
@@ -152,27 +210,31 @@ const UNCHECKED_KEY: &str = " (its enrolment key cannot be checked beside an ear
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use std::assert_matches;
+
     use fabric_proto::common::Block;
     use mod_smart::GroupId;
     use prost::Message as _;
 
     use super::*;
 
-    const WELL: Sighting = Sighting { answers: true, is_unchanged: true, session: Session::Stands };
-    const DOWN: Sighting = Sighting { answers: false, session: Session::None, ..WELL };
+    const WELL: Sighting = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
+    const DOWN: Sighting = Sighting { session: Session::None, ..PAUSED };
+    const PAUSED: Sighting = Sighting { handshake: Handshake::None, ..WELL };
+    const MOVED: Sighting = Sighting { is_unchanged: false, ..PAUSED };
     const FOLLOWING: Sighting = Sighting { session: Session::None, ..WELL };
     const STARTED_FIRST: Sighting = Sighting { is_unchanged: false, ..FOLLOWING };
-    const MISNAMED_BEFORE: Sighting = Sighting { answers: false, ..WELL };
+    const MISNAMED_BEFORE: Sighting = Sighting { handshake: Handshake::OtherKey, ..WELL };
     const MISNAMED: Sighting = Sighting { is_unchanged: false, ..MISNAMED_BEFORE };
     const CLIENT_KEY: Sighting = Sighting { session: Session::OtherClientKey, ..WELL };
     const UNLINKED: Sighting = Sighting { session: Session::UnknownClientKey, ..WELL };
     const UNPROVEN: Sighting = Sighting { is_unchanged: false, ..UNLINKED };
     const SIGNING_KEY: Sighting = Sighting { session: Session::OtherSigningKey, ..STARTED_FIRST };
-    const SERVER_KEY: Sighting = Sighting { session: Session::OtherServerKey, ..MISNAMED };
+    const SERVER_KEY: Sighting = Sighting { session: Session::None, ..MISNAMED };
 
-    type Check = fn(&View, &[(&Consenter, Sighting)]) -> Result<(), String>;
+    type Check = fn(&View, &[(&Consenter, Sighting)]) -> Result<(), Refusal>;
 
-    fn judged(check: Check, sightings: &[Sighting]) -> Result<(), String> {
+    fn judged(check: Check, sightings: &[Sighting]) -> Result<(), Refusal> {
         let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
         let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
         let sightings: Vec<_> = config.consenters().iter().zip(sightings.iter().copied()).collect();
@@ -182,22 +244,47 @@ mod tests {
     #[test]
     fn a_new_group_counts_only_nodes_that_could_begin_it() {
         let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
-        for absent in [DOWN, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY, SERVER_KEY] {
+        for absent in
+            [DOWN, PAUSED, MOVED, FOLLOWING, MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNPROVEN, SIGNING_KEY, SERVER_KEY]
+        {
             assert_eq!(judged(check_move, &[WELL, WELL, STARTED_FIRST, absent]), Ok(()));
             assert!(judged(check_move, &[WELL, WELL, absent]).is_err());
-            let why = judged(check_move, &[WELL, WELL, SIGNING_KEY, absent]).unwrap_err();
+            let why = judged(check_move, &[WELL, WELL, SIGNING_KEY, absent]).unwrap_err().to_string();
             assert!(why.contains("of its 4 consenters 2 are in reach") && why.contains("consenter 4 at"), "{why}");
         }
         assert_eq!(judged(check_move, &[WELL, WELL, UNLINKED]), Ok(()));
     }
 
     #[test]
+    fn silence_is_no_verdict_and_casts_no_doubt_on_a_key() {
+        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        for (check, silent) in
+            [(check_move, DOWN), (check_move, PAUSED), (check_move, FOLLOWING), (check_relink, PAUSED)]
+        {
+            let verdict = judged(check, &[WELL, WELL, silent, silent]);
+            assert_matches!(verdict, Err(Refusal::Undecided(ref why)) if !why.contains("key"));
+            assert_matches!(judged(check, &[WELL, WELL, MISNAMED, silent]), Err(Refusal::Undecided(_)));
+        }
+    }
+
+    #[test]
+    fn keys_that_nodes_have_shown_are_a_verdict_whoever_else_is_silent() {
+        let check_move: Check = |view, sightings| check_move(view, Voters::NONE, sightings);
+        for shown in [MISNAMED, CLIENT_KEY, SIGNING_KEY, SERVER_KEY] {
+            for check in [check_move, check_relink] {
+                let verdict = judged(check, &[WELL, PAUSED, shown, shown]);
+                assert_matches!(verdict, Err(Refusal::Stops(ref why)) if why.contains("check the certificates"));
+            }
+        }
+    }
+
+    #[test]
     fn a_second_node_is_named_otherwise_only_when_the_first_is_what_the_channel_says() {
-        for second in [MISNAMED, CLIENT_KEY, UNPROVEN] {
+        for second in [MISNAMED, MOVED, CLIENT_KEY, UNPROVEN] {
             for first in [WELL, DOWN, STARTED_FIRST] {
                 assert_eq!(judged(check_relink, &[WELL, WELL, second, first]), Ok(()));
             }
-            for first in [MISNAMED, MISNAMED_BEFORE, CLIENT_KEY, UNLINKED, UNPROVEN] {
+            for first in [MISNAMED, PAUSED, MISNAMED_BEFORE, CLIENT_KEY, UNLINKED, UNPROVEN] {
                 assert!(judged(check_relink, &[WELL, WELL, second, first]).is_err());
             }
             assert_eq!(judged(check_relink, &[second]), Ok(()), "a lone node can change its keys");

@@ -6,6 +6,8 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use mod_smart::codec::{CodecError, Reader, Writer};
 
+use crate::guard::Refusal;
+
 /// The first frame, in the place of a frontend's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inquiry {
@@ -43,7 +45,7 @@ pub struct Proposal {
 
 /// Whether the node has seen the group decide and could open the channel there, or why not.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Outcome(pub Result<(), String>);
+pub struct Outcome(pub Result<(), Refusal>);
 
 impl Inquiry {
     /// The kind of its frame. The later frames of the connection have it too.
@@ -121,19 +123,28 @@ impl Outcome {
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
         writer.bool(self.0.is_ok());
-        writer.bytes(self.0.as_ref().err().map_or(&[], |why| &why.as_bytes()[..why.len().min(REASON_BYTES_MAX)]));
+        let why = self.0.as_ref().err().map(Refusal::to_string).unwrap_or_default();
+        writer.bytes(&why.as_bytes()[..why.len().min(REASON_BYTES_MAX)]);
+        if let Err(refusal) = &self.0 {
+            writer.bool(matches!(refusal, Refusal::Stops(_)));
+        }
         writer.finish()
     }
 
-    /// The reason goes to an administrator's terminal, so it loses its control characters.
+    /// The reason is another node's text, which the frontend makes printable with the rest of its answer.
     ///
     /// # Errors
     /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (has_passed, why) = (reader.bool()?, reader.bytes()?);
-        let why = String::from_utf8_lossy(&why[..why.len().min(REASON_BYTES_MAX)]).replace(char::is_control, " ");
-        Ok(Self(if has_passed { Ok(()) } else { Err(why) }))
+        let why = String::from_utf8_lossy(&why[..why.len().min(REASON_BYTES_MAX)]).into_owned();
+        if has_passed {
+            return Ok(Self(Ok(())));
+        }
+        // An earlier release does not say whether its failure is final.
+        let is_final = reader.left() > 0 && reader.bool()?;
+        Ok(Self(Err(if is_final { Refusal::Stops(why) } else { Refusal::Undecided(why) })))
     }
 }
 
@@ -163,9 +174,20 @@ mod tests {
     }
 
     #[test]
-    fn a_reason_is_bounded_and_printable() {
-        let read = |why: &str| Outcome::decode(Outcome(Err(why.to_owned())).encode()).unwrap().0.unwrap_err();
-        assert_eq!(read("a\x1b[2J\nb"), "a [2J b");
+    fn a_failure_is_final_only_if_its_member_says_so() {
+        let [wrong, late] = [Refusal::Stops, Refusal::Undecided].map(|kind| Outcome(Err(kind("x".to_owned()))));
+        assert_eq!(wrong.encode(), b"\0\0\0\0\x01x\x01"[..]);
+        assert_eq!(Outcome::decode(wrong.encode()), Ok(wrong));
+        assert_eq!(Outcome::decode(late.encode()), Ok(late.clone()));
+        assert_eq!(Outcome::decode(Bytes::from_static(b"\0\0\0\0\x01x")), Ok(late));
+    }
+
+    #[test]
+    fn a_reason_is_bounded() {
+        let read = |why: &str| {
+            let sent = Outcome(Err(Refusal::Stops(why.to_owned()))).encode();
+            Outcome::decode(sent).unwrap().0.unwrap_err().to_string()
+        };
         assert_eq!(read(&"x".repeat(5000)).len(), REASON_BYTES_MAX);
     }
 }

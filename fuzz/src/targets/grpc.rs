@@ -86,7 +86,7 @@ fn admission(input: &[u8]) -> Outcome {
             check_order(channel.id(), &order);
             Outcome::accepted(if input == &order.envelope()[..] { "as it came" } else { "canonicalized" })
         }
-        Ok(Admitted { what: Admissible::Update(_), .. }) => panic!("an update is taken without anybody to sign it"),
+        Ok(_) => panic!("an update is taken without anybody to sign it"),
         Err(refusal) => Outcome::refused(refusal.info),
     }
 }

@@ -60,7 +60,15 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     wait_until("the frontend is there", async || Ok(frontend.is_open(0).await)).await.unwrap();
     let [.., socket] = frontend.endpoints().unwrap();
     let signers = [orderer_administrator()];
-    assert_eq!(answer(&socket, update(&network, "--timeout", "300ms", &signers)).await.unwrap().0, Status::Success);
+    let by_frontend = update(&network, "--timeout", "300ms", &signers);
+    assert_eq!(answer(&socket, by_frontend.clone()).await.unwrap().0, Status::Success);
+    // Anybody can send a copy, so its entry is not among the administrators'.
+    assert_eq!(answer(&socket, by_frontend).await.unwrap().0, Status::Success);
+    find(
+        &frontend.file(OTHERS),
+        json!({"answer": {"status": "SUCCESS"}, "changes": "nothing: it is in force already"}),
+    )
+    .await;
     let sent = find(&frontend.file(ADMINISTRATORS), json!({"way": "broadcast", "answer": {"status": "SUCCESS"}})).await;
     assert_eq!((&sent["caller"], &sent["channel"]), (&this_process(&network), &json!(CHANNEL)));
     assert_eq!(sent["update"]["submitter"]["msp_id"], PEER_MSP_ID);

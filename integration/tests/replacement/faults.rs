@@ -11,4 +11,5 @@ pub mod misleading;
 pub mod operators;
 pub mod proxy;
 mod pruned;
+mod silence;
 pub mod small_disk;

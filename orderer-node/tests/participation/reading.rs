@@ -91,7 +91,7 @@ async fn a_client_that_takes_no_json_is_told_so() {
 #[tokio::test]
 async fn blocks_come_as_they_are_by_word_and_by_number() {
     let served = serve(&["a"]).await;
-    for (choice, number) in [("newest", 6), ("oldest", 0), ("config", 0), ("5", 5), ("+5", 5), ("005", 5)] {
+    for (choice, number) in [("newest", 6), ("oldest", 0), ("config", 0), ("5", 5), ("005", 5)] {
         let answer = get(&format!("{CHANNELS}/a/blocks/{choice}")).send(served.address).await;
         assert_eq!((answer.status, &answer.body[..]), (200, &block(number)[..]), "{choice}");
         assert_eq!(answer.header("content-type"), Some("application/octet-stream"));
@@ -104,12 +104,14 @@ async fn blocks_that_are_not_there_or_cannot_be_named_are_told_apart() {
     let served = serve(&["a"]).await;
     let cases = [
         ("a/blocks/7", 404, "no such block number [7] in index"),
-        ("a/blocks/-1", 404, "no such block number [-1] in index"),
+        ("a/blocks/18446744073709551615", 404, "no such block number [18446744073709551615] in index"),
+        ("a/blocks/-1", 400, "invalid block ID: '-1' not equal <newest|oldest|config|(number)>"),
+        ("a/blocks/+1", 400, "invalid block ID: '+1' not equal <newest|oldest|config|(number)>"),
         ("a/blocks/x", 400, "invalid block ID: 'x' not equal <newest|oldest|config|(number)>"),
         (
-            "a/blocks/18446744073709551615",
+            "a/blocks/18446744073709551616",
             400,
-            "invalid block ID: '18446744073709551615' not equal <newest|oldest|config|(number)>",
+            "invalid block ID: '18446744073709551616' not equal <newest|oldest|config|(number)>",
         ),
         ("b/blocks/newest", 404, "channel does not exist"),
     ];
@@ -122,6 +124,7 @@ async fn blocks_that_are_not_there_or_cannot_be_named_are_told_apart() {
         (FetchError::PendingRemoval, 404, "channel pending removal"),
         (FetchError::RemovalFailed, 404, "channel removal failure"),
         (FetchError::Unreadable("bad checksum".to_owned()), 500, "bad checksum"),
+        (FetchError::Unavailable("no block in time".to_owned()), 503, "no block in time"),
     ];
     for (error, status, text) in cases {
         *served.registrar.fetch_error.lock().unwrap() = Some(error);

@@ -57,6 +57,7 @@ async fn reasons_of_the_registrar_not_to_join_have_their_statuses() {
         (JoinError::PendingRemoval, 409, "cannot join: channel pending removal"),
         (JoinError::RemovalFailed, 500, "cannot join: channel removal failure"),
         (JoinError::Refused("not today".to_owned()), 400, "cannot join: not today"),
+        (JoinError::Unavailable("busy".to_owned()), 503, "cannot join: busy"),
     ];
     for (error, status, text) in cases {
         *served.registrar.join_error.lock().unwrap() = Some(error);
@@ -159,7 +160,8 @@ async fn reasons_of_the_registrar_not_to_update_have_their_statuses() {
         (UpdateError::Follower, 403, "cannot update: channel is not ready, he is a follower"),
         (UpdateError::PendingRemoval, 409, "cannot update: channel pending removal"),
         (UpdateError::RemovalFailed, 500, "cannot update: channel removal failure"),
-        (UpdateError::Refused("no quorum".to_owned()), 400, "cannot update: no quorum"),
+        (UpdateError::Refused("unsigned".to_owned()), 400, "cannot update: unsigned"),
+        (UpdateError::Unavailable("no quorum".to_owned()), 503, "cannot update: no quorum"),
     ];
     for (error, status, text) in cases {
         *served.registrar.update_error.lock().unwrap() = Some(error);
@@ -177,6 +179,7 @@ async fn a_channel_is_removed_once() {
     let cases = [
         (RemoveError::PendingRemoval, 409, "cannot remove: channel pending removal"),
         (RemoveError::Failed("disk".to_owned()), 400, "cannot remove: disk"),
+        (RemoveError::Unavailable("busy".to_owned()), 503, "cannot remove: busy"),
     ];
     for (error, status, text) in cases {
         *served.registrar.remove_error.lock().unwrap() = Some(error);

@@ -131,6 +131,9 @@ pub enum SubmitError {
     /// The envelope itself is at fault, with the reason for the client.
     #[error("{0}")]
     Refused(String),
+    /// Whether the update may be ordered depends on nodes that have not answered. It was not submitted.
+    #[error("{0}")]
+    Undecided(String),
 }
 
 impl SubmitError {
@@ -139,7 +142,9 @@ impl SubmitError {
     pub const fn status(&self) -> Status {
         match self {
             Self::Refused(_) => Status::BadRequest,
-            Self::Overloaded | Self::NotOpen | Self::TimedOut | Self::Closed => Status::ServiceUnavailable,
+            Self::Overloaded | Self::NotOpen | Self::TimedOut | Self::Closed | Self::Undecided(_) => {
+                Status::ServiceUnavailable
+            }
         }
     }
 }
@@ -153,6 +158,7 @@ mod tests {
         for error in [SubmitError::Overloaded, SubmitError::NotOpen, SubmitError::TimedOut, SubmitError::Closed] {
             assert_eq!(error.status(), Status::ServiceUnavailable);
         }
+        assert_eq!(SubmitError::Undecided("no answer".into()).status(), Status::ServiceUnavailable);
         assert_eq!(SubmitError::Refused("no".into()).status(), Status::BadRequest);
     }
 }

@@ -8,7 +8,8 @@
 //! read its answers. An envelope that waits for capacity is validated as soon as it gets it, even if the client reads
 //! no answers, so no client can hold quota that others need.
 //!
-//! Each envelope has one deadline, from its arrival, for all of these steps.
+//! Each envelope has one deadline, from its arrival, for all of these steps. That of a configuration update is later,
+//! because its answer waits for its block.
 //!
 //! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes
 //! that were submitted before an earlier one's failure became known may still be ordered. So the fate of an unanswered
@@ -21,6 +22,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fabric_proto::common::Status;
@@ -42,13 +44,15 @@ use crate::admission::batch_queue::BatchQueue;
 pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies, reject_submitted};
+use crate::admission::{
+    Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies, reject_submitted, reject_without_signer,
+};
 use crate::api::received::{Authorisation, Received, UnderWay};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
 use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
-use crate::limits::{BROADCAST_OUTSTANDING_MAX, VALIDATION_LONG_BYTES_MIN};
+use crate::limits::{BROADCAST_OUTSTANDING_MAX, UPDATE_DECISION_WAIT, VALIDATION_LONG_BYTES_MIN};
 use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
 
@@ -224,6 +228,7 @@ impl BroadcastHandler {
                 match what {
                     Admissible::Ordinary(order) => trace.on_admitted(channel.id(), order.envelope()),
                     Admissible::Update(wrapped) => trace.on_admitted(channel.id(), wrapped.update.signature()),
+                    Admissible::UpdateInForce => {}
                 }
             }
             let verdict = verdict.map(|admitted| (admitted, deadline));
@@ -251,12 +256,12 @@ impl BroadcastHandler {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
                 // The refusal after a trial names the remedy, so the client must get it.
-                let deadline = if update.moves_to.is_some() { deadline + trial::TIME_MAX } else { deadline };
-                let taken = self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone());
-                let timed_out = |_| Err(SubmitError::TimedOut.into());
-                return Box::pin(async move { timeout_at(deadline, taken).await.unwrap_or_else(timed_out) });
+                let trial = if update.moves_to.is_some() { trial::TIME_MAX } else { Duration::ZERO };
+                let deadline = deadline + trial + UPDATE_DECISION_WAIT;
+                return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
             }
-            (Admissible::Update(update), None) => update.order(),
+            (Admissible::Update(_), None) => return Box::pin(std::future::ready(Err(reject_without_signer()))),
+            (Admissible::UpdateInForce, _) => return Box::pin(std::future::ready(Ok(()))),
             (Admissible::Ordinary(order), _) => order,
         };
         let channel = admitted.channel;
@@ -289,6 +294,8 @@ struct Outcome {
     result: Result<(), Refusal>,
     handling: Handling,
     call: Option<Box<Call>>,
+    /// Whether it is a valid update that was not in force yet. Anybody can send a copy of one that is.
+    is_new_update: bool,
 }
 
 /// An envelope that waits for capacity; then it is being validated.
@@ -386,11 +393,11 @@ where
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
         while let Poll::Ready(Some(Validated { verdict, mut handling, entry, digest })) = self.validated.poll_next(cx) {
-            let call = entry.and_then(|entry| self.begin_call(*entry, verdict.is_ok()));
+            let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
+            let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
             // A client that takes no answers can delay this at will. The name may stand for another chain by now, and
             // the nodes would take the envelope as admitted there.
-            let is_still_ready =
-                |Admitted { channel, what }: &Admitted| check_ready(channel, matches!(what, Admissible::Update(_)));
+            let is_still_ready = |Admitted { channel, what }: &Admitted| check_ready(channel, what.is_update());
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
@@ -399,13 +406,13 @@ where
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());
-                        Outcome { result, handling, call }
+                        Outcome { result, handling, call, is_new_update }
                     }));
                 }
                 Err(refusal) => {
                     // Its answer will end the stream, so nothing after it may be ordered.
                     self.stop_reading();
-                    let outcome = Outcome { result: Err(refusal), handling, call };
+                    let outcome = Outcome { result: Err(refusal), handling, call, is_new_update };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
                 }
             }
@@ -427,7 +434,7 @@ where
         self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
     }
 
-    fn on_answer(&mut self, Outcome { result, handling, call }: Outcome) -> Bytes {
+    fn on_answer(&mut self, Outcome { result, handling, call, is_new_update }: Outcome) -> Bytes {
         let (status, info) = match result {
             Ok(()) => (Status::Success, String::new()),
             Err(refusal) => {
@@ -438,7 +445,7 @@ where
             }
         };
         if let Some(mut call) = call {
-            call.answered(Answer::new(status.as_str_name(), &info), status == Status::Success);
+            call.answered(Answer::new(status.as_str_name(), &info), is_new_update && status == Status::Success);
         }
         if let Some(mut trace) = handling.trace {
             trace.on_answered(status);

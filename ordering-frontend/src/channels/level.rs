@@ -18,6 +18,8 @@ pub struct ChannelLevel {
     executed: AtomicU16,
     /// The level that the nodes of its present group report.
     reported: AtomicU16,
+    /// The highest that the nodes of any of its groups have reported. A standalone frontend carries no level.
+    highest_reported: AtomicU16,
     /// The config sequence that was looked at last, and whether the first release can read its configuration.
     readable: Mutex<Option<(u64, bool)>>,
 }
@@ -54,6 +56,7 @@ impl ChannelLevel {
 
     pub(crate) fn on_reported(&self, level: Level) {
         self.reported.store(level.0, Ordering::Relaxed);
+        self.highest_reported.fetch_max(level.0, Ordering::Relaxed);
     }
 
     /// Refuses what `unsupported` finds, as long as a node of the first release may order this channel.
@@ -83,7 +86,7 @@ impl ChannelLevel {
     }
 
     fn remedy(&self, needed: Level) -> String {
-        match self.carried() >= needed {
+        match self.carried().max(Level(self.highest_reported.load(Ordering::Relaxed))) >= needed {
             true => "it has moved, so try again once all its consenters run, or remove those that are gone".to_owned(),
             false => format!(
                 "run `orderer level --consent {needed}` or set BFT.Ordering.Level to {needed} on all its orderers, \
@@ -121,6 +124,16 @@ mod tests {
         let moved = ChannelLevel::default();
         moved.carry(Level::GUARDED);
         assert!(moved.admit(&plain, || Some(Unsupported::P224)).unwrap_err().contains("it has moved"));
+    }
+
+    #[test]
+    fn a_standalone_frontend_asks_for_no_consent_that_the_nodes_gave_before_the_move() {
+        let level = ChannelLevel::default();
+        level.on_reported(Level(2));
+        assert!(level.remedy(Level(4)).contains("--consent 4"));
+        level.on_reported(Level(5));
+        level.on_reported(Level(2));
+        assert!(level.remedy(Level(4)).contains("it has moved, so try again"));
     }
 
     #[test]

@@ -13,6 +13,7 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::Duration;
 
 use block_store::group::OrderingGroup;
+use channel_life::guard::Refusal;
 use channel_life::serving::Claim;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -505,9 +506,12 @@ impl FrontendHandle {
                 Some((update, served)) => lookout.try_move(&served, &next, &update).await,
                 None => lookout.check(&next).await,
             };
-            checked.map_err(|why| {
-                let why = format!("error applying config update to existing channel '{channel}': {why}");
-                SubmitError::Refused(why)
+            checked.map_err(|refusal| {
+                let why = format!("error applying config update to existing channel '{channel}': {refusal}");
+                match refusal {
+                    Refusal::Stops(_) => SubmitError::Refused(why),
+                    Refusal::Undecided(_) => SubmitError::Undecided(why),
+                }
             })
         })
     }

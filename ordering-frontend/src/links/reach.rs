@@ -6,15 +6,15 @@ use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use blockcutter::Level;
-use channel_life::guard::Known;
-use channel_life::guard::reach::{self, Session, Sighting};
-use channel_life::trial::{Census, Proposal, Reply, founders};
+use channel_life::guard::reach::{self, Handshake, Session, Sighting};
+use channel_life::guard::{Known, Refusal};
+use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
 use futures::future::join_all;
 use mod_smart::{ReplicaId, Voters};
 use replica_host::net::directory::{Contact, Directory};
 use replica_host::tls::identity::TlsIdentity;
-use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
+use replica_host::tls::{ALPN_FRONTEND, Spki};
 use tokio::time::{sleep, timeout};
 
 use crate::admission::order::Order;
@@ -35,8 +35,8 @@ pub(crate) struct Lookout<'a> {
 impl Lookout<'_> {
     /// # Errors
     /// The consenters that are found could not order anything.
-    pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), String> {
-        let coming = self.group.coming(next).map_err(|error| error.to_string())?;
+    pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
+        let coming = self.coming(next)?;
         let sightings = self.look_for_all(next).await;
         match self.group.is_of(next) {
             true => reach::check_relink(coming.view(), &sightings),
@@ -47,10 +47,10 @@ impl Lookout<'_> {
     /// # Errors
     /// The group that this update leads to is not seen to decide and to certify. Beside an earlier release, too few of
     /// its members are found for that.
-    pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), String> {
+    pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
-        let coming = self.group.coming(next).map_err(|error| error.to_string())?;
+        let coming = self.coming(next)?;
         let (view, sightings) = (coming.view(), self.look_for_all(next).await);
         reach::check_move(view, founders(current, next), &sightings)?;
         let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
@@ -70,13 +70,19 @@ impl Lookout<'_> {
         }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
-        trial::propose(lines, (&coming, next), known, &proposal).await
+        let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
+        let outcomes = sightings.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
+        trial::propose(lines, outcomes.collect(), (&coming, next), known, &proposal).await
+    }
+
+    fn coming(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
+        self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
     /// Dials this node too, which nobody may have had to reach so far.
     async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
-        let answers = async |it| self.answers(&self.directory.contact_to_come(contact_of(it)), None).await;
-        join_all(next.consenters().iter().map(answers)).await.into_iter().all(|answers| answers)
+        let dial = async |it| self.dial(&self.directory.contact_to_come(contact_of(it)), None).await;
+        join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
     }
 
     async fn inquire(
@@ -90,7 +96,9 @@ impl Lookout<'_> {
         let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
         let route = match self.own_node {
             Some(own_node) if is_own => Route::Own(own_node),
-            _ if seen.answers => Route::Dial(contact, enrolment_key_of(consenter), self.directory.shown(self.identity)),
+            _ if seen.handshake == Handshake::NamedKey => {
+                Route::Dial(contact, enrolment_key_of(consenter), self.directory.shown(self.identity))
+            }
             _ => return (Reply::None, None),
         };
         match trial::inquire(route, coming, next.channel_id()).await {
@@ -112,13 +120,8 @@ impl Lookout<'_> {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
             let is_taken = self.member(in_its_place).is_some_and(NodeHandle::is_connected);
-            let dialled = self.dial(&contact, None).await;
-            let session = match &dialled {
-                _ if is_taken => Session::OtherSigningKey,
-                Some(Err(error)) if error.is_other_key() => Session::OtherServerKey,
-                _ => Session::None,
-            };
-            return Sighting { answers: matches!(dialled, Some(Ok(()))), is_unchanged: false, session };
+            let session = if is_taken { Session::OtherSigningKey } else { Session::None };
+            return Sighting { handshake: self.dial(&contact, None).await, is_unchanged: false, session };
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
@@ -131,7 +134,9 @@ impl Lookout<'_> {
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
         // Many a node cannot reach its own public address.
         let is_in_place = self.is_at(node.replica, &contact);
-        let answers = node.is_in_process() && is_in_place || self.answers(&contact, vouching).await;
+        let is_own = node.is_in_process() && is_in_place;
+        let handshake = if is_own { Handshake::NamedKey } else { self.dial(&contact, vouching).await };
+        let answers = handshake == Handshake::NamedKey;
         let session = || match node.client_key() {
             _ if !node.is_connected() && answers && is_in_place && !is_unchanged => Session::UnknownClientKey,
             _ if !node.is_connected() => Session::None,
@@ -149,7 +154,7 @@ impl Lookout<'_> {
             }
         };
         drop(timeout(ANSWER_TIMEOUT, settled).await);
-        Sighting { answers, is_unchanged, session: session() }
+        Sighting { handshake, is_unchanged, session: session() }
     }
 
     fn member(&self, is_it: impl Fn(&Consenter, ReplicaId) -> bool) -> Option<&NodeHandle> {
@@ -162,14 +167,13 @@ impl Lookout<'_> {
         known.iter().any(|known| known.address == contact.address && known.server_key == contact.server_key)
     }
 
-    async fn answers(&self, contact: &Contact, vouching: Option<&Spki>) -> bool {
-        matches!(self.dial(contact, vouching).await, Some(Ok(())))
-    }
-
-    /// None if the handshake does not end in time.
-    async fn dial(&self, contact: &Contact, vouching: Option<&Spki>) -> Option<Result<(), TlsError>> {
+    async fn dial(&self, contact: &Contact, vouching: Option<&Spki>) -> Handshake {
         let dialling = contact.dial_member(vouching, self.directory.shown(self.identity), ALPN_FRONTEND);
-        timeout(ANSWER_TIMEOUT, dialling).await.ok().map(|dialled| dialled.map(drop))
+        match timeout(ANSWER_TIMEOUT, dialling).await {
+            Ok(Ok(_)) => Handshake::NamedKey,
+            Ok(Err(error)) if error.is_other_key() => Handshake::OtherKey,
+            Ok(Err(_)) | Err(_) => Handshake::None,
+        }
     }
 }
 

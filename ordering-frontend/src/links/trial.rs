@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
-use channel_life::guard::Known;
+use channel_life::guard::{Known, Refusal};
 use channel_life::trial::{Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME, check_outcomes};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -53,17 +53,19 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Has the members try the group, and returns as soon as enough of them have seen it decide.
+/// Has the members try the group, and returns as soon as enough of them have seen it decide. `outcomes` has those that
+/// are known without asking.
 ///
 /// # Errors
 /// Too few have.
 pub(crate) async fn propose(
     lines: Vec<Option<Line>>,
+    mut outcomes: Vec<Option<Outcome>>,
     (group, next): (&OrderingGroup, &ChannelConfig),
     known: Known<'_>,
     proposal: &Proposal,
-) -> Result<(), String> {
-    let (payload, mut outcomes) = (&proposal.encode(), vec![None; lines.len()]);
+) -> Result<(), Refusal> {
+    let payload = &proposal.encode();
     let try_at = |(at, line): (usize, Option<Line>)| async move {
         let answer = timeout(TRIAL_TIME + ANSWER_TIMEOUT, line?.exchange(payload)).await.ok()??;
         Some((at, Outcome::decode(answer).ok()?))
@@ -97,7 +99,7 @@ impl Line {
 }
 
 /// A node that works answers sooner.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The inquiry and the proposal together.
 pub(crate) const TIME_MAX: Duration = TRIAL_TIME.saturating_add(ANSWER_TIMEOUT.saturating_mul(2));

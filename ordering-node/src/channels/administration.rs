@@ -50,7 +50,7 @@ impl Administration {
             return Ok(Arc::clone(channel.ledger()));
         }
         if info.relation == ConsensusRelation::Consenter {
-            return Err(FetchError::NotFound);
+            return Err(FetchError::Unavailable(format!("this node does not serve channel {id} yet: try again")));
         }
         let (config, ledger) = self.registrar.held(id).ok_or(FetchError::Follower)?;
         let is_bft = matches!(config.consensus(), ConsensusType::Bft { .. });
@@ -87,16 +87,18 @@ impl crate::channels::participation::Registrar for Administration {
         Box::pin(async move {
             let info = self.info(&id).ok_or(UpdateError::NotFound)?;
             if let Some(why) = self.out_of_service(&id) {
-                return Err(UpdateError::Refused(why));
+                return Err(UpdateError::Unavailable(why));
             }
             if info.relation != ConsensusRelation::Consenter && self.channels.find(id.as_str()).is_none() {
                 return Err(UpdateError::Follower);
             }
             let answer = self.service.broadcast(envelope).await;
-            if answer.status != i32::from(Status::Success) {
-                return Err(UpdateError::Refused(answer.info));
+            match answer.status() {
+                // The update is in force even if the channel has been removed here since.
+                Status::Success => Ok(self.info(&id).unwrap_or(info)),
+                Status::ServiceUnavailable | Status::InternalServerError => Err(UpdateError::Unavailable(answer.info)),
+                _ => Err(UpdateError::Refused(answer.info)),
             }
-            self.info(&id).ok_or(UpdateError::PendingRemoval)
         })
     }
 
@@ -109,7 +111,7 @@ impl crate::channels::participation::Registrar for Administration {
             let ledger = self.readable_ledger(&id, &info)?;
             let reading = spawn_blocking(move || read(&ledger, which));
             let ended = timeout(READ_WAIT_MAX, reading).await.map_err(|_| overdue(&id))?;
-            ended.unwrap_or_else(|_| Err(FetchError::Unreadable("this node is stopping".to_owned())))
+            ended.unwrap_or_else(|_| Err(FetchError::Unavailable("this node is stopping".to_owned())))
         })
     }
 }
@@ -117,7 +119,7 @@ impl crate::channels::participation::Registrar for Administration {
 fn overdue(id: &ChannelId) -> FetchError {
     let cause = hung_disk().unwrap_or_else(|| "see whether its disk hangs".to_owned());
     let seconds = READ_WAIT_MAX.as_secs();
-    FetchError::Unreadable(format!("the ledger of channel {id} has given no block within {seconds} s; {cause}"))
+    FetchError::Unavailable(format!("the ledger of channel {id} has given no block within {seconds} s; {cause}"))
 }
 
 /// A block that clients may see. Reads files.

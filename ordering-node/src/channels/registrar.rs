@@ -286,7 +286,7 @@ impl Registrar {
         // In a task, so that a caller that goes away leaves nothing half done.
         let registrar = self.clone();
         let joining = spawn(aside(async move { registrar.join_in_turn(block, patience).await }));
-        patience.outcome(&self.0.life, joining, LIST_CHANNEL).await.map_err(JoinError::Refused)?
+        patience.outcome(&self.0.life, joining, LIST_CHANNEL).await.map_err(JoinError::Unavailable)?
     }
 
     async fn join_in_turn(&self, block: Bytes, patience: Patience) -> Result<ChannelInfo, JoinError> {
@@ -300,17 +300,20 @@ impl Registrar {
             Refusal::Exists | Refusal::NotFound => JoinError::AlreadyExists,
         };
         let work = || Work::Channel(id.clone(), "checking its join");
-        patience.lock(&inner.life, work()).await.map_err(JoinError::Refused)?.may_join(&id).map_err(refused)?;
+        patience.lock(&inner.life, work()).await.map_err(JoinError::Unavailable)?.may_join(&id).map_err(refused)?;
         // A member that does not answer must not hold up the other channels' moves.
         let first_group = inner.check_first_group(&join).await;
-        let mut life = patience.lock(&inner.life, work()).await.map_err(JoinError::Refused)?;
+        let mut life = patience.lock(&inner.life, work()).await.map_err(JoinError::Unavailable)?;
         life.may_join(&id).map_err(refused)?;
         if join.number == 0 {
             life.may_join_at_genesis(&id, inner.lone_logs().get(&id).map(String::as_str)).map_err(refused)?;
         }
         inner.check_join(&join).map_err(JoinError::Refused)?;
         inner.check_genesis(&join).map_err(JoinError::Refused)?;
-        first_group.map_err(|error| JoinError::Refused(describe(&error)))?;
+        first_group.map_err(|error| match error.downcast_ref() {
+            Some(channel_life::guard::Refusal::Undecided(why)) => JoinError::Unavailable(why.clone()),
+            _ => JoinError::Refused(describe(&error)),
+        })?;
         Performer::new(inner, &mut life).join(join).await.map_err(refused)?;
         self.info(&id).ok_or(JoinError::PendingRemoval)
     }
@@ -337,12 +340,12 @@ impl Registrar {
     pub(crate) async fn force_removal(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let (registrar, id) = (self.clone(), id.clone());
         let removing = spawn(async move { registrar.remove_in_turn(&id, patience).await });
-        patience.outcome(&self.0.life, removing, LIST_CHANNEL).await.map_err(RemoveError::Failed)?
+        patience.outcome(&self.0.life, removing, LIST_CHANNEL).await.map_err(RemoveError::Unavailable)?
     }
 
     async fn remove_in_turn(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         let work = Work::Channel(id.clone(), "beginning its removal");
-        let mut life = patience.lock(&self.0.life, work).await.map_err(RemoveError::Failed)?;
+        let mut life = patience.lock(&self.0.life, work).await.map_err(RemoveError::Unavailable)?;
         let input = Input::Remove(id.clone());
         Performer::new(&self.0, &mut life).answer(input).await.map_err(|refusal| match refusal {
             Refusal::Removing => RemoveError::PendingRemoval,

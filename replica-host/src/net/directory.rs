@@ -249,7 +249,11 @@ impl Contact {
         match (self.dial(identity, protocol).await, long_term_key) {
             (Err(error), Some(owner)) if error.is_other_key() => {
                 let config = tls::client_config_for_delegate(identity, protocol, owner.clone())?;
-                tls::dial(&self.address, config).await.map_err(|_| error)
+                // A connection that breaks this time shows nothing about the key.
+                let is_verdict = |second: &TlsError| matches!(second, TlsError::Protocol(_));
+                tls::dial(&self.address, config)
+                    .await
+                    .map_err(|second| if is_verdict(&second) { error } else { second })
             }
             (dialled, _) => dialled,
         }

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use block_store::group::OrderingGroup;
 use bytes::Bytes;
 use channel_life::Signers;
-use channel_life::guard::Known;
+use channel_life::guard::{Known, Refusal};
 use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Outcome, Reply, Standing, TRIAL_TIME};
 use fabric_channel::ChannelConfig;
@@ -69,11 +69,9 @@ impl World {
         if join.tip.number > 0 || !first.needs_census(&join.era.config, self.date())? {
             return Ok(());
         }
-        Census { view: group.view(), replies: &self.census(group, id) }.check_join(
-            &join.era.config,
-            ours.votes,
-            self.date(),
-        )
+        Census { view: group.view(), replies: &self.census(group, id) }
+            .check_join(&join.era.config, ours.votes, self.date())
+            .map_err(|refusal| refusal.to_string())
     }
 
     /// Has the group that an update leads to show that it can decide.
@@ -81,7 +79,7 @@ impl World {
         let (id, group) = (current.channel(), current.group.coming(next).map_err(|error| error.to_string())?);
         let replies = self.census(&group, id);
         let census = Census { view: group.view(), replies: &replies };
-        census.check_move(&current.config, next, self.date())?;
+        census.check_move(&current.config, next, self.date()).map_err(|refusal| refusal.to_string())?;
         let founders = census.may_be_new().then(|| trial::founders(&current.config, next));
         let mut begin = |place: Place| {
             let (seat, process) = ((place, group.id()), self.kept_up(place, id).and(self.process(place))?.number);
@@ -95,7 +93,9 @@ impl World {
         let parts: Vec<Option<Part>> = group.consenters().iter().map(|it| begin(it.id as Place - 1)).collect();
         let claims = group.consenters().iter().map(|it| self.false_claim(it.id as Place - 1, &group));
         let mut outcomes: Vec<_> = claims
-            .map(|is_well| Some(Outcome(is_well?.then_some(()).ok_or_else(|| "it will not".to_owned()))))
+            .map(|is_well| {
+                Some(Outcome(is_well?.then_some(()).ok_or_else(|| Refusal::Stops("it will not".to_owned()))))
+            })
             .collect();
         let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
         self.run_until(TRIAL_TIME, |world| {
@@ -107,7 +107,7 @@ impl World {
         for part in parts.iter().flatten() {
             self.run_mut(part.seat).into_iter().for_each(|run| run.trials = run.trials.saturating_sub(1));
         }
-        trial::check_outcomes(group.view(), next, known, &outcomes, self.date())
+        trial::check_outcomes(group.view(), next, known, &outcomes, self.date()).map_err(|refusal| refusal.to_string())
     }
 
     fn take_part(&mut self, &Part { seat, process, witnessed }: &Part, id: &ChannelId) -> Option<Outcome> {

@@ -13,15 +13,18 @@ use fabric_proto::common::signature_policy::{NOutOf, Type};
 use fabric_proto::common::{
     ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, HeaderType, SignaturePolicy, SignaturePolicyEnvelope, Status,
 };
-use fabric_proto::orderer::{BatchSize, BatchTimeout};
+use fabric_proto::orderer::consensus_type::State;
+use fabric_proto::orderer::{BatchSize, BatchTimeout, ConsensusType};
+use frontend_client::limits::SUBMIT_TIMEOUT;
 use frontend_shim::admission::order::Order;
 use frontend_shim::api::client::broadcast_response;
-use frontend_shim::channels::Channel;
-use frontend_shim::limits::UPDATES_BYTES_MAX;
+use frontend_shim::limits::{UPDATE_DECISION_WAIT, UPDATES_BYTES_MAX};
 use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use prost::Message;
 
 use crate::support::chain::{CHANNEL, header_of, orderer, signed, writer};
+use crate::support::clock::skip;
 use crate::support::network::eventually;
 use crate::support::sequencer::Sequencer;
 use crate::support::server::{Accepting, Server, TIMEOUT, envelopes};
@@ -102,12 +105,6 @@ async fn taken(server: &Server, envelope: Bytes) {
     assert_eq!(send(server, envelope).await, (Status::Success, String::new()));
 }
 
-async fn sequence(channel: &Channel, wanted: u64) {
-    let mut sequences = channel.watch_sequence();
-    let reached = sequences.wait_for(|sequence| *sequence >= wanted);
-    tokio::time::timeout(TIMEOUT, reached).await.expect("the update comes into force").unwrap();
-}
-
 fn size(max_message_count: u32) -> BatchSize {
     BatchSize { max_message_count, absolute_max_bytes: 1 << 20, preferred_max_bytes: 1 << 10 }
 }
@@ -117,7 +114,6 @@ async fn an_update_comes_into_force_and_judges_what_comes_after_it() {
     let (server, sequencer) = world().await;
     let limits = BatchSize { max_message_count: 7, absolute_max_bytes: 100_000, preferred_max_bytes: 1000 };
     taken(&server, update(&server.channel.config(), "BatchSize", &limits)).await;
-    sequence(&server.channel, 1).await;
     assert_eq!(server.channel.config().batch_size().max_message_count, 7);
     let [Order::Config { sequence: 0, .. }] = &sequencer.seen()[..] else { panic!("{:?}", sequencer.seen()) };
     let large = |bytes: usize| signed(&writer(), header_of(CHANNEL, HeaderType::Message), &vec![0; bytes]);
@@ -127,31 +123,68 @@ async fn an_update_comes_into_force_and_judges_what_comes_after_it() {
     taken(&server, large(10)).await;
     let seen = sequencer.seen();
     assert_matches!(seen.last().unwrap(), Order::Envelope { sequence: 1, .. }, "{seen:?}");
-    // The same once more: what the update was made from has gone by.
-    let stale = update(&server.channel.config(), "BatchSize", &limits);
-    taken(&server, stale.clone()).await;
-    sequence(&server.channel, 2).await;
-    let (status, info) = send(&server, stale).await;
-    assert_eq!(status, Status::BadRequest);
-    let start = "error applying config update to existing channel 'bftch': error authorizing update: error validating \
-                 DeltaSet: value /Channel/Orderer/BatchSize has version 2";
-    assert!(info.starts_with(start), "{info}");
 }
 
-/// Submits two updates for one configuration, and waits until both are in force.
-async fn race_two_updates(server: &Server, sequencer: &Sequencer) {
-    let config = server.channel.config();
+#[tokio::test]
+async fn an_update_that_is_sent_again_gets_success_for_as_long_as_it_is_in_force() {
+    let (server, sequencer) = world().await;
+    let values = vec![("BatchSize", changed(&server.channel.config(), "BatchSize", &size(7)))];
+    let first = update_of(values.clone(), Vec::new());
+    let signed_anew = update_with(values, Vec::new(), vec![ConfigSignature::default()]);
+    taken(&server, first.clone()).await;
+    taken(&server, update(&server.channel.config(), "BatchTimeout", &timeout("7s"))).await;
+    taken(&server, first.clone()).await;
+    taken(&server, signed_anew.clone()).await;
+    assert_eq!(sequencer.seen().len(), 2, "a copy is not submitted");
+    let mut forged = signed_anew.to_vec();
+    // The signature is the last field.
+    *forged.last_mut().unwrap() ^= 1;
+    assert_eq!(send(&server, forged.into()).await.0, Status::Forbidden);
+
+    taken(&server, update(&server.channel.config(), "BatchSize", &size(8))).await;
+    let (status, info) = send(&server, first).await;
+    assert_eq!(status, Status::BadRequest);
+    let start = "error applying config update to existing channel 'bftch': error authorizing update: error validating \
+                 DeltaSet: value /Channel/Orderer/BatchSize has version ";
+    assert!(info.starts_with(start) && info.contains("came into force in block 1,"), "{info}");
+}
+
+/// Has the cluster store both updates before it orders the first, runs `meanwhile`, and returns their answers.
+async fn race(
+    server: &Server,
+    sequencer: &Sequencer,
+    [first, second]: [Bytes; 2],
+    meanwhile: impl FnOnce(),
+) -> [(Status, String); 2] {
+    let before = sequencer.seen().len();
+    let stored = async |count| eventually("the update is stored", || sequencer.seen().len() >= before + count).await;
     sequencer.hold();
-    taken(server, update(&config, "BatchTimeout", &timeout("7s"))).await;
-    taken(server, update(&config, "BatchSize", &size(7))).await;
-    sequencer.release();
-    sequence(&server.channel, 2).await;
+    let overtaken = async {
+        stored(1).await;
+        send(server, second).await
+    };
+    let ordering = async {
+        stored(2).await;
+        meanwhile();
+        sequencer.release();
+    };
+    let (first, second, ()) = tokio::join!(send(server, first), overtaken, ordering);
+    [first, second]
+}
+
+fn of_two_elements(config: &ChannelConfig) -> [Bytes; 2] {
+    [update(config, "BatchTimeout", &timeout("7s")), update(config, "BatchSize", &size(7))]
+}
+
+fn statuses(answers: &[(Status, String); 2]) -> [Status; 2] {
+    [answers[0].0, answers[1].0]
 }
 
 #[tokio::test]
 async fn of_two_updates_that_race_the_second_is_wrapped_again() {
     let (server, sequencer) = world().await;
-    race_two_updates(&server, &sequencer).await;
+    let answers = race(&server, &sequencer, of_two_elements(&server.channel.config()), || ()).await;
+    assert_eq!(statuses(&answers), [Status::Success; 2], "{answers:?}");
     let config = server.channel.config();
     assert_eq!((config.batch_timeout().as_secs(), config.batch_size().max_message_count), (7, 7));
     let (seen, left_out) = (sequencer.seen(), sequencer.left_out());
@@ -161,20 +194,49 @@ async fn of_two_updates_that_race_the_second_is_wrapped_again() {
 }
 
 #[tokio::test]
-async fn an_update_that_was_overtaken_is_offered_until_the_nodes_are_in_reach() {
+async fn an_update_that_was_overtaken_and_finds_no_nodes_is_left_to_its_client() {
     let (server, sequencer) = world().await;
-    let config = server.channel.config();
-    sequencer.refuse(1);
-    let (status, _) = send(&server, update(&config, "BatchTimeout", &timeout("6s"))).await;
-    assert_eq!(status, Status::ServiceUnavailable, "one that was not taken is its client's to send again");
-    sequencer.hold();
-    taken(&server, update(&config, "BatchTimeout", &timeout("7s"))).await;
-    taken(&server, update(&config, "BatchSize", &size(7))).await;
-    sequencer.refuse(1);
-    sequencer.release();
-    sequence(&server.channel, 2).await;
+    let updates = of_two_elements(&server.channel.config());
+    let answers = race(&server, &sequencer, updates.clone(), || sequencer.refuse(1)).await;
+    assert_eq!(statuses(&answers), [Status::Success, Status::ServiceUnavailable], "{answers:?}");
+    assert_eq!(server.channel.config().sequence(), 1);
+    taken(&server, updates[1].clone()).await;
     assert_eq!(server.channel.config().batch_size().max_message_count, 7);
-    assert_eq!(sequencer.seen().len(), 3);
+}
+
+#[tokio::test]
+async fn an_update_that_is_stored_and_not_decided_in_time_has_an_unknown_outcome() {
+    let (server, sequencer) = world().await;
+    let update = update(&server.channel.config(), "BatchTimeout", &timeout("7s"));
+    sequencer.hold();
+    let time_passes = async {
+        eventually("the update is stored", || sequencer.seen().len() == 1).await;
+        skip(SUBMIT_TIMEOUT * 2 + UPDATE_DECISION_WAIT).await;
+    };
+    let ((status, info), ()) = tokio::join!(send(&server, update.clone()), time_passes);
+    assert!(
+        status == Status::ServiceUnavailable && info.contains("may or may not come into force"),
+        "{status:?} {info}"
+    );
+    sequencer.release();
+    taken(&server, update).await;
+    assert_eq!((server.channel.config().sequence(), sequencer.seen().len()), (1, 1));
+}
+
+#[tokio::test]
+async fn an_update_whose_channel_is_closed_before_its_block_has_an_unknown_outcome() {
+    let (server, sequencer) = world().await;
+    sequencer.hold();
+    let closing = async {
+        eventually("the update is stored", || sequencer.seen().len() == 1).await;
+        server.channels.remove(server.channel.id());
+    };
+    let update = update(&server.channel.config(), "BatchTimeout", &timeout("7s"));
+    let ((status, info), ()) = tokio::join!(send(&server, update), closing);
+    assert!(
+        status == Status::ServiceUnavailable && info.contains("may or may not come into force"),
+        "{status:?} {info}"
+    );
 }
 
 #[tokio::test]
@@ -186,43 +248,34 @@ async fn updates_that_are_in_progress_are_bounded_in_bytes() {
     let values = || vec![("BatchTimeout", changed(&config, "BatchTimeout", &timeout("7s")))];
     let large = update_with(values(), Vec::new(), vec![padding.clone(), padding]);
     sequencer.hold();
-    let mut count = 0;
+    let mut waiting = FuturesUnordered::new();
     let (status, info) = loop {
-        match send(&server, large.clone()).await {
-            (Status::Success, _) => count += 1,
-            refused => break refused,
+        waiting.push(send(&server, large.clone()));
+        let (count, sequencer) = (waiting.len(), &sequencer);
+        tokio::select! {
+            Some(refused) = waiting.next() => break refused,
+            () = eventually("the update is stored", move || sequencer.seen().len() == count) => {}
         }
     };
     assert_eq!(
         (status, info.as_str()),
         (Status::ServiceUnavailable, "too many config updates are in progress, try again later")
     );
-    assert!((5..=UPDATES_BYTES_MAX / (4 << 20)).contains(&count), "{count}");
+    assert!((5..=UPDATES_BYTES_MAX / (4 << 20)).contains(&waiting.len()), "{}", waiting.len());
     sequencer.release();
-    sequence(&server.channel, 1).await;
-    let next = || update(&server.channel.config(), "BatchTimeout", &timeout("8s"));
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
-    while send(&server, next()).await.0 != Status::Success {
-        assert!(tokio::time::Instant::now() < deadline, "what is in force makes space");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
-    sequence(&server.channel, 2).await;
+    waiting.count().await;
+    taken(&server, update(&server.channel.config(), "BatchTimeout", &timeout("8s"))).await;
+    assert_eq!(server.channel.config().sequence(), 2);
 }
 
 #[tokio::test]
-async fn of_two_updates_of_one_element_the_second_is_dropped() {
+async fn of_two_updates_of_one_element_the_second_gets_its_refusal() {
     let (server, sequencer) = world().await;
-    let config = server.channel.config();
-    sequencer.hold();
-    taken(&server, update(&config, "BatchTimeout", &timeout("7s"))).await;
-    taken(&server, update(&config, "BatchTimeout", &timeout("8s"))).await;
-    sequencer.release();
-    sequence(&server.channel, 1).await;
-    // Something else that changes later finds the dropped one gone.
-    taken(&server, update(&server.channel.config(), "BatchSize", &size(9))).await;
-    sequence(&server.channel, 2).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!((sequencer.seen().len(), sequencer.left_out().len()), (3, 1));
+    let updates = ["7s", "8s"].map(|time| update(&server.channel.config(), "BatchTimeout", &timeout(time)));
+    let answers = race(&server, &sequencer, updates, || ()).await;
+    assert_eq!(statuses(&answers), [Status::Success, Status::BadRequest], "{answers:?}");
+    assert!(answers[1].1.contains("BatchTimeout has version 1"), "{answers:?}");
+    assert_eq!((sequencer.seen().len(), sequencer.left_out().len()), (2, 1));
     assert_eq!(server.channel.config().batch_timeout().as_secs(), 7);
 }
 
@@ -230,13 +283,21 @@ async fn of_two_updates_of_one_element_the_second_is_dropped() {
 async fn an_update_that_two_orderers_wrapped_is_not_ordered_twice() {
     let (server, sequencer) = world().await;
     let update = update(&server.channel.config(), "BatchTimeout", &timeout("7s"));
-    sequencer.hold();
-    taken(&server, update.clone()).await;
-    taken(&server, update).await;
-    sequencer.release();
-    sequence(&server.channel, 1).await;
-    tokio::time::sleep(Duration::from_millis(300)).await;
+    let answers = race(&server, &sequencer, [update.clone(), update], || ()).await;
+    assert_eq!(statuses(&answers), [Status::Success; 2], "{answers:?}");
     assert_eq!((sequencer.seen().len(), sequencer.left_out().len()), (2, 1));
+}
+
+#[tokio::test]
+async fn an_update_that_begins_maintenance_is_confirmed_again_and_the_one_that_it_overtakes_is_refused() {
+    let (server, sequencer) = world().await;
+    let config = server.channel.config();
+    let value = config.bundle().tree().group("Orderer").unwrap().values["ConsensusType"].value.clone();
+    let paused = ConsensusType { state: State::Maintenance.into(), ..ConsensusType::decode(value).unwrap() };
+    let updates = [update(&config, "ConsensusType", &paused), update(&config, "BatchSize", &size(7))];
+    let answers = race(&server, &sequencer, updates.clone(), || ()).await;
+    assert_eq!(statuses(&answers), [Status::Success, Status::Forbidden], "{answers:?}");
+    taken(&server, updates[0].clone()).await;
 }
 
 #[tokio::test]
@@ -316,10 +377,12 @@ impl EnvelopeSigner for Token {
 }
 
 #[tokio::test]
-async fn an_update_that_was_overtaken_outlasts_a_failure_of_the_token() {
+async fn an_update_that_was_overtaken_is_told_of_a_failure_of_the_token() {
     let (mut server, sequencer) = world().await;
     server.serve_by(Arc::clone(&sequencer) as _, Some(Arc::new(Token { failing: Some(2), ..Token::default() })));
-    race_two_updates(&server, &sequencer).await;
+    let answers = race(&server, &sequencer, of_two_elements(&server.channel.config()), || ()).await;
+    assert_eq!(statuses(&answers), [Status::Success, Status::ServiceUnavailable], "{answers:?}");
+    assert!(answers[1].1.contains("unplugged"), "{answers:?}");
 }
 
 #[tokio::test]

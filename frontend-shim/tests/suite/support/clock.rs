@@ -6,6 +6,13 @@ use tokio::task::spawn_blocking;
 
 use crate::support::server::TIMEOUT;
 
+/// Moves the running clock of a runtime with one thread forward.
+pub async fn skip(time: Duration) {
+    tokio::time::pause();
+    tokio::time::advance(time).await;
+    tokio::time::resume();
+}
+
 /// Runs `work` while the paused clock moves only by `advance`. An idle runtime would otherwise jump to its next timer,
 /// which it does not while a blocking task runs.
 pub async fn with_clock_held<T>(work: impl Future<Output = T>) -> T {

@@ -130,7 +130,9 @@ async fn the_administrator_gets_the_remedy_for_a_move_whose_trial_runs_out_of_ti
     make_again(&mut orderers, genesis).await;
     let sent = orderers.order(1, 1).await;
     orderers.kill(4);
-    let (_, why) = answer(&orderers.endpoint(1), orderers.update(&orderers.genesis, &["incarnation"])).await.unwrap();
+    let (status, why) =
+        answer(&orderers.endpoint(1), orderers.update(&orderers.genesis, &["incarnation"])).await.unwrap();
+    assert_eq!(status, fabric_proto::common::Status::ServiceUnavailable, "{why}");
     assert!(why.contains("has not shown that it can decide") && why.contains("incarnation --to "), "{why}");
     assert_eq!(orderers.check_chain_at(&[1, 2, 3], &sent).await, 2);
 }

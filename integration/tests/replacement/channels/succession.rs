@@ -70,7 +70,7 @@ async fn a_fifth_consenter_comes_one_goes_and_one_gets_new_keys_under_load_and_n
     let add = [vec!["consenter".to_owned(), "add".to_owned()], orderers.described(4, 4)].concat();
     let update = orderers.update(&orderers.config_block(1).await.unwrap(), &words(&add));
     let (status, info) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();
-    assert_eq!(status, Status::BadRequest, "{info}");
+    assert_eq!(status, Status::ServiceUnavailable, "{info}");
     let why = "it would leave the channel without a live quorum: of its 5 consenters 3 are in reach, which is too few; not in reach: ";
     assert!(info.contains(why), "{info}");
     orderers.change(1, &["consenter", "remove", "--id", "5"]).await;
@@ -157,14 +157,14 @@ async fn the_second_consenter_of_an_etcdraft_channel_may_join_afterwards_if_it_r
     let (address, keys) = (orderers.address(2), orderers.keys.clone());
     let [own, other] = [2, 3].map(|id| keys.orderer(id).join("tls/server.crt").display().to_string());
     let adding = |client| ["consenter", "add", "--address", &address, "--client-tls", client, "--server-tls", &own];
-    let is_refused = async |orderers: &Orderers, client| {
+    let is_refused = async |orderers: &Orderers, client, expected| {
         let update = orderers.update(&orderers.genesis, &adding(client));
         let (status, why) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();
-        assert!(status == Status::BadRequest && why.contains("without a live quorum"), "{why}");
+        assert!(status == expected && why.contains("without a live quorum"), "{why}");
     };
-    is_refused(&orderers, &own).await;
+    is_refused(&orderers, &own, Status::ServiceUnavailable).await;
     orderers.start_again(2).await;
-    is_refused(&orderers, &other).await;
+    is_refused(&orderers, &other, Status::BadRequest).await;
     let misnaming = ["consenter", "add", "--address", &address, "--client-tls", &other, "--server-tls", &other];
     let update = orderers.update(&orderers.genesis, &misnaming);
     let (_, why) = integration::client::answer(&orderers.endpoint(1), update).await.unwrap();

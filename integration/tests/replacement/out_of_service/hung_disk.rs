@@ -35,7 +35,7 @@ async fn commands_behind_a_step_that_hangs_are_refused_with_its_name_and_have_no
         }
     };
     let (joined, ()) = tokio::join!(join(orderers.admin(1), &genesis), commanding);
-    assert!(joined.text().contains("and goes on"), "{}", joined.text());
+    assert!(joined.status == 503 && joined.text().contains("and goes on"), "{}", joined.text());
     let _reader = fs::File::options().read(true).write(true).open(&fifo).unwrap();
     // Its turn comes after that of every command that still waits.
     assert_eq!(delete(orderers.admin(1), OTHER).await.status, 204);

@@ -12,7 +12,7 @@ use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Admissible, Admitted, Judged, Refusal, Rules, Signer, copies, judge_all};
+use crate::admission::{Admissible, Judged, Refusal, Rules, Signer, copies, judge_all};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
@@ -130,9 +130,13 @@ impl Validator {
         let mut entry = Entry::new(Way::Broadcast, "update");
         entry.channel = Some(Text::name(envelope.channel_id()));
         let mut scrutiny = Scrutiny::Brief;
-        if let Ok(Admitted { what: Admissible::Update(wrapped), .. }) = &result.verdict {
-            entry.changes = Some(Text::prose(&wrapped.changes));
-            scrutiny = Scrutiny::Full;
+        match result.verdict.as_ref().map(|admitted| &admitted.what) {
+            Ok(Admissible::Update(wrapped)) => {
+                entry.changes = Some(Text::prose(&wrapped.changes));
+                scrutiny = Scrutiny::Full;
+            }
+            Ok(Admissible::UpdateInForce) => entry.changes = Some(Text::prose("nothing: it is in force already")),
+            Ok(Admissible::Ordinary(_)) | Err(_) => {}
         }
         let config = result.channel.as_ref().map(|channel| channel.config());
         entry.update = Some(Update::examine(config.as_deref(), &envelope, scrutiny));

@@ -93,22 +93,16 @@ impl FromStr for BlockChoice {
             "newest" => Ok(Self::Newest),
             "oldest" => Ok(Self::Oldest),
             "config" => Ok(Self::Config),
-            _ => match text.parse::<i64>() {
-                // Fabric takes a negative number for a block that is not there.
-                Ok(number) => u64::try_from(number).map(Self::Number).map_err(|_| BlockChoiceError::Negative(number)),
-                Err(_) => Err(BlockChoiceError::Unknown(text.to_owned())),
+            // `parse` takes a plus sign too.
+            _ => match text.parse() {
+                Ok(number) if !text.starts_with('+') => Ok(Self::Number(number)),
+                _ => Err(BlockChoiceError(text.to_owned())),
             },
         }
     }
 }
 
-/// Why this names no block.
+/// A text that is neither a known word nor a number in digits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum BlockChoiceError {
-    /// Neither a word nor a number.
-    #[error("invalid block ID: '{0}' not equal <newest|oldest|config|(number)>")]
-    Unknown(String),
-    /// There is no such block anywhere.
-    #[error("no such block number [{0}] in index")]
-    Negative(i64),
-}
+#[error("invalid block ID: '{0}' not equal <newest|oldest|config|(number)>")]
+pub struct BlockChoiceError(String);

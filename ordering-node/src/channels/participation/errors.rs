@@ -15,6 +15,9 @@ pub enum JoinError {
     /// For another reason, which the text gives.
     #[error("{0}")]
     Refused(String),
+    /// The node cannot tell now, or not in time. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 /// Why a channel is not removed.
@@ -29,9 +32,12 @@ pub enum RemoveError {
     /// For another reason, which the text gives.
     #[error("{0}")]
     Failed(String),
+    /// The node cannot tell now, or not in time. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
-/// Why an update is not submitted.
+/// Why an update is not known to be in force.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UpdateError {
     /// The channel is not joined.
@@ -49,6 +55,9 @@ pub enum UpdateError {
     /// Broadcast would not take the update, for the reason that the text gives.
     #[error("{0}")]
     Refused(String),
+    /// The node cannot tell now, or not in time. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 /// Why there is no block.
@@ -72,6 +81,9 @@ pub enum FetchError {
     /// The block is there and could not be read.
     #[error("{0}")]
     Unreadable(String),
+    /// The node cannot tell now, or not in time. The same request may succeed later.
+    #[error("{0}")]
+    Unavailable(String),
 }
 
 /// The remedy for a join block of a consensus type that is not supported.

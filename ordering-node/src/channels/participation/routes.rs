@@ -17,7 +17,7 @@ use fabric_proto::common::{Block, Envelope};
 use fabric_proto::{ChannelId, ChannelIdError};
 use prost::Message as _;
 
-use super::channel_info::{BlockChoiceError, ChannelStatus};
+use super::channel_info::ChannelStatus;
 use super::{
     BlockChoice, FetchError, JOIN_LATER, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError,
     UpdateError, answer, audit, form, update_envelope,
@@ -120,8 +120,7 @@ async fn on_block(
     };
     match block.unwrap_or_default().parse::<BlockChoice>() {
         Ok(which) => api.fetch(id, which).await,
-        Err(error @ BlockChoiceError::Unknown(_)) => answer::refusal(StatusCode::BAD_REQUEST, &error.to_string()),
-        Err(error @ BlockChoiceError::Negative(_)) => answer::refusal(StatusCode::NOT_FOUND, &error.to_string()),
+        Err(error) => answer::refusal(StatusCode::BAD_REQUEST, &error.to_string()),
     }
 }
 
@@ -152,6 +151,7 @@ impl Api {
                     JoinError::PendingRemoval => answer::refusal(StatusCode::CONFLICT, &text),
                     JoinError::RemovalFailed => answer::refusal(StatusCode::INTERNAL_SERVER_ERROR, &text),
                     JoinError::Refused(_) => bad(text).into(),
+                    JoinError::Unavailable(_) => answer::refusal(StatusCode::SERVICE_UNAVAILABLE, &text),
                 })
             }
         }
@@ -183,6 +183,7 @@ impl Api {
                     UpdateError::PendingRemoval => StatusCode::CONFLICT,
                     UpdateError::RemovalFailed => StatusCode::INTERNAL_SERVER_ERROR,
                     UpdateError::Refused(_) => StatusCode::BAD_REQUEST,
+                    UpdateError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
                 };
                 answer::refusal(status, &format!("cannot update: {error}"))
             }
@@ -209,6 +210,7 @@ impl Api {
                     RemoveError::NotFound => StatusCode::NOT_FOUND,
                     RemoveError::PendingRemoval => StatusCode::CONFLICT,
                     RemoveError::Failed(_) => StatusCode::BAD_REQUEST,
+                    RemoveError::Unavailable(_) => StatusCode::SERVICE_UNAVAILABLE,
                 };
                 answer::refusal(status, &format!("cannot remove: {error}"))
             }
@@ -221,6 +223,7 @@ impl Api {
             Err(error @ FetchError::Unreadable(_)) => {
                 answer::refusal(StatusCode::INTERNAL_SERVER_ERROR, &error.to_string())
             }
+            Err(FetchError::Unavailable(why)) => answer::refusal(StatusCode::SERVICE_UNAVAILABLE, &why),
             Err(error) => answer::refusal(StatusCode::NOT_FOUND, &error.to_string()),
         }
     }

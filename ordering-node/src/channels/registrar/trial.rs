@@ -9,13 +9,14 @@ use block_store::consenter_history::consenter_spans;
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of, ordering_group_after};
 use block_store::ledger::Ledger;
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
+use channel_life::guard::Refusal;
 use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
 use fabric_channel::{Certificate, ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use futures::future::join_all;
 use mod_smart::GroupId;
-use ordering_frontend::links::trial::{OwnNode, Route, inquire};
+use ordering_frontend::links::trial::{ANSWER_TIMEOUT, OwnNode, Route, inquire};
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
 use replica_host::tls::Spki;
@@ -72,6 +73,12 @@ impl Registrar {
         let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
         self.0.on_inquiry(&inquiry);
+        // A channel that changes its role or its group is held again in a moment. "Not here" would be taken as final.
+        let is_changing = || matches!(self.0.entries().get(&inquiry.channel), Some(Entry::Changing { .. }));
+        let asked = Instant::now();
+        while is_changing() && asked.elapsed() < ANSWER_TIMEOUT {
+            sleep(LOOK_AGAIN_AFTER).await;
+        }
         let lane = self.0.held(&inquiry.channel).and_then(|(config, _)| self.0.lanes.of(caller, &config));
         let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
@@ -89,10 +96,19 @@ impl Registrar {
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
         let trying = aside(self.0.try_move(&inquiry, (proposal, turn), deadline));
-        let outcome = Outcome(trying.await.map_err(|error| describe(&error)));
+        let outcome = Outcome(trying.await.map_err(failure));
         writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
         Ok(writer.flush().await?)
     }
+}
+
+/// A member's part fails for good only where it says so with a [`Refusal`]. Any other failure may pass.
+fn failure(error: anyhow::Error) -> Refusal {
+    error.downcast().unwrap_or_else(|error| Refusal::Undecided(describe(&error)))
+}
+
+fn stops(why: &str) -> Refusal {
+    Refusal::Stops(why.to_owned())
 }
 
 /// The route of this node's frontends to its own part.
@@ -139,7 +155,7 @@ impl Inner {
             return Ok(());
         }
         let census = Census { view: group.view(), replies: &self.census(&group, id).await };
-        census.check_join(&join.config, ours.votes, now).map_err(anyhow::Error::msg)
+        Ok(census.check_join(&join.config, ours.votes, now)?)
     }
 
     /// Has this node given up the group with this plain id? In doubt it has. Reads files.
@@ -182,8 +198,12 @@ impl Inner {
         self.check_sources(id).await?;
         let next = joining.config.clone();
         let group = joining.group.id();
-        ensure!(group == inquiry.group, "it has other shared settings in its configuration than the node that asks");
-        ensure!(!self.is_fenced(joining.group.plain_id()), "it has given the group up in a recovery");
+        ensure!(
+            group == inquiry.group,
+            stops("it has other shared settings in its configuration than the node that asks")
+        );
+        let is_fenced = self.store.fenced()?.contains(&joining.group.plain_id());
+        ensure!(!is_fenced, stops("it has given the group up in a recovery"));
         let hosted = {
             let _change = self.life.hold(Work::Channel(id.clone(), "starting its next group for a trial")).await;
             self.hosting.attach(joining).await?;
@@ -194,7 +214,7 @@ impl Inner {
         let voting = async { status.wait_for(|status| !status.is_silent).await.is_ok() };
         ensure!(timeout_at(deadline, voting).await == Ok(true), "it has not been admitted to the group");
         let deciding = timeout_at(deadline, hosted.own_requests.see_decision());
-        deciding.await.ok().context("the group has decided nothing")?;
+        deciding.await.ok().context("the group has decided nothing in time")?;
         let freeing = timeout_at(deadline, free_name(&hosted, id));
         let base = freeing.await.ok();
         let base = base.context("the group has an earlier chain of this name, which only all its members can close")?;
@@ -262,13 +282,14 @@ impl Inner {
         proposal: &Proposal,
     ) -> anyhow::Result<Option<Joining>> {
         let envelope = Envelope::decode(proposal.envelope.clone())?;
-        bounds::check_transaction(current.bundle(), &envelope).map_err(anyhow::Error::msg)?;
-        let next = config_transaction::verify(current, &envelope)?;
+        bounds::check_transaction(current.bundle(), &envelope).map_err(|excess| stops(&excess.to_string()))?;
+        let next = config_transaction::verify(current, &envelope).map_err(|error| stops(&describe(&error.into())))?;
         ensure!(!consenter_set::is_same(current, &next), "the update does not move the channel");
         let span = consenter_spans(ledger).ok().and_then(|mut spans| spans.pop());
         let Some(span) = span.filter(|span| span.config.sequence() == current.sequence()) else { return Ok(None) };
         let group = ordering_group_after(&next, span.moves + 1, self.hosting.settings())?;
-        let membership = self.keys.membership(&group).context("it does not have the key that the update names")?;
+        let membership =
+            self.keys.membership(&group).ok_or_else(|| stops("it does not have the key that the update names"))?;
         let founders = proposal.may_be_new.then(|| trial::founders(current, &next));
         Ok(Some(Joining { founders, ..Joining::without_channels(ChannelConfig::clone(&next), group, membership) }))
     }

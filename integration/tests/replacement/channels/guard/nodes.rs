@@ -147,8 +147,13 @@ async fn a_second_consenter_is_changed_only_when_the_first_runs_as_the_channel_n
     model.config = update.next;
     orderers.wait_for_relation(4, "follower", "active").await;
     orderers.wait_until_ready(1).await;
-    let why = refusal(&orderers, &model, |tree| replace(tree, 3, &identities[1])).await;
-    assert!(why.contains("another enrolment key") && why.contains("is not in the present group"), "{why}");
+    let second = model.update(&model.config, |tree| replace(tree, 3, &identities[1])).unwrap().envelope;
+    let is_refused = async || {
+        let (status, why) = answer(&orderers.endpoint(1), second.clone()).await?;
+        assert_eq!(status, Status::ServiceUnavailable, "it passes once node 4 has its new key: {why}");
+        Ok(why.contains("another enrolment key") && why.contains("no session in the present group"))
+    };
+    wait_until("both nodes are named", is_refused).await.unwrap();
     orderers.check_chain_at(&[1, 2, 3], &orderers.order(1, 5).await).await;
 }
 

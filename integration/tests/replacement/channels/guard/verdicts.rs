@@ -5,7 +5,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use channel_life::Signers;
-use channel_life::guard::reach::{Session, Sighting, check_untried};
+use channel_life::guard::reach::{Handshake, Session, Sighting, check_untried};
 use channel_life::guard::{self, Authors, Known, Refusal};
 use channel_life::trial::{Census, Outcome, Reply, Standing, check_outcomes};
 use fabric_channel::authoring::edit::{
@@ -442,7 +442,7 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
     let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
     let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
     let passed = || Some(Outcome(Ok(())));
-    let well = Sighting { answers: true, is_unchanged: true, session: Session::Stands };
+    let well = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
     let with_old_key = Sighting { is_unchanged: false, session: Session::OtherSigningKey, ..well };
     for (next, is_needed) in [
         (revoking(&bft, &[]), false),
@@ -459,10 +459,14 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
         assert_eq!((tried(passed()), seen(well)), (Ok(()), Ok(())));
         for (verdict, reason) in [
             (tried(None), "7004: no answer"),
-            (tried(Some(Outcome(Err("no disk".to_owned())))), "7004: no disk"),
+            (tried(Some(Outcome(Err(Refusal::Undecided("no disk".to_owned()))))), "7004: no disk"),
             (seen(with_old_key), "7004 (its node has another enrolment key)"),
         ] {
-            assert_eq!(verdict.err().map(|why| why.contains(reason)), is_needed.then_some(true), "{reason}");
+            assert_eq!(
+                verdict.err().map(|why| why.to_string().contains(reason)),
+                is_needed.then_some(true),
+                "{reason}"
+            );
         }
     }
 }
@@ -471,8 +475,8 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
 fn a_move_without_a_trial_does_not_count_on_the_enrolment_key_of_a_newcomer() {
     let (bft, raft) = (Model::new(Kind::Bft), Model::new(Kind::Raft));
     let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
-    let well = Sighting { answers: true, is_unchanged: true, session: Session::Stands };
-    let down = Sighting { answers: false, session: Session::None, ..well };
+    let well = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
+    let down = Sighting { handshake: Handshake::None, session: Session::None, ..well };
     let new = Sighting { is_unchanged: false, session: Session::None, ..well };
     let judged = |current: &ChannelConfig, next: &ChannelConfig, seen: &[Sighting]| {
         let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), seen.len()).unwrap();
@@ -488,7 +492,7 @@ fn a_move_without_a_trial_does_not_count_on_the_enrolment_key_of_a_newcomer() {
     ] {
         let verdict = judged(&with_first(&bft, before), &with_first(&bft, after), seen);
         let reason = format!("700{after} (its enrolment key cannot be checked beside an earlier release: upgrade");
-        assert_eq!(verdict.err().map(|why| why.contains(&reason)), is_refused.then_some(true), "{seen:?}");
+        assert_eq!(verdict.err().map(|why| why.to_string().contains(&reason)), is_refused.then_some(true), "{seen:?}");
     }
     let by_tls_keys = judged(&with_first(&raft, 2), &raft.config, &[well, well, new, new]);
     assert_eq!(by_tls_keys, Ok(()), "etcdraft names no enrolment keys");
