@@ -41,6 +41,29 @@ General:
   MaxRecvMsgSize: 104857600
   MaxSendMsgSize: 104857600
 
+  # Streams on one connection; further ones wait at the client. 0 stands for 20,000.
+  MaxConcurrentStreams: 0
+
+  Limits:
+    # How long a Deliver stream may wait for its next request. 0 or a negative time is no limit.
+    DeliverSeekTimeout: 0s
+    Concurrency:
+      # Deliver streams that wait for a request. Here and below, 0 or -1 is no limit, and deliver_sessions_rejected or
+      # broadcast_sessions_rejected counts the streams that are refused. The memory of streams is bounded without these
+      # limits (docs/reference/limits.md).
+      DeliverPreAuth: 0
+      # Deliver streams that serve whole blocks, and those that serve headers. A peer has one of the first kind for each
+      # channel. On a BFT channel it also has one of the second kind at every other orderer.
+      DeliverService: 0
+      DeliverHeaderService: 0
+      # Deliver streams of clients that show a consenter's TLS key. They count here and not above, and as many may wait
+      # for a request when DeliverPreAuth is used up.
+      ClusterReplication: 0
+      # Broadcast streams before their first envelope, and after it. If either has a limit, a stream ends after five
+      # minutes without an envelope.
+      BroadcastPreAuth: 0
+      BroadcastService: 0
+
   Throttling:
     # Envelopes a second of all clients together; 0 is no limit. Clients that show a TLS certificate get equal shares,
     # and so do their organisations. It delays them, and refuses nothing. Without TLS.ClientAuthRequired, a client can

@@ -11,5 +11,6 @@ pub mod read_permit;
 pub mod received;
 mod refusals;
 pub mod service;
+mod stream_limits;
 mod throttle;
 pub mod tls_clients;

@@ -3,4 +3,5 @@
 mod client_authorities;
 mod isolation;
 mod operator_limits;
+mod stream_limits;
 mod transport;

@@ -8,9 +8,12 @@ use frontend_shim::api::client::AtomicBroadcastClient;
 use integration::client::broadcast;
 use integration::process::tail;
 use integration::site::{PATIENCE, wait_until};
+use integration::skip::say_skipped;
+use orderer_node::client::{DeliverClient, Seek};
 use tokio::net::UdpSocket;
 
 use crate::admin::{delete, get, join};
+use crate::fabric::release::Fabric;
 use crate::orderers::{CHANNEL, Orderers};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -118,6 +121,46 @@ async fn the_expiry_of_certificates_is_logged_as_fabric_logs_it() {
             && has_line("WARN", "The server TLS certificate expires within "))
     };
     wait_until("the expiry is logged", is_logged).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_above_the_operators_limit_is_refused_and_counted() {
+    let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+    orderers.genesis = orderers.raft_genesis(&[1]);
+    orderers.keep_quiet_between_steps();
+    orderers.set(1..=1, "ORDERER_GENERAL_LIMITS_CONCURRENCY_DELIVERSERVICE", "2");
+    orderers.start_and_join(&[1]).await;
+    orderers.wait_until_ready(1).await;
+    let connection = orderers.endpoint(1).connect().await.unwrap();
+    let mut readers = Vec::new();
+    for is_served in [true, true, false] {
+        let mut reader = DeliverClient::open(&connection, &orderers.user, Seek::from(0)).await.unwrap();
+        let first = tokio::time::timeout(PATIENCE, reader.next()).await.unwrap();
+        assert_eq!(first.is_ok(), is_served, "{first:?}");
+        readers.push(reader);
+    }
+    for sample in ["deliver_sessions_rejected{pool=\"block\"} 1", "deliver_sessions_held{pool=\"block\"} 2"] {
+        orderers.wait_for_page(1, "/metrics", sample).await;
+    }
+    drop(readers);
+    orderers.wait_for_page(1, "/metrics", "deliver_sessions_held{pool=\"block\"} 0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_sample_files_of_fabric_have_no_unknown_key() {
+    let what = "Fabric's sample orderer.yaml";
+    for fabric in [Fabric::v3(what), Fabric::v2_5(what)].into_iter().flatten() {
+        let Some(sample) = fabric.sample_file() else {
+            return say_skipped(&format!("{what}: FABRIC_CFG_PATH or FABRIC_CFG_PATH_25 does not name its folder"));
+        };
+        let mut orderers = Orderers::prepare_with_spare_keys(1).await;
+        orderers.genesis = orderers.raft_genesis(&[1]);
+        orderers.set(1..=1, "FABRIC_CFG_PATH", &sample.display().to_string());
+        orderers.start_and_join(&[1]).await;
+        orderers.check_chain_at(&[1], &orderers.order(1, 1).await).await;
+        let said = orderers.said(1);
+        assert!(said.contains("Consensus.SnapDir") && !said.contains("unknown key"), "{said}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

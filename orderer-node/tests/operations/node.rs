@@ -174,7 +174,8 @@ fn measurements() -> Measurements {
         protocol: ProtocolFigures { requests_held: 94, decision_latency: took(&[8]), ..Default::default() },
         journal: DiskFigures { sync_time: took(&[2, 3, 70]), segments: 6, ..Default::default() },
     };
-    Measurements { calls: Method::ALL.map(calls).into(), channels: vec![bft, etcdraft], groups: vec![group] }
+    let pools = frontend_shim::process::status::Counters::default().pools();
+    Measurements { calls: Method::ALL.map(calls).into(), pools, channels: vec![bft, etcdraft], groups: vec![group] }
 }
 
 fn report() -> NodeReport {

@@ -2,9 +2,12 @@
 //!
 //! ```text
 //! request    readable, timestamp, TLS binding 400 -> channel 404, 503 -> seek info 400
-//!            -> channel in error or cut off 503 -> creator expired, Readers 403 -> positions 400, 404
+//!            -> channel in error or cut off 503 -> creator expired, Readers 403 -> too many readers 503
+//!            -> positions 400, 404
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
+//!
+//! A process that knows that it lacks blocks answers 503 in the place of a request's 403 or 404.
 //!
 //! Only certified blocks are served. A stream takes the next block when the earlier ones are written to the connection,
 //! so a client that does not read costs one block and delays no other. Later requests are not read while a range is
@@ -24,6 +27,7 @@ use std::sync::Arc;
 use block_store::ledger::{BlockPieces, LedgerError};
 use bytes::Bytes;
 use fabric_proto::common::Status;
+use fabric_proto::orderer::seek_info::SeekContentType;
 use fabric_proto::orderer::{DeliverResponse, deliver_response};
 use futures::stream::{self, Stream, StreamExt};
 use prost::Message;
@@ -38,8 +42,9 @@ use crate::admission::pool::ValidationPool;
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Authorisation, Received};
 use crate::api::refusals::{RefusalLog, Refused};
+use crate::api::stream_limits::{Place, Pools};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, CountedWith, Counters};
+use crate::channels::traffic::{CountedRequest, CountedWith, Counters, Pool};
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]
@@ -51,6 +56,7 @@ pub struct DeliverHandler {
     refusals: Arc<RefusalLog>,
     /// The transport ends a stream at a longer message, but does not know its channel.
     pub(super) send_bytes_max: usize,
+    pub(super) pools: Pools,
 }
 
 impl DeliverHandler {
@@ -58,6 +64,7 @@ impl DeliverHandler {
     pub(crate) fn new(channels: Channels, counters: Arc<Counters>, pool: ValidationPool) -> Self {
         Self {
             channels,
+            pools: Pools::new(Arc::clone(&counters)),
             counters,
             pool,
             timing: Timing::default(),
@@ -114,6 +121,7 @@ impl DeliverHandler {
             authorisation,
             portions,
             requests: Some(requests),
+            place: None,
             range: None,
             block: None,
             in_flight: Arc::new(InFlight::new(Arc::clone(&self.counters))),
@@ -121,7 +129,7 @@ impl DeliverHandler {
         stream::unfold(session, async |mut session| session.next().await.map(|item| (item, session)))
     }
 
-    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, Status> {
+    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, Place), Status> {
         let bytes = if let Received::Whole(bytes, _) = &request { bytes.clone() } else { Bytes::new() };
         self.check(request, client).await.map_err(|reject| {
             let (what, status) = ("a deliver request", reject.status());
@@ -132,7 +140,7 @@ impl DeliverHandler {
     }
 
     /// Everything that is checked before the first block is looked for.
-    async fn check(&self, request: Received, client: &ClientConnection) -> Result<BlockRange, RequestReject> {
+    async fn check(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, Place), RequestReject> {
         let unknown = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&self.counters)));
         let (request, _in_flight) = match request {
             Received::Whole(request, in_flight) => (request, in_flight),
@@ -146,10 +154,26 @@ impl DeliverHandler {
         let counted = CountedRequest::new(CountedWith::Channel(Arc::clone(&channel)));
         let (seek, tolerance) = request::seek(&envelope, &channel)?;
         let mut access = Access::new(envelope, self.pool.clone(), self.timing.clone());
-        access.check(&channel).await?;
+        let is_outdated = tolerance.finds_outdated(&channel);
+        let unless_outdated = |reject: RequestReject| match reject.status() {
+            Status::Forbidden | Status::NotFound if is_outdated => RequestReject::Unavailable,
+            _ => reject,
+        };
+        access.check(&channel).await.map_err(unless_outdated)?;
         self.counters.on_reader_admitted();
         let peer = beyond::note(&channel, &seek, access.request(), &client.address, &self.counters);
-        BlockRange::resolve(channel, (&seek, tolerance), access, counted, peer).map_err(RequestReject::Position)
+        let place = self.pools.enter(match seek.content_type() {
+            _ if client.is_consenter_of(&channel) => Pool::Replication,
+            SeekContentType::HeaderWithSig => Pool::DeliverHeaders,
+            SeekContentType::Block => Pool::DeliverBlocks,
+        })?;
+        let range = BlockRange::resolve(channel, (&seek, tolerance), access, counted, peer);
+        Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, place))
+    }
+
+    fn enter_waiting(&self, client: &ClientConnection) -> Option<Place> {
+        let is_consenter = || client.key.is_some() && self.channels.list().iter().any(|it| client.is_consenter_of(it));
+        self.pools.enter_waiting(is_consenter).ok()
     }
 }
 
@@ -170,6 +194,8 @@ struct Session<R> {
     portions: Portions,
     /// `None` once the stream is to end.
     requests: Option<R>,
+    /// Among the streams that wait for a request, or among those that serve such a range.
+    place: Option<Place>,
     range: Option<BlockRange>,
     /// The rest of a block that is sent in pieces.
     block: Option<BlockPieces>,
@@ -211,11 +237,16 @@ impl<R> Session<R> {
                 }
                 continue;
             }
-            match self.requests.as_mut()?.next().await {
+            let requests = self.requests.as_mut()?;
+            self.place = self.place.take().or_else(|| self.handler.enter_waiting(&self.client));
+            if self.place.is_none() {
+                return Some(Ok(self.send_status(Status::ServiceUnavailable)));
+            }
+            match requests.next().await {
                 Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
-                    Ok(range) => {
+                    Ok((range, place)) => {
                         self.authorisation.on_accepted();
-                        self.range = Some(range);
+                        (self.range, self.place) = (Some(range), Some(place));
                     }
                     Err(status) => return Some(Ok(self.send_status(status))),
                 },
@@ -241,7 +272,7 @@ impl<R> Session<R> {
 
     /// Ends the range; anything but SUCCESS ends the stream too.
     fn send_status(&mut self, status: Status) -> Bytes {
-        self.range = None;
+        (self.range, self.place) = (None, None);
         if status != Status::Success {
             self.requests = None;
         }

@@ -52,11 +52,13 @@ use crate::admission::order::Submit;
 use crate::api::broadcast::BroadcastHandler;
 use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
 use crate::api::grpc_frame::put_frame;
+use crate::api::stream_limits::Pools;
+pub use crate::api::stream_limits::StreamLimits;
 use crate::api::throttle::Throttle;
 pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::audit::Caller;
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedCall, Counters, Method};
+use crate::channels::traffic::{CountedCall, Counters, Method, Pool};
 use crate::extras::Recorders;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
@@ -74,6 +76,7 @@ pub struct Service {
     /// The memory for messages in flight.
     messages: Arc<MessageQuotas>,
     transport: TransportLimits,
+    pools: Pools,
     throttle: Option<Arc<Throttle>>,
     /// The other end of the connection that this clone serves, if the process has an audit log.
     caller: Option<Arc<Caller>>,
@@ -127,6 +130,7 @@ impl Service {
             recorders: channels.recorders().clone(),
             channels,
             broadcast: Arc::new(broadcast),
+            pools: Pools::new(Arc::clone(&counters)),
             counters,
             connections: Connections::new(limits),
             messages: Arc::default(),
@@ -157,6 +161,14 @@ impl Service {
     pub const fn with_transport(mut self, transport: TransportLimits) -> Self {
         self.transport = transport;
         self.deliver.send_bytes_max = transport.send_bytes_max;
+        self
+    }
+
+    /// Applies these limits to the number of streams.
+    #[must_use]
+    pub const fn with_stream_limits(mut self, limits: StreamLimits) -> Self {
+        self.pools.limits = limits;
+        self.deliver.pools.limits = limits;
         self
     }
 
@@ -218,6 +230,10 @@ impl Service {
         }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
+            // So the alerts that Fabric advises cover this bound too.
+            if let Some(pool) = Pool::first_of(method) {
+                self.counters.pool(pool).on_rejected();
+            }
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
         let useful = match method {
@@ -235,6 +251,14 @@ impl Service {
         let authorisation = connection.sender.authorisation.clone();
         Ok(match method {
             Method::Broadcast => {
+                let (messages, place) = match self.pools.enter_broadcast(messages) {
+                    Ok(entered) => entered,
+                    Err(full) => {
+                        let status = tonic::Status::from(full);
+                        call.end(status.code());
+                        return Ok(status.into_http());
+                    }
+                };
                 let messages = match self.throttle.clone().zip(client.throttled_as) {
                     Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
                     None => messages.right_stream(),
@@ -248,11 +272,14 @@ impl Service {
                     first => first,
                 });
                 let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
-                let answers = futures::stream::iter(first).chain(answers).inspect_ok(count_sent);
+                let answers = futures::stream::iter(first).chain(answers).inspect_ok(move |answer| {
+                    let _held = &place;
+                    count_sent(answer);
+                });
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call, deadline)
             }
             Method::Deliver => {
-                let client = ClientConnection::clone(&client);
+                let (client, messages) = (ClientConnection::clone(&client), self.pools.time_seeks(messages));
                 let blocks =
                     self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
                 stream_response(

@@ -14,7 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::api::deliver::ClientConnection;
 use crate::api::handshakes::Handshakes;
-use crate::api::service::{Accept, Service, ThrottledAs};
+use crate::api::service::{Accept, Service};
 use crate::audit::Caller;
 
 /// Must the requests of a connection name the client's certificate?
@@ -101,10 +101,8 @@ pub fn client_connection(address: String, connection: &CommonState, binding: Cer
 pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
     match (binding, chain.first()) {
         (CertificateBinding::Required, Some(certificate)) => ClientConnection::over_tls(address, certificate),
-        (_, shown) => {
-            let throttled_as = shown.map(|certificate| ThrottledAs::holder_of(certificate));
-            ClientConnection { throttled_as, ..ClientConnection::unbound(address) }
-        }
+        (CertificateBinding::NotRequired, Some(certificate)) => ClientConnection::showing(address, certificate),
+        (_, None) => ClientConnection::unbound(address),
     }
 }
 

@@ -7,6 +7,7 @@
 mod calls;
 mod counters;
 mod histogram;
+mod pools;
 mod production;
 
 use std::ops::Deref;
@@ -22,6 +23,7 @@ pub(crate) use self::calls::{CallCounts, CountedCall};
 pub use self::calls::{CallSnapshot, Method};
 pub use self::counters::{Counters, CountersReport};
 pub use self::histogram::{BOUNDS_MICROS, HistogramSnapshot};
+pub use self::pools::{Pool, PoolSnapshot};
 pub use self::production::{Production, ProductionSnapshot};
 use crate::channels::Channel;
 

@@ -11,7 +11,7 @@ pub enum Position {
     Oldest,
     /// The newest block at the time of the request.
     Newest,
-    /// The next block to be committed.
+    /// The next block to be committed. Valid only as the start of a range.
     NextCommit,
     /// The block with this number.
     Number(u64),

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 /// How requests of clients are authenticated.
 pub use ordering_frontend::admission::authentication::Authentication;
+use ordering_frontend::api::service::StreamLimits;
 
 use super::{ListenAddress, TlsFiles};
 
@@ -79,6 +80,8 @@ pub struct GrpcLimits {
     pub connection_timeout: Duration,
     /// When idle connections are pinged.
     pub keepalive: Keepalive,
+    /// How many streams are served at a time.
+    pub streams: StreamLimits,
 }
 
 impl Default for GrpcLimits {
@@ -88,6 +91,7 @@ impl Default for GrpcLimits {
             max_send_message_size: 100 << 20,
             connection_timeout: Duration::from_secs(5),
             keepalive: Keepalive::default(),
+            streams: StreamLimits::default(),
         }
     }
 }

@@ -85,8 +85,9 @@ const LONG_WAIT: Duration = Duration::from_secs(120);
 
 /// Bounds what clients may send and receive, and how fast, as the configuration says.
 pub(super) fn bounded(service: Service, config: &Resolved) -> Service {
-    let GrpcLimits { max_recv_message_size, max_send_message_size, connection_timeout, keepalive } = config.grpc;
-    let service = service.with_transport(TransportLimits {
+    let GrpcLimits { max_recv_message_size, max_send_message_size, connection_timeout, keepalive, streams } =
+        config.grpc;
+    let service = service.with_stream_limits(streams).with_transport(TransportLimits {
         receive_bytes_max: max_recv_message_size,
         send_bytes_max: max_send_message_size,
         preface_timeout: connection_timeout,

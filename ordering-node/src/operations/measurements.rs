@@ -2,7 +2,7 @@
 
 use fabric_channel::ConsensusType;
 use ordering_frontend::channels::Channel;
-use ordering_frontend::channels::traffic::{CallSnapshot, ProductionSnapshot};
+use ordering_frontend::channels::traffic::{CallSnapshot, PoolSnapshot, ProductionSnapshot};
 use replica_host::histogram::Distribution;
 use replica_host::replica::disk_thread::DiskFigures;
 use replica_host::replica::observation::ProtocolFigures;
@@ -15,6 +15,8 @@ use crate::operations::status::NodeStatus;
 pub struct Measurements {
     /// The gRPC calls of clients, by method.
     pub calls: Vec<CallSnapshot>,
+    /// The streams of clients, by the limit that applies to them.
+    pub pools: Vec<PoolSnapshot>,
     /// The channels served.
     pub channels: Vec<ChannelMeasurements>,
     /// The groups hosted.
@@ -53,6 +55,7 @@ impl Measurements {
     pub(super) fn of(status: &NodeStatus) -> Self {
         Self {
             calls: status.counters.calls(),
+            pools: status.counters.pools(),
             channels: status.channels.list().iter().map(|channel| ChannelMeasurements::of(channel)).collect(),
             groups: status.registrar.hosting().list().iter().map(|group| GroupMeasurements::of(group)).collect(),
         }

@@ -41,6 +41,7 @@ pub(super) fn families(snapshot: &Snapshot) -> Families {
     mesh::render(&mut families, &snapshot.node);
     frontend::render(&mut families, &snapshot.node);
     calls::render(&mut families, &snapshot.measurements.calls);
+    calls::render_pools(&mut families, &snapshot.measurements.pools);
     stages::render(&mut families, &snapshot.node.stages);
     families
 }

@@ -135,6 +135,13 @@ impl Net {
                 stream.half_close();
             }
             let expected = self.expected(request, &case["messages"][number]);
+            // Fabric takes these stops for block 0, and we refuse them. A start beyond the chain is found first.
+            if matches!(request["stop"]["type"].as_str(), Some("next_commit" | "unset")) {
+                let said = next(&mut stream, TIMEOUT).await;
+                let is_start_refused = said == Said::Status(Status::NotFound) && expected.first() == Some(&said);
+                let is_refused = is_start_refused || said == Said::Status(Status::BadRequest);
+                return if is_refused { Ok(None) } else { Err(format!("a refusal expected, not {said:?}")) };
+            }
             for wanted in expected {
                 let said = next(&mut stream, TIMEOUT).await;
                 if said != wanted {

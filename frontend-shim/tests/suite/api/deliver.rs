@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
+use channel_life::serving::{Reason, Verdict};
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{
     Block, ChannelHeader, ConfigEnvelope, Header, Payload, SignatureHeader, SignaturePolicyEnvelope, Status,
@@ -56,6 +57,10 @@ async fn the_seek_matrix_is_that_of_real_orderers() {
         let client = client.clone();
         async move {
             let [start, stop, behavior, blocks, last] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
+            // Fabric 3.1 and 2.5 take these stops for block 0. No client sends one, and Fabric's next release refuses them.
+            let has_start = !matches!(start, "unset" | "9" | FOREVER);
+            let is_refused = has_start && matches!(stop, "next_commit" | "unset");
+            let (blocks, last) = if is_refused { ("-", "BAD_REQUEST") } else { (blocks, last) };
             let info = seek(start, stop);
             let info = if behavior == "fail" { fail_if_not_ready(info) } else { info };
             let mut reader = Reader::seek(&client, &info).await;
@@ -87,6 +92,27 @@ async fn the_seek_matrix_is_that_of_real_orderers() {
     let count = join_all(cases).await.len();
     println!("{count} cases of the seek matrix");
     assert_eq!(count, 173);
+}
+
+#[tokio::test]
+async fn a_node_that_knows_that_it_lacks_blocks_gives_a_strict_reader_no_final_refusal() {
+    let server = server(2);
+    let client = server.tcp_client().await;
+    let answers = async |with_tolerance: fn(SeekInfo) -> SeekInfo| {
+        let mut forged = request(&with_tolerance(seek("0", "0"))).to_vec();
+        // The signature is the last field.
+        *forged.last_mut().unwrap() ^= 1;
+        let mut stranger = Reader::open(&client).await;
+        stranger.send(forged.into());
+        let mut ahead = Reader::seek(&client, &with_tolerance(seek("5", "5"))).await;
+        [stranger.next(TIMEOUT).await, ahead.next(TIMEOUT).await]
+    };
+    let refusals = [Status::Forbidden, Status::NotFound].map(Said::Status);
+    server.channel.set_verdict(&Verdict::Serving);
+    assert_eq!(answers(std::convert::identity).await, refusals);
+    server.channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
+    assert_eq!(answers(std::convert::identity).await, [Status::ServiceUnavailable; 2].map(Said::Status));
+    assert_eq!(answers(best_effort).await, refusals);
 }
 
 #[tokio::test]

@@ -209,6 +209,7 @@ async fn an_export_names_the_settings_for_fabric_and_the_logs_that_it_must_not_u
     says(&said, &format!("ORDERER_FILELEDGER_LOCATION={to}\n"));
     says(&said, &format!("ORDERER_CONSENSUS_WALDIR={to}/wal\n"));
     says(&said, &format!("ORDERER_CONSENSUS_SNAPDIR={to}/snapshots\n"));
+    says(&said, "Fabric 3.1.6 serves only 100 readers of whole blocks");
     says(&said, &format!("must not use the old write-ahead log {}", log.display()));
 }
 

@@ -58,8 +58,7 @@ enum Behavior {
 impl BlockRange {
     /// Turns positions into numbers, or says why there is nothing to serve.
     ///
-    /// A stop without a number (unset, or `next_commit`) is 0 as in Fabric: never reached, unless the range begins
-    /// there. In a pruned ledger `oldest` is the first block of the unbroken chain. Alone, it stays the genesis block,
+    /// In a pruned ledger `oldest` is the first block of the unbroken chain. Alone, it stays the genesis block,
     /// which scripts fetch in that way.
     pub(super) fn resolve(
         channel: Arc<Channel>,
@@ -90,7 +89,7 @@ impl BlockRange {
                 return Err(if is_pruned { Status::NotFound } else { Status::BadRequest });
             }
             Some(Position::Specified(specified)) => specified.number,
-            Some(Position::NextCommit(_)) | None => 0,
+            Some(Position::NextCommit(_)) | None => return Err(Status::BadRequest),
         };
         let fails = seek.behavior == i32::from(SeekBehavior::FailIfNotReady);
         Ok(Self {

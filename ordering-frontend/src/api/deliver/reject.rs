@@ -4,6 +4,7 @@ use fabric_proto::EnvelopeError;
 use fabric_proto::common::Status;
 
 use crate::api::read_permit::ReadDenied;
+use crate::api::stream_limits::PoolFull;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum RequestReject {
@@ -21,6 +22,8 @@ pub(super) enum RequestReject {
     SeekInfo(prost::DecodeError),
     #[error("the channel is out of service here")]
     Unavailable,
+    #[error(transparent)]
+    Full(#[from] PoolFull),
     #[error("{0} bytes are too many")]
     TooLarge(usize),
     #[error(transparent)]
@@ -36,8 +39,8 @@ impl RequestReject {
     pub fn status(&self) -> Status {
         match self {
             Self::UnknownChannel => Status::NotFound,
-            Self::Unavailable => Status::ServiceUnavailable,
             Self::Reader(_) => Status::Forbidden,
+            Self::Unavailable | Self::Full(_) => Status::ServiceUnavailable,
             Self::Panicked => Status::InternalServerError,
             Self::Position(status) => *status,
             _ => Status::BadRequest,

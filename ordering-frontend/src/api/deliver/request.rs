@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use fabric_channel::{Certificate, Consenter};
 use fabric_proto::common::ChannelHeader;
 use fabric_proto::orderer::SeekInfo;
 use fabric_proto::{Envelope, EnvelopeError};
@@ -26,24 +27,38 @@ pub struct ClientConnection {
     pub binding: TlsBinding,
     /// The identity under which its envelopes are throttled; `None` if it showed no certificate.
     pub throttled_as: Option<ThrottledAs>,
+    /// The public key of the certificate that it showed, in DER.
+    pub key: Option<Bytes>,
 }
 
 impl ClientConnection {
     /// A connection whose requests need no binding.
     #[must_use]
     pub fn unbound(address: impl Into<String>) -> Self {
-        Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None }
+        Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None, key: None }
     }
 
     /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in
     /// DER.
     #[must_use]
     pub fn over_tls(address: impl Into<String>, certificate: &[u8]) -> Self {
-        Self {
-            address: address.into(),
-            binding: TlsBinding::Required { certificate_hash: Sha256::digest(certificate).into() },
-            throttled_as: Some(ThrottledAs::holder_of(certificate)),
-        }
+        let binding = TlsBinding::Required { certificate_hash: Sha256::digest(certificate).into() };
+        Self { binding, ..Self::showing(address, certificate) }
+    }
+
+    /// A connection whose client has shown this certificate, in DER, although none is required.
+    #[must_use]
+    pub fn showing(address: impl Into<String>, certificate: &[u8]) -> Self {
+        let key = Certificate::from_der(certificate).ok().map(|parsed| parsed.spki_der().clone());
+        Self { throttled_as: Some(ThrottledAs::holder_of(certificate)), key, ..Self::unbound(address) }
+    }
+
+    /// Whether the client has shown a TLS key of one of the channel's consenters.
+    pub(super) fn is_consenter_of(&self, channel: &Channel) -> bool {
+        self.key.as_ref().is_some_and(|key| {
+            let has_key = |it: &Consenter| it.client_tls_cert.spki_der() == key || it.server_tls_cert.spki_der() == key;
+            channel.config().consenters().iter().any(has_key)
+        })
     }
 }
 

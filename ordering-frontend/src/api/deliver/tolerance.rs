@@ -1,6 +1,7 @@
 //! Decides which troubles of a channel end a Deliver request (fabric-channel/CONTRACT.md#deliver).
 
 use bytes::Bytes;
+use channel_life::serving::Reason;
 use fabric_channel::{Certificate, ChannelConfig};
 use fabric_proto::Envelope;
 use fabric_proto::msp::SerializedIdentity;
@@ -44,6 +45,13 @@ impl Tolerance {
     /// May the reader wait here for a block that does not exist yet?
     pub(super) fn may_wait(&self, channel: &Channel) -> bool {
         !self.is_ended_by(channel, Outage::RejectedIdentity) && !self.is_ended_by(channel, Outage::Stalled)
+    }
+
+    /// Does this process know that it lacks blocks? They may admit the reader, or include its first block. A reader of
+    /// the best effort asks about what is here.
+    pub(super) fn finds_outdated(&self, channel: &Channel) -> bool {
+        let reason = channel.verdict().and_then(|verdict| verdict.reason());
+        matches!((self, reason), (Self::Strict { .. }, Some(Reason::Behind | Reason::Fetching | Reason::CatchingUp)))
     }
 
     /// A new consenter of the first release pulls the chain with strict requests, and the quorum may depend on it. So

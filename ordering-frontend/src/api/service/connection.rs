@@ -2,6 +2,7 @@
 
 use std::future::Future;
 use std::io;
+use std::num::NonZeroU32;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,7 +135,8 @@ impl Service {
         };
         service.broadcast = Arc::new(self.broadcast.for_client(&client.address));
         let (service, client, mut streams) = (Arc::new(service), Arc::new(client), Streams::default());
-        let (ending, transport) = (served.ending.clone(), http2_with(self.transport, streams.executor()));
+        let streams_max = self.pools.limits.per_connection.map_or(STREAMS_PER_CONNECTION_MAX, NonZeroU32::get);
+        let (ending, transport) = (served.ending.clone(), http2_with(self.transport, streams_max, streams.executor()));
         // Boxed, because hyper and the runtime move the future several times.
         let answer = service_fn(move |request| {
             Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
@@ -182,12 +184,12 @@ impl Accept for UnixListener {
     }
 }
 
-fn http2_with(limits: TransportLimits, executor: NewStreams) -> http2::Builder<NewStreams> {
+fn http2_with(limits: TransportLimits, streams_max: u32, executor: NewStreams) -> http2::Builder<NewStreams> {
     let mut builder = http2::Builder::new(executor);
     builder
         .timer(TokioTimer::new())
         .auto_date_header(false)
-        .max_concurrent_streams(STREAMS_PER_CONNECTION_MAX)
+        .max_concurrent_streams(streams_max)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
         .max_frame_size(FRAME_BYTES)

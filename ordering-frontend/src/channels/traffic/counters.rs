@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
 
+use super::pools::{Pool, PoolCounts, PoolSnapshot};
 use super::{
     BROADCAST_STATUSES, CallCounts, CallSnapshot, ChannelTraffic, Method, TrafficSnapshot, UNKNOWN, add_one, load,
 };
@@ -29,6 +30,7 @@ pub struct Counters {
     has_admitted_peer: AtomicBool,
     unknown: ChannelTraffic,
     calls: [Arc<CallCounts>; Method::ALL.len()],
+    pools: [PoolCounts; Pool::ALL.len()],
 }
 
 #[derive(Debug, Default)]
@@ -165,6 +167,16 @@ impl Counters {
     #[must_use]
     pub fn calls(&self) -> Vec<CallSnapshot> {
         Method::ALL.iter().zip(&self.calls).map(|(method, counts)| counts.snapshot(*method)).collect()
+    }
+
+    pub(crate) const fn pool(&self, pool: Pool) -> &PoolCounts {
+        &self.pools[pool as usize]
+    }
+
+    /// The counts of every pool of streams.
+    #[must_use]
+    pub fn pools(&self) -> Vec<PoolSnapshot> {
+        Pool::ALL.into_iter().map(|pool| self.pool(pool).snapshot(pool)).collect()
     }
 
     /// The counts of every channel in the order of their names, followed by those for unknown channels.

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use blockcutter::Verification;
 use input_files::value;
+use ordering_frontend::api::service::StreamLimits;
 use ordering_frontend::audit::AuditSettings;
 use replica_host::journal::Durability;
 use replica_host::settings::{FaultModel, WrittenSettings};
@@ -248,7 +249,7 @@ fn authentication(settings: &Settings) -> Resolving<Authentication> {
 }
 
 fn grpc(settings: &Settings) -> Resolving<GrpcLimits> {
-    let GrpcLimits { max_recv_message_size, max_send_message_size, connection_timeout, keepalive } =
+    let GrpcLimits { max_recv_message_size, max_send_message_size, connection_timeout, keepalive, .. } =
         GrpcLimits::default();
     Ok(GrpcLimits {
         max_recv_message_size: settings.bytes("General.MaxRecvMsgSize", max_recv_message_size, MESSAGE_BYTES_MAX)?,
@@ -258,6 +259,20 @@ fn grpc(settings: &Settings) -> Resolving<GrpcLimits> {
             server_interval: settings.duration("General.Keepalive.ServerInterval", keepalive.server_interval)?,
             server_timeout: settings.duration("General.Keepalive.ServerTimeout", keepalive.server_timeout)?,
         },
+        streams: stream_limits(settings)?,
+    })
+}
+
+fn stream_limits(settings: &Settings) -> Resolving<StreamLimits> {
+    Ok(StreamLimits {
+        per_connection: settings.limit("General.MaxConcurrentStreams")?,
+        deliver_waiting: settings.limit("General.Limits.Concurrency.DeliverPreAuth")?,
+        deliver_blocks: settings.limit("General.Limits.Concurrency.DeliverService")?,
+        deliver_headers: settings.limit("General.Limits.Concurrency.DeliverHeaderService")?,
+        replication: settings.limit("General.Limits.Concurrency.ClusterReplication")?,
+        broadcast_waiting: settings.limit("General.Limits.Concurrency.BroadcastPreAuth")?,
+        broadcast_active: settings.limit("General.Limits.Concurrency.BroadcastService")?,
+        seek_timeout: settings.timeout("General.Limits.DeliverSeekTimeout")?,
     })
 }
 

@@ -23,6 +23,7 @@
 //! as `"2m"`, if that is a whole number of its unit.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -117,6 +118,26 @@ impl Settings {
 
     pub(super) fn written_duration(&self, key: &str) -> Reading<Option<Duration>> {
         Ok(self.parsed(key, value::duration)?.filter(|duration| !duration.is_zero()))
+    }
+
+    /// A timeout that zero or a negative duration switches off.
+    pub(super) fn timeout(&self, key: &str) -> Reading<Option<Duration>> {
+        let timeout = self.parsed(key, |text| match text.strip_prefix('-') {
+            Some("1") => Ok(Duration::ZERO),
+            Some(magnitude) => value::duration(magnitude).map(|_| Duration::ZERO),
+            None => value::duration(text),
+        })?;
+        Ok(timeout.filter(|timeout| !timeout.is_zero()))
+    }
+
+    /// A limit that 0 or -1 switches off.
+    pub(super) fn limit(&self, key: &str) -> Reading<Option<NonZeroU32>> {
+        let limit = self.parsed(key, |text| match text {
+            "-1" => Ok(0),
+            _ => value::number::<u32>(text)
+                .map_err(|_| "is not a limit: a number from 1 to 4294967295, or 0 or -1 for none"),
+        })?;
+        Ok(limit.and_then(NonZeroU32::new))
     }
 
     /// A number of bytes up to `max`. Zero means the default, as it does in Fabric.

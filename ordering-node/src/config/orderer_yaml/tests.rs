@@ -6,6 +6,7 @@ mod on_disk;
 mod reference;
 mod refusals;
 mod saved_forms;
+mod stream_limits;
 
 use std::assert_matches;
 use std::path::Path;

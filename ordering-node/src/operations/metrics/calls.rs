@@ -1,6 +1,6 @@
 //! The gRPC calls of clients, under Fabric's names.
 
-use ordering_frontend::channels::traffic::CallSnapshot;
+use ordering_frontend::channels::traffic::{CallSnapshot, PoolSnapshot};
 
 use super::families::{DEFAULT_BUCKETS, Families, Sample};
 
@@ -18,6 +18,25 @@ pub(super) fn render(families: &mut Families, calls: &[CallSnapshot]) {
         "Messages sent on streams.",
         streams.iter().map(|it| labelled(it.messages_sent, it)),
     );
+}
+
+pub(super) fn render_pools(families: &mut Families, pools: &[PoolSnapshot]) {
+    for service in ["broadcast", "deliver"] {
+        let samples = |value: fn(&PoolSnapshot) -> u64| {
+            let pools = pools.iter().filter(move |it| it.pool.service() == service);
+            pools.map(move |it| Sample::new(value(it)).label("pool", it.pool.label()))
+        };
+        families.gauge(
+            &format!("{service}_sessions_held"),
+            "Streams that count towards a limit of General.Limits.Concurrency. 0 for a pool without a limit.",
+            samples(|it| it.held),
+        );
+        families.counter(
+            &format!("{service}_sessions_rejected"),
+            "Streams refused at a limit of General.Limits.Concurrency. Those at the bound on all streams count as preauth.",
+            samples(|it| it.rejected),
+        );
+    }
 }
 
 fn requests(families: &mut Families, kind: &str, methods: &[&CallSnapshot]) {

@@ -143,7 +143,9 @@ fn say_settings(to: &str, old_wal: Option<&Path>, chains: &[Chain<'_>]) {
     let _ = writeln!(
         std::io::stdout(),
         "When all nodes are exported, start Fabric's program, not this one, with all three settings:\n\
-         ORDERER_FILELEDGER_LOCATION={to}\nORDERER_CONSENSUS_WALDIR={}\nORDERER_CONSENSUS_SNAPDIR={}",
+         ORDERER_FILELEDGER_LOCATION={to}\nORDERER_CONSENSUS_WALDIR={}\nORDERER_CONSENSUS_SNAPDIR={}\n\
+         By default Fabric 3.1.6 serves only 100 readers of whole blocks at each node, and a peer is one reader for each of \
+         its channels. If there are more, raise General.Limits.Concurrency.DeliverService.",
         wal.display(),
         snapshots.display()
     );

@@ -23,6 +23,11 @@ fn impossible_values_are_refused_with_their_line_or_variable() {
             "General.MaxRecvMsgSize = \"1 TB\" is not a size, as in 1048576, 10 KB or 1 MB",
         ),
         ("GENERAL_MAXRECVMSGSIZE", "2 GB", "General.MaxRecvMsgSize is more than 2147483647 bytes"),
+        (
+            "GENERAL_LIMITS_CONCURRENCY_DELIVERSERVICE",
+            "-2",
+            "General.Limits.Concurrency.DeliverService = \"-2\" is not a limit: a number from 1 to 4294967295, or 0 or -1 for none",
+        ),
         ("GENERAL_THROTTLING_RATE", "-1", "General.Throttling.Rate = \"-1\" is not a number in range"),
         (
             "OPERATIONS_LISTENADDRESS",

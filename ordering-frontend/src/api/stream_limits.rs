@@ -1,0 +1,171 @@
+//! The operator's limits on the number of streams: Fabric's `General.MaxConcurrentStreams` and `General.Limits`.
+//!
+//! Fabric needs them to bound its memory, and so has defaults for them. Here the memory of streams is bounded in bytes
+//! (see [`crate::limits`]), so a limit applies only if the operator sets it.
+
+use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use futures::stream::{Stream, StreamExt as _};
+use tonic::Status;
+
+use crate::channels::traffic::{Counters, Pool};
+use crate::limits::BROADCAST_IDLE_TIMEOUT;
+
+/// How many streams of each kind a process serves at a time. `None` is no limit.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct StreamLimits {
+    /// Streams of any kind on one connection. Without it, [`crate::limits::STREAMS_PER_CONNECTION_MAX`] applies.
+    pub per_connection: Option<NonZeroU32>,
+    /// See [`Pool::DeliverWaiting`].
+    pub deliver_waiting: Option<NonZeroU32>,
+    /// See [`Pool::DeliverBlocks`].
+    pub deliver_blocks: Option<NonZeroU32>,
+    /// See [`Pool::DeliverHeaders`].
+    pub deliver_headers: Option<NonZeroU32>,
+    /// See [`Pool::Replication`]. It limits [`Pool::ConsenterWaiting`] too.
+    pub replication: Option<NonZeroU32>,
+    /// See [`Pool::BroadcastWaiting`].
+    pub broadcast_waiting: Option<NonZeroU32>,
+    /// See [`Pool::BroadcastActive`].
+    pub broadcast_active: Option<NonZeroU32>,
+    /// How long a Deliver stream may wait for a request.
+    pub seek_timeout: Option<Duration>,
+}
+
+/// Gives streams their places. Clones share the counts.
+#[derive(Clone, Debug)]
+pub(crate) struct Pools {
+    pub(crate) limits: StreamLimits,
+    counters: Arc<Counters>,
+}
+
+/// A stream's place in a pool; dropping frees it. It is empty if the pool has no limit.
+#[derive(Debug)]
+pub(crate) struct Place(Option<(Arc<Counters>, Pool)>);
+
+/// The place of a Broadcast stream, which lasts until the last answer. `None` if no limit applies to Broadcast.
+pub(crate) type BroadcastPlace = Option<Arc<Mutex<Place>>>;
+
+/// A stream has found no place. The text is Fabric's.
+#[derive(Debug, thiserror::Error)]
+#[error("too many {} {} streams, exceeding concurrency limit ({limit})", .pool.service(), .pool.label())]
+pub(crate) struct PoolFull {
+    pool: Pool,
+    limit: NonZeroU32,
+}
+
+impl Pools {
+    pub(crate) fn new(counters: Arc<Counters>) -> Self {
+        Self { limits: StreamLimits::default(), counters }
+    }
+
+    /// Takes a place, or counts and logs the rejection.
+    pub(crate) fn enter(&self, pool: Pool) -> Result<Place, PoolFull> {
+        self.try_enter(pool).inspect_err(|full| self.reject(full))
+    }
+
+    /// Takes a place for a Deliver stream that waits for a request. Silent strangers must not keep a consenter from its
+    /// blocks, so consenters have a reserve.
+    pub(crate) fn enter_waiting(&self, is_consenter: impl Fn() -> bool) -> Result<Place, PoolFull> {
+        match self.try_enter(Pool::DeliverWaiting) {
+            Err(_) if is_consenter() => self.enter(Pool::ConsenterWaiting),
+            entered => entered.inspect_err(|full| self.reject(full)),
+        }
+    }
+
+    /// Takes a place for a new Broadcast stream. The stream of its envelopes ends with an error if the first finds no
+    /// place among the active streams, or if the client keeps its place and stays idle.
+    pub(crate) fn enter_broadcast<M, S>(
+        &self,
+        envelopes: S,
+    ) -> Result<(impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>, BroadcastPlace), PoolFull>
+    where
+        S: Stream<Item = Result<M, Status>> + Unpin,
+    {
+        if self.limits.broadcast_waiting.or(self.limits.broadcast_active).is_none() {
+            return Ok((envelopes.left_stream(), None));
+        }
+        let place = Arc::new(Mutex::new(self.enter(Pool::BroadcastWaiting)?));
+        let mut before_first = Some((self.clone(), Arc::clone(&place)));
+        let idle = |time: Duration| Status::deadline_exceeded(format!("no broadcast message received within {time:?}"));
+        let envelopes = end_when_idle(envelopes, Some(BROADCAST_IDLE_TIMEOUT), idle).map(move |envelope| {
+            if let Some((pools, place)) = before_first.take().filter(|_| envelope.is_ok()) {
+                let active = pools.enter(Pool::BroadcastActive)?;
+                *place.lock().unwrap_or_else(PoisonError::into_inner) = active;
+            }
+            envelope
+        });
+        Ok((envelopes.right_stream(), Some(place)))
+    }
+
+    /// Ends a stream of Deliver requests with an error if one is awaited for longer than the operator allows.
+    pub(crate) fn time_seeks<M, S>(&self, requests: S) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
+    where
+        S: Stream<Item = Result<M, Status>> + Unpin,
+    {
+        let idle = |time: Duration| Status::unknown(format!("no seek request received within {time:?}"));
+        end_when_idle(requests, self.limits.seek_timeout, idle)
+    }
+
+    fn try_enter(&self, pool: Pool) -> Result<Place, PoolFull> {
+        let limit = match pool {
+            Pool::DeliverWaiting => self.limits.deliver_waiting,
+            Pool::DeliverBlocks => self.limits.deliver_blocks,
+            Pool::DeliverHeaders => self.limits.deliver_headers,
+            Pool::Replication | Pool::ConsenterWaiting => self.limits.replication,
+            Pool::BroadcastWaiting => self.limits.broadcast_waiting,
+            Pool::BroadcastActive => self.limits.broadcast_active,
+        };
+        match limit {
+            None => Ok(Place(None)),
+            Some(limit) if self.counters.pool(pool).try_enter(limit.get()) => {
+                Ok(Place(Some((Arc::clone(&self.counters), pool))))
+            }
+            Some(limit) => Err(PoolFull { pool, limit }),
+        }
+    }
+
+    fn reject(&self, full: &PoolFull) {
+        self.counters.pool(full.pool).on_rejected();
+        replica_host::paced!(warn!("{full}: raise it in General.Limits.Concurrency if these clients are wanted"));
+    }
+}
+
+impl From<PoolFull> for Status {
+    fn from(full: PoolFull) -> Self {
+        Self::resource_exhausted(full.to_string())
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if let Some((counters, pool)) = &self.0 {
+            counters.pool(*pool).on_left();
+        }
+    }
+}
+
+/// The time runs only while a message is awaited, and not while the one before it is served.
+fn end_when_idle<M, S>(
+    mut messages: S,
+    timeout: Option<Duration>,
+    error: fn(Duration) -> Status,
+) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
+where
+    S: Stream<Item = Result<M, Status>> + Unpin,
+{
+    let mut timer = None;
+    futures::stream::poll_fn(move |context| match (messages.poll_next_unpin(context), timeout) {
+        (Poll::Pending, Some(timeout)) => {
+            ready!(timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(timeout))).as_mut().poll(context));
+            Poll::Ready(Some(Err(error(timeout))))
+        }
+        (polled, _) => {
+            timer = None;
+            polled
+        }
+    })
+}
