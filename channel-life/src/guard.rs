@@ -53,9 +53,17 @@ pub enum Refusal {
     /// The channel would stop.
     #[error("{0}")]
     Stops(String),
-    /// That depends on signers who are not known yet. The same request may pass later.
+    /// That depends on signers who are not known yet, or on nodes that have not answered. The same request may pass later.
     #[error("{0}")]
     Undecided(String),
+}
+
+impl Refusal {
+    /// The refusal of a check that has failed. It is undecided if the check would pass with good answers from all nodes
+    /// that have given none.
+    pub(crate) fn new(why: String, passes_at_best: bool) -> Self {
+        if passes_at_best { Self::Undecided(why) } else { Self::Stops(why) }
+    }
 }
 
 /// Checks an update by the two configurations alone: the verdict is the same everywhere and at any time.

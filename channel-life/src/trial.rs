@@ -16,7 +16,6 @@ use fabric_channel::{ChannelConfig, Consenter, OrdererCapabilities};
 use mod_smart::{ReplicaId, View, Voters};
 
 pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
-use crate::guard::reach::refusal;
 use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
 
@@ -101,7 +100,7 @@ impl Census<'_> {
              (docs/disaster-recovery.md). {}",
             advice_for_genesis(config, now)
         );
-        Err(refusal(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
+        Err(Refusal::new(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
     }
 
     /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word
@@ -158,7 +157,7 @@ impl Census<'_> {
         if !silent.is_empty() {
             why += &format!("; no answer from {}: send the update again once these nodes run", names(next, silent));
         }
-        Err(refusal(why, can_begin(self.view, founders(current, next), may_hold)))
+        Err(Refusal::new(why, can_begin(self.view, founders(current, next), may_hold)))
     }
 
     /// Whether an etcdraft channel of one consenter may go without a trial to a newcomer that has yet to join, as in
@@ -238,7 +237,7 @@ pub fn check_outcomes(
             _ => Some(Outcome(Ok(()))),
         };
         let at_best: Vec<_> = outcomes.iter().map(at_best).collect();
-        refusal(why, check_passed(view, next, known, &at_best, now).is_ok())
+        Refusal::new(why, check_passed(view, next, known, &at_best, now).is_ok())
     })
 }
 

@@ -98,7 +98,7 @@ pub fn check_untried(
     };
     // A connection that has merely broken looks like an earlier release too, so an unchecked key is no verdict.
     check_signers(sightings, Some(UNCHECKED_KEY))
-        .map_err(|why| refusal(why, check_signers(&at_best(sightings), None).is_ok()))
+        .map_err(|why| Refusal::new(why, check_signers(&at_best(sightings), None).is_ok()))
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
@@ -114,17 +114,11 @@ pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result
     })
 }
 
-/// The refusal of a check that has failed. It is undecided if the check would pass with good answers from all nodes that
-/// have given none.
-pub(crate) fn refusal(why: String, passes_at_best: bool) -> Refusal {
-    if passes_at_best { Refusal::Undecided(why) } else { Refusal::Stops(why) }
-}
-
 fn judge<'c>(
     sightings: &[(&'c Consenter, Sighting)],
     check: impl Fn(&[(&'c Consenter, Sighting)]) -> Result<(), String>,
 ) -> Result<(), Refusal> {
-    check(sightings).map_err(|why| refusal(why, check(&at_best(sightings)).is_ok()))
+    check(sightings).map_err(|why| Refusal::new(why, check(&at_best(sightings)).is_ok()))
 }
 
 fn at_best<'c>(sightings: &[(&'c Consenter, Sighting)]) -> Vec<(&'c Consenter, Sighting)> {
