@@ -329,7 +329,7 @@ impl Registrar {
     /// The same for a caller that may give up. The error then says whether the removal goes on.
     pub(crate) async fn remove_within(&self, id: &ChannelId, patience: Patience) -> Result<(), RemoveError> {
         if let Some(need) = self.0.wait_until_released(id).await {
-            return Err(RemoveError::Failed(format!(
+            return Err(RemoveError::Unavailable(format!(
                 "{need}. If those nodes are lost for good, run `orderer force-remove --channel {id}` here"
             )));
         }

@@ -57,7 +57,7 @@ async fn one_of_two_consenters_may_stop_and_remove_the_channel_only_once_the_oth
 async fn a_removal_that_the_other_of_two_consenters_has_not_released_is_refused_unless_it_is_forced() {
     let orderers = leaver_without_the_other().await;
     let refusal = delete(orderers.admin(2), CHANNEL).await;
-    assert_eq!(refusal.status, 400);
+    assert_eq!(refusal.status, 503);
     assert!(refusal.text().contains(&orderers.address(1)) && refusal.text().contains("orderer force-remove"));
     orderers.command(2, &["force-remove", "--channel", CHANNEL]).unwrap();
     assert_eq!(get(orderers.operations(2), "/ok-to-stop").await.status, 200);
