@@ -23,7 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::http_server::{HttpLimits, HttpServer, HttpTls};
 use super::routes;
-use super::snapshot::capacity::{says_full, try_to_take};
+use super::snapshot::capacity::{says_full, try_to_take, unnamed_file};
 use crate::config::{HttpListener, Resolved};
 use crate::fault::Fault;
 use crate::operations::DiskSpace;
@@ -126,7 +126,10 @@ impl Disks {
     fn lack(&self, quarters: u64) -> Option<String> {
         self.0.iter().find_map(|dir| {
             let missing = missing(DiskSpace::of(existing(dir))?, quarters)?;
-            Some(format!("there is no space on the disk with {}: {missing} are missing", dir.display()))
+            // `df` shows free bytes beside a lack of inodes, so the system's own answer is worth quoting.
+            let refusal = unnamed_file(existing(dir)).err().filter(says_full);
+            let refusal = refusal.map_or_else(String::new, |error| format!(", and no file can be created: {error}"));
+            Some(format!("there is no space on the disk with {}: {missing} are missing{refusal}", dir.display()))
         })
     }
 

@@ -78,7 +78,7 @@ pub(crate) fn says_full(error: &io::Error) -> bool {
 }
 
 /// A file that is gone once it is closed.
-fn unnamed_file(dir: &Path) -> io::Result<File> {
+pub(crate) fn unnamed_file(dir: &Path) -> io::Result<File> {
     static MADE: AtomicU64 = AtomicU64::new(0);
     let path = dir.join(format!(".probe-{}-{}", std::process::id(), MADE.fetch_add(1, Ordering::Relaxed)));
     // A crash may have left the name.
