@@ -14,6 +14,7 @@ use block_store::ledger::{Ledger, Tip};
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
 use channel_life::takeover;
+use fabric_channel::{allowlist, check_raft_metadata};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockHeader};
 use fabric_proto::metadata::last_config_index;
@@ -292,7 +293,7 @@ impl<'a> Chain<'a> {
     }
 
     /// Why Fabric's orderers could not go on after the newest block.
-    fn obstacles(&self) -> anyhow::Result<Vec<&'static str>> {
+    fn obstacles(&self) -> anyhow::Result<Vec<String>> {
         let newest = self.ledger.certified_height() - 1;
         let (config, mut found) = (config_of(&self.ledger, last_config(&self.ledger, newest)?)?, Vec::new());
         if config.orderer_capabilities().bars_fabric() {
@@ -311,7 +312,10 @@ impl<'a> Chain<'a> {
                 );
             }
         }
-        Ok(found)
+        let unlisted = allowlist::check_options(config.bundle()).err().into_iter();
+        let unlisted = unlisted.chain(allowlist::peer_stoppers(config.bundle())).map(|part| part.to_string());
+        let of_raft = check_raft_metadata(&config).err().map(|why| format!("Raft would refuse its metadata: {why}"));
+        Ok(found.into_iter().map(str::to_owned).chain(unlisted).chain(of_raft).collect())
     }
 
     /// [`Self::write`] replaces what differs from this chain, and that must be no more than damage.
