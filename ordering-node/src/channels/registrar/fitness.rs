@@ -49,7 +49,7 @@ impl OurKeys {
     }
 
     fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
-        rejection(&self.identity.as_ref()?.current(), config, duty, self.msp_settings())
+        rejection(&self.identity.current(), config, duty, self.msp_settings())
     }
 
     const fn msp_settings(&self) -> &'static MspSettings {
@@ -82,11 +82,6 @@ impl OurKeys {
 impl Inner {
     /// Refuses a join with an identity that the channel does not accept.
     pub(super) fn check_join(&self, join: &JoinBlock) -> Result<(), String> {
-        if join.number > 0 && self.keys.identity.is_none() {
-            return Err(
-                "a frontend without [msp] cannot pull blocks: give it one, or join with the genesis block".to_owned()
-            );
-        }
         let duty = if self.is_member(&join.config) { Duty::Order } else { Duty::Follow };
         match self.keys.rejection(&join.config, duty) {
             Some(rejection) if rejection.bars_join(duty) => {
@@ -230,7 +225,7 @@ fn is_omission(seat: &Seat, following: &Following) -> bool {
 /// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
 pub(super) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) {
     let (mut sequences, mut logged) = (channel.served.watch_sequence(), None);
-    let Some(mut renewals) = keys.identity.as_ref().map(|identity| identity.watch_renewals()) else { return };
+    let mut renewals = keys.identity.watch_renewals();
     loop {
         sequences.mark_unchanged();
         let rejection = keys.rejection(&channel.newest_config(), Duty::Order);

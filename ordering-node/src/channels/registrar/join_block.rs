@@ -51,8 +51,7 @@ pub struct Membership {
 /// etcdraft).
 #[derive(Clone, Debug)]
 pub(super) struct OurKeys {
-    /// None only at a standalone frontend without an MSP.
-    pub(super) identity: Option<Arc<SigningIdentity>>,
+    pub(super) identity: Arc<SigningIdentity>,
     /// A standalone frontend is no member, even with the keys of one.
     pub(super) may_vote: bool,
     /// None only if a program that embeds the registrar gives none.
@@ -61,24 +60,24 @@ pub(super) struct OurKeys {
 
 impl OurKeys {
     pub(super) fn of_node(identity: &Arc<SigningIdentity>, tls: Option<Arc<SigningKey>>) -> Self {
-        Self { identity: Some(Arc::clone(identity)), may_vote: true, tls: Arc::new(tls.into()) }
+        Self { identity: Arc::clone(identity), may_vote: true, tls: Arc::new(tls.into()) }
     }
 
-    /// The serialised identity; empty if there is none.
+    /// The serialised identity.
     pub(super) fn serialised(&self) -> Bytes {
-        self.identity.as_ref().map(|identity| identity.creator()).unwrap_or_default()
+        self.identity.creator()
     }
 
     /// The token that holds its key.
     pub(super) fn token(&self) -> Option<&TokenKey> {
-        self.identity.as_ref()?.key().token()
+        self.identity.key().token()
     }
 
     /// Finds this node among the consenters. Keys are compared, not certificates, so a renewed certificate changes
     /// nothing.
     pub(super) fn membership(&self, group: &OrderingGroup) -> Option<Membership> {
         let tls = self.tls.load_full();
-        let keys = self.identity.iter().map(|identity| identity.key()).chain(&tls);
+        let keys = std::iter::once(self.identity.key()).chain(&tls);
         for key in keys.filter(|_| self.may_vote) {
             let ours = |pinned: &Bytes| pinned.as_ref() == key.spki_der();
             if let Some(at) = group.consenters().iter().position(|consenter| ours(consenter.pinned_key())) {

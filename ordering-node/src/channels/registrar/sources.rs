@@ -26,8 +26,7 @@ use crate::client::{ClientError, DeliverClient, Endpoint, EnvelopeFactory, Seek,
 /// Who this node is towards the orderers that it pulls blocks from.
 #[derive(Clone, Debug)]
 pub(super) struct Puller {
-    /// Without one it has no sources.
-    identity: Option<Arc<SigningIdentity>>,
+    identity: Arc<SigningIdentity>,
     /// Are the consenters among its sources, beside the endpoints? One orderer may then answer at two addresses.
     asks_consenters: bool,
     /// What it dials in the place of an address.
@@ -63,11 +62,7 @@ impl Puller {
     /// Connects as Fabric's orderer does: over TLS, with the cluster's client certificate. Where that fails, it
     /// connects as its own listener is set up, with the `server` certificate or in the clear: networks of the first
     /// release may accept nothing else. Blocks are verified however they come.
-    pub(super) fn new(
-        identity: Option<Arc<SigningIdentity>>,
-        client: &TlsIdentity,
-        server: Option<&TlsIdentity>,
-    ) -> Self {
+    pub(super) fn new(identity: Arc<SigningIdentity>, client: &TlsIdentity, server: Option<&TlsIdentity>) -> Self {
         let mut transports = vec![Some(client.clone())];
         if server.is_none_or(|server| server.certificate() != client.certificate()) {
             transports.push(server.cloned());
@@ -109,7 +104,7 @@ impl Puller {
 
     /// At their own addresses. A port for the cluster alone gives no blocks.
     pub(super) fn consenters(&self, config: &ChannelConfig) -> Vec<Source> {
-        let addresses = config.consenters().iter().filter(|_| self.identity.is_some()).map(Consenter::address);
+        let addresses = config.consenters().iter().map(Consenter::address);
         addresses.map(|address| self.source(&address, config, |msp_id| config.is_orderer_msp(msp_id))).collect()
     }
 
@@ -126,7 +121,7 @@ impl Puller {
         };
         let (listed, mut seen) = (organizations().flat_map(|it| &it.endpoints), BTreeSet::new());
         let addresses = listed.chain(config.orderer_addresses()).filter(|address| seen.insert(*address));
-        if self.identity.is_some() { addresses.map(source).collect() } else { Vec::new() }
+        addresses.map(source).collect()
     }
 
     /// One address, whose TLS certificate is of an organisation with a trusted MSP ID.
@@ -134,8 +129,7 @@ impl Puller {
         let dialled = self.detours.get(address).map_or(address, String::as_str);
         let route = |transport: &Option<TlsIdentity>| {
             // The source may lack a quorum until this node has its blocks.
-            let asker =
-                EnvelopeFactory::new(config.channel_id().clone(), self.identity.as_deref()?.current()).best_effort();
+            let asker = EnvelopeFactory::new(config.channel_id().clone(), self.identity.current()).best_effort();
             let Some(identity) = &transport.as_ref().map(TlsIdentity::current) else {
                 return Some((Endpoint::tcp(address).via(dialled), asker));
             };

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use channel_life::life::{Life, Scope};
@@ -118,7 +117,7 @@ impl Registrar {
             data_dir: setup.dir,
             ledgers_dir: setup.ledgers_dir,
             fabrics_wal: None,
-            keys: OurKeys { identity: Some(setup.identity), may_vote: false, tls: Arc::default() },
+            keys: OurKeys { identity: setup.identity, may_vote: false, tls: Arc::default() },
             tls: None,
             channels: setup.channels,
             faults: setup.faults,
@@ -175,7 +174,7 @@ impl Parts {
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
         let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());
-        let enrolment = keys.identity.as_ref().context("there is no enrolment identity")?.current();
+        let enrolment = keys.identity.current();
         let relays =
             Relays::new(channels.clone(), site.mesh_identity.clone(), enrolment, site.addresses.clone(), router);
         let inner = Arc::new(Inner {

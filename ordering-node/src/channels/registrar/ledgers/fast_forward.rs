@@ -237,7 +237,7 @@ impl Inner {
                     tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
                 }
             }
-            statement::sign(inner.keys.identity.as_deref(), &channel, last)
+            statement::sign(&inner.keys.identity, &channel, last)
         });
         let statement = preparing.await??;
         // A source may have come back meanwhile.

@@ -162,7 +162,7 @@ impl Inner {
         let preparing = spawn_blocking(move || {
             let last = read.read(first - 1)?.context("the ledger has been pruned meanwhile")?;
             let last = Tip { number: last.number, header_hash: last.header.hash() };
-            let statement = statement::sign(inner.keys.identity.as_deref(), &channel, last)?;
+            let statement = statement::sign(&inner.keys.identity, &channel, last)?;
             let Some(dir) = archive else { return anyhow::Ok((statement, None)) };
             archive::check_place(&dir, &inner.ledgers_dir).context("nothing is pruned")?;
             let verify = archive::write(&read, first, &dir).context(NOT_ARCHIVED)?;

@@ -253,8 +253,7 @@ impl Inner {
                 Ok(start) => {
                     let (identity, channel) = (self.keys.identity.clone(), id.clone());
                     let replace = move |ledger: &Ledger| {
-                        Ok(ledger
-                            .begin_after(&start.blocks, &statement::sign(identity.as_deref(), &channel, start.last)?)?)
+                        Ok(ledger.begin_after(&start.blocks, &statement::sign(&identity, &channel, start.last)?)?)
                     };
                     return self.change_ledger((id, ledger), Change::OldBlocks, replace).await;
                 }

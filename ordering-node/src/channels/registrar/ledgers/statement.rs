@@ -12,7 +12,7 @@ use prost::Message as _;
 ///
 /// The signed text is printable, so it is neither an envelope's payload nor what a block signature covers.
 pub(in crate::channels::registrar) fn sign(
-    identity: Option<&SigningIdentity>,
+    identity: &SigningIdentity,
     channel: &ChannelId,
     last: Tip,
 ) -> anyhow::Result<Vec<u8>> {
@@ -21,9 +21,8 @@ pub(in crate::channels::registrar) fn sign(
         last.number + 1,
         hex::encode(last.header_hash),
         prost_types::Timestamp::from(SystemTime::now()),
-        identity.map_or("", SigningIdentity::msp_id),
+        identity.msp_id(),
     );
-    let Some(identity) = identity else { return Ok(serde_json::to_vec(&serde_json::json!({ "text": text }))?) };
     let signature = hex::encode(identity.key().try_sign(text.as_bytes())?);
     let certificate = SerializedIdentity::decode(identity.current().serialised().clone())?.id_bytes;
     let certificate = String::from_utf8_lossy(&certificate);

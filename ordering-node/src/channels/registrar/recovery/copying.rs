@@ -328,7 +328,7 @@ impl StoppedNode {
         let start = kept_below(chain, origin, first).await?;
         // The blocks that the ledger gives up may be of another chain.
         check_continues(chain, to, origin, &start)?;
-        to.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?;
+        to.begin_after(&start.blocks, &statement::sign(self.identity(), chain.id(), start.last)?)?;
         if is_own {
             chain.say(format!(
                 "WARNING: this node's ledger now begins at block {first}, as a pruned source does. Keep every archive \

@@ -45,7 +45,7 @@ impl StoppedNode {
             })?;
         }
         let start = kept.verify(chain.id(), Tip { number: chain.join.number, header_hash: chain.join.header_hash })?;
-        Ok(chain.ledger.begin_after(&start.blocks, &statement::sign(Some(self.identity()), chain.id(), start.last)?)?)
+        Ok(chain.ledger.begin_after(&start.blocks, &statement::sign(self.identity(), chain.id(), start.last)?)?)
     }
 }
 

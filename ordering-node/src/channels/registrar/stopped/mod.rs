@@ -60,7 +60,7 @@ impl LoadedKeys {
 
     /// Reads from orderers as this node.
     pub(super) fn puller(&self) -> Puller {
-        Puller::new(Some(Arc::clone(&self.identity)), &self.client_tls, self.server_tls.as_ref())
+        Puller::new(Arc::clone(&self.identity), &self.client_tls, self.server_tls.as_ref())
     }
 
     /// A token is closed in order, whatever the work gives.

@@ -41,7 +41,7 @@ impl PeerArgs {
             Some((dir, id)) => Arc::new(LocalMsp::load(dir, id)?.identity().clone()),
             None => Arc::clone(&node.identity),
         };
-        Ok(Puller::new(Some(identity), tls.as_ref().unwrap_or(&node.client_tls), None))
+        Ok(Puller::new(identity, tls.as_ref().unwrap_or(&node.client_tls), None))
     }
 }
 

@@ -132,7 +132,7 @@ impl Scene {
             registrar: Weak::new(),
             role: Mutex::default(),
             keys: OurKeys::of_node(&identity, None),
-            puller: Puller::new(Some(identity), &self.world.tls_of(0), None).with_detours(detours),
+            puller: Puller::new(identity, &self.world.tls_of(0), None).with_detours(detours),
             attempt: 0,
             is_onboarding: false,
             is_served: false,
