@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod dependencies;
+mod promises;
 mod reference;
 mod skipping;
 mod targets;
