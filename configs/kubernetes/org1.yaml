@@ -101,7 +101,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: orderer
-          image: bft-orderer:0.3.0-slim
+          image: bft-orderer:0.4.0-slim
           envFrom:
             - configMapRef:
                 name: orderer-environment
