@@ -346,16 +346,18 @@ impl Follower {
         position: &mut VerifiedChain,
         uncounted: Option<&BTreeSet<String>>,
     ) -> anyhow::Result<Vec<(Source, Option<u64>)>> {
-        while self.is_served {
-            let offers = self.offers().await;
-            match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
-                Err(HistoryError::Ledger(error)) if self.outlasts(&error) => {
-                    self.progress.fault.store(Some(Arc::new(PullEnd::Ledger(error).to_string())));
-                    tokio::time::sleep(PAUSE_MAX).await;
-                }
-                chain => {
-                    *position = chain?;
-                    return Ok(offers);
+        if self.is_served {
+            loop {
+                let offers = self.offers().await;
+                match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
+                    Err(HistoryError::Ledger(error)) if self.outlasts(&error) => {
+                        self.progress.fault.store(Some(Arc::new(PullEnd::Ledger(error).to_string())));
+                        tokio::time::sleep(PAUSE_MAX).await;
+                    }
+                    chain => {
+                        *position = chain?;
+                        return Ok(offers);
+                    }
                 }
             }
         }
