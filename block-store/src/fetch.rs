@@ -256,7 +256,7 @@ mod tests {
     #[test]
     fn a_refusal_cannot_write_lines_of_its_own_into_our_log() {
         let told = Told::decode(frame(&Told::Refused("a\nERROR b\u{1b}[31m".to_owned()).encode())).unwrap();
-        assert_eq!(told, Told::Refused("a ERROR b [31m".to_owned()));
+        assert_eq!(told, Told::Refused(r"a\nERROR b\u{1b}[31m".to_owned()));
     }
 
     proptest! {

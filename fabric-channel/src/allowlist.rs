@@ -40,10 +40,12 @@ use crate::config::config_tree::{Group, PolicyEntry, UnknownFields, Value, conte
 
 /// Checks the configuration that a channel is to begin with.
 ///
+/// An Idemix MSP passes here. A peer that cannot read one refuses to join, so no running peer stops.
+///
 /// # Errors
 /// The first part that is not on the list.
 pub fn check_genesis(genesis: &Bundle) -> Result<(), Unlisted> {
-    Findings::of(None, genesis, |_| true).into_iter().next().map_or(Ok(()), Err)
+    Findings::of(None, genesis, |flaw| *flaw != Flaw::IdemixMsp).into_iter().next().map_or(Ok(()), Err)
 }
 
 /// Checks what `next` adds to `current` or changes in it.

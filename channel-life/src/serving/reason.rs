@@ -299,8 +299,8 @@ impl Reason {
                  here. Otherwise check that its orderers are in reach"
             }
             Self::CutOff => {
-                "Start the nodes or repair the network; the log says why each session fails. If they were replaced or have \
-                 new TLS keys, see docs/frontends.md#a-frontend-is-stuck"
+                "The log says why each session fails. Start the nodes, repair the network, or replace an identity that \
+                 they refuse. If they were replaced or have new TLS keys, see docs/frontends.md#a-frontend-is-stuck"
             }
             Self::Unserved => {
                 "Bring back any node that is out of reach; /readyz of the others says why. If they order it no more, see \

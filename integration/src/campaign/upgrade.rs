@@ -57,10 +57,8 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     figures.amend("protocol", format!("{timeouts} timeouts, a checkpoint every {CHECKPOINT_INTERVAL} decisions"));
     figures.note("from", version(old)?);
     figures.note("to", version(new)?);
-    if plan.from.is_none() {
-        // Without a setting, this release founds a network at the highest level.
-        network.ids().into_iter().try_for_each(|id| network.set_ordering(id, "level", Level::FIRST.0.into()))?;
-    }
+    // Without a setting, both releases would found the network at the highest level, and leave nothing to raise.
+    network.ids().into_iter().try_for_each(|id| network.set_ordering(id, "level", Level::FIRST.0.into()))?;
     begin(network, plan, old).await?;
     let start = |programs: &Path| StandaloneFrontend::start_by(&programs.join(FRONTEND), network.genesis());
     let (mut frontends, mut site) = ([start(old)?, start(new)?], Site::clone(network));

@@ -128,8 +128,8 @@ impl Disks {
             let missing = missing(DiskSpace::of(existing(dir))?, quarters)?;
             // `df` shows free bytes beside a lack of inodes, so the system's own answer is worth quoting.
             let refusal = unnamed_file(existing(dir)).err().filter(says_full);
-            let refusal = refusal.map_or_else(String::new, |error| format!(", and no file can be created: {error}"));
-            Some(format!("there is no space on the disk with {}: {missing} are missing{refusal}", dir.display()))
+            let refusal = refusal.map_or_else(String::new, |error| format!(" (a new file fails with: {error})"));
+            Some(format!("there is no space on the disk with {}{refusal}: {missing} are missing", dir.display()))
         })
     }
 

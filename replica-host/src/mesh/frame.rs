@@ -283,7 +283,7 @@ mod tests {
     async fn a_refusal_cannot_write_lines_of_its_own_into_our_log() {
         let refusal = MeshFrame::Refused(Refusal { version: 1, reason: "a\nERROR b\u{1b}[31m".to_owned() });
         let MeshFrame::Refused(read) = MeshFrame::decode(read_back(&refusal.encode()).await).unwrap() else { panic!() };
-        assert_eq!(read.reason, "a ERROR b [31m");
+        assert_eq!(read.reason, r"a\nERROR b\u{1b}[31m");
     }
 
     proptest! {

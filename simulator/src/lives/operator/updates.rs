@@ -63,7 +63,8 @@ impl World {
     pub(super) fn update_carelessly(&mut self, id: &ChannelId) -> Done {
         self.announce("careless updates");
         let change = match self.random.u8(..4) {
-            0 => Change::BlockBytes(5_000),
+            // The least that the allowlist takes, which is too little for a config block.
+            0 => Change::BlockBytes(10 * 1024),
             1 => Change::BlockBytes(200_000 + self.next_number() as u32),
             _ => Change::Unit { of_orderers: self.random.bool(), number: self.next_number() },
         };
