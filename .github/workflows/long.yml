@@ -21,13 +21,13 @@ jobs:
       matrix:
         part:
           [suite, slow, serving, idle-machine, optimised, campaigns, recovery, upgrade, seeds, mutants, lives, odd-updates, fuzz,
-           install, packages, image, arm64, semver, generated, doc, oldest-rust, advisories]
+           install, packages, image, arm64, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
       - uses: actions/checkout@v7
         with:
-          # Earlier releases are built from the history.
+          # The last release is built from the history.
           fetch-depth: 0
           persist-credentials: false
 
@@ -68,13 +68,6 @@ jobs:
       - name: Install the oldest Rust
         if: matrix.part == 'oldest-rust'
         run: rustup toolchain install --profile minimal "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
-
-      - name: Install cargo-semver-checks, and the Rust whose JSON it and .ci/interface.py read
-        if: matrix.part == 'semver'
-        run: |
-          rustup toolchain install --profile minimal 1.100
-          rustup default 1.100
-          cargo install --locked cargo-semver-checks --version 0.52.0
 
       - name: Fetch the advisories
         if: matrix.part == 'advisories'

@@ -8,7 +8,6 @@
 pub mod body;
 pub mod certificate;
 pub mod consenter_history;
-mod deprecated;
 pub mod evidence;
 pub mod fabric_ledger;
 pub mod fetch;

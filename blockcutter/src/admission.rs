@@ -31,8 +31,6 @@ pub(crate) use self::checked::CheckedEnvelope;
 use crate::closing::{ClosingVote, Closings};
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
-#[allow(deprecated)]
-pub use crate::deprecated::judge;
 use crate::level::{Level, Members, cost};
 use crate::opening::{Marks, Opening, Stretch};
 

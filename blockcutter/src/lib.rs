@@ -17,7 +17,6 @@ pub mod closing;
 pub mod command;
 pub mod config_block;
 pub mod cutter;
-mod deprecated;
 pub mod level;
 pub mod limits;
 mod opening;
@@ -36,8 +35,6 @@ pub use chain::{Chain, OpenCut};
 pub use command::{Command, CommandError};
 pub use config_block::ConfigBlockReject;
 pub use cutter::Cutter;
-#[allow(deprecated)]
-pub use deprecated::{asks, asks::OpeningAsk, bundle, bundle::BundleBuilder, judge};
 pub use fabric_proto::block::Tip;
 pub use level::Level;
 pub use limits::OPENING_VOTES_PER_REPLICA_MAX;

@@ -3,9 +3,6 @@
 //! Request bodies come from clients, so each number also bounds the memory that one client can use at every replica.
 //! Only a quorum of administrators can open a channel.
 
-#[allow(deprecated)]
-pub use crate::deprecated::ASKS_PER_REPLICA_MAX;
-
 /// Most bytes of one request body. Leaves space for the largest envelope that Fabric's own 100 MiB messages can carry.
 pub const BODY_BYTES_MAX: usize = 104 << 20;
 

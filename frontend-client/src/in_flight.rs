@@ -68,10 +68,6 @@ pub struct InFlight<W, K, L> {
     counters: Arc<RequestCounters>,
 }
 
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `RequestSender`")]
-pub use self::RequestSender as Origin;
-
 /// The frontend from which requests originate.
 #[derive(Debug)]
 pub struct RequestSender<K> {

@@ -8,7 +8,6 @@
 
 mod batching_delay;
 pub mod body_search;
-mod deprecated;
 pub mod dispatch;
 pub mod finality;
 pub mod in_flight;

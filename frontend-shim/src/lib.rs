@@ -4,11 +4,9 @@
 //! it. This crate gives their items the paths that programs use, and keeps those of earlier releases.
 #![forbid(unsafe_code)]
 
-mod deprecated;
 #[doc(hidden)]
 pub mod program;
 
-pub use deprecated::*;
 pub use ordering_frontend::{admission, api, audit, channels, extras, identity, limits, links, release, traces};
 
 /// The standalone frontend process. A node reuses its log and its status report.

@@ -36,5 +36,3 @@ pub use loadgen;
 // Only its features are needed: see the manifest.
 use proptest as _;
 pub use report_pages as page;
-pub use simulator as sim;
-pub use simulator::mutants;

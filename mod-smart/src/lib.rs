@@ -18,7 +18,6 @@ pub mod allowance;
 pub mod certificate;
 pub mod checkpoint;
 pub mod codec;
-mod deprecated;
 pub mod event;
 pub mod id;
 pub mod limits;
@@ -37,8 +36,6 @@ pub mod synchronization;
 pub use action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients, Statement, Tentative};
 pub use certificate::{Proof, WriteCertificate};
 pub use checkpoint::{Manifest, StableCheckpoint};
-#[allow(deprecated)]
-pub use deprecated::surface;
 pub use event::Event;
 pub use id::{
     Client, Digest, Epoch, FrontendId, GroupId, InstanceId, Regency, ReplicaId, RequestId, Sequence, SessionId, Time,

@@ -4,10 +4,8 @@
 //! that programs use, and keeps those of earlier releases.
 #![forbid(unsafe_code)]
 
-mod deprecated;
 pub mod programs;
 
-pub use deprecated::*;
 pub use devnet::client;
 #[doc(hidden)]
 pub use ordering_node::verify;

@@ -23,19 +23,3 @@ use crate::operations::LogSpec;
 pub fn dev(arguments: DevArgs) -> LocalBoxFuture<'static, anyhow::Result<()>> {
     Box::pin(crate::dev::run(arguments))
 }
-
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `NodeBuilder::run`")]
-pub fn node(config: Resolved, log: Arc<dyn LogSpec>) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    NodeBuilder::new(config).with_log(log).run()
-}
-
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `NodeBuilder::run`")]
-pub fn node_with_extras(
-    config: Resolved,
-    extras: Extras,
-    log: Arc<dyn LogSpec>,
-) -> LocalBoxFuture<'static, anyhow::Result<()>> {
-    NodeBuilder::new(config).with_extras(extras).with_log(log).run()
-}

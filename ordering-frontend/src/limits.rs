@@ -148,11 +148,3 @@ const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVER
 // A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes
 // at most.
 const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);
-
-/// The earlier name of [`VALIDATION_BYTES_MAX`].
-#[deprecated(since = "0.2.0", note = "use `VALIDATION_BYTES_MAX`")]
-pub const JUDGED_BYTES_MAX: usize = VALIDATION_BYTES_MAX;
-
-/// The earlier name of [`VALIDATION_OVERHEAD_BYTES`].
-#[deprecated(since = "0.2.0", note = "use `VALIDATION_OVERHEAD_BYTES`")]
-pub const JUDGED_OVERHEAD_BYTES: usize = VALIDATION_OVERHEAD_BYTES;

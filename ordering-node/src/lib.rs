@@ -27,7 +27,6 @@ pub mod client;
 #[doc(hidden)]
 pub mod commands;
 pub mod config;
-mod deprecated;
 pub mod error_text;
 pub mod execution;
 #[doc(hidden)]

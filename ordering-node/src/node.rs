@@ -2,7 +2,6 @@
 
 mod builder;
 mod connections;
-mod deprecated;
 pub(crate) mod folders;
 pub(crate) mod journal_folder;
 mod journal_move;
@@ -39,8 +38,6 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::builder::NodeBuilder;
 use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients, serve_frontends};
-#[allow(deprecated)]
-pub use self::deprecated::{run, start};
 use crate::channels::participation::JoinError;
 use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};

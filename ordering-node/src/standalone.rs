@@ -110,18 +110,6 @@ impl StandaloneBuilder {
 }
 
 impl Standalone {
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `StandaloneBuilder::start`")]
-    pub async fn start(settings: Settings) -> Result<Self, StandaloneError> {
-        StandaloneBuilder::new(settings).start().await
-    }
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `StandaloneBuilder::start`")]
-    pub async fn start_with_extras(settings: Settings, extras: Extras) -> Result<Self, StandaloneError> {
-        StandaloneBuilder::new(settings).with_extras(extras).start().await
-    }
-
     async fn open(builder: StandaloneBuilder) -> Result<Self, StandaloneError> {
         let StandaloneBuilder { settings, extras, options, log } = builder;
         if !settings.stage_times {

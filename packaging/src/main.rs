@@ -13,39 +13,36 @@ use packaging::{PROGRAMS, archive, deb, has_dpkg, has_image_tools, image, run, t
 #[derive(Debug, Parser)]
 #[command(name = "package")]
 struct Arguments {
-    /// The cargo profile of the programs
-    #[arg(long, default_value = "dist", value_parser = ["dist", "release"])]
-    profile: String,
     /// Build for this target of Rust, such as aarch64-unknown-linux-gnu
     #[arg(long, value_name = "TRIPLE", conflicts_with_all = ["try_newest", "try_library"])]
     target: Option<String>,
     /// Instead, try `cargo install --git` of the last commit with the newest dependencies that Cargo.toml allows
-    #[arg(long, conflicts_with = "profile")]
+    #[arg(long)]
     try_newest: bool,
     /// Instead, run the examples of `replicated-service` in an empty project that depends on the last commit by its git URL
-    #[arg(long, conflicts_with_all = ["profile", "try_newest"])]
+    #[arg(long, conflicts_with = "try_newest")]
     try_library: bool,
 }
 
 fn main() -> anyhow::Result<()> {
-    let Arguments { profile, target: triple, try_newest, try_library } = Arguments::parse();
+    let Arguments { target: triple, try_newest, try_library } = Arguments::parse();
     if try_library {
         return outside::try_examples();
     }
     let target = std::path::absolute(std::env::var_os("CARGO_TARGET_DIR").map_or(tree().join("target"), Into::into))?;
-    if try_newest { install_newest(&target) } else { build(&target, &profile, triple.as_deref()) }
+    if try_newest { install_newest(&target) } else { build(&target, triple.as_deref()) }
 }
 
-fn build(target: &Path, profile: &str, triple: Option<&str>) -> anyhow::Result<()> {
+fn build(target: &Path, triple: Option<&str>) -> anyhow::Result<()> {
     let mut build = cargo(target, "build");
     build.args(triple.map(|triple| format!("--target={triple}")));
     // Programs that were built before would name an earlier commit with the same sources.
     if std::env::var_os(COMMIT).is_none() && tree().join(".git").exists() {
         build.env(COMMIT, git(&["describe", "--always", "--dirty", "--abbrev=40", "--exclude=*"])?);
     }
-    run(build.args(["--locked", "--profile", profile]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
+    run(build.args(["--locked", "--release"]).args(PROGRAMS.map(|name| format!("--bin={name}"))))?;
     pack_libraries(target)?;
-    let (programs, out) = (target.join(triple.unwrap_or_default()).join(profile), target.join("package"));
+    let (programs, out) = (target.join(triple.unwrap_or_default()).join("release"), target.join("package"));
     println!("{}", archive(&programs, &out)?.display());
     match has_dpkg() {
         true => println!("{}", deb(&programs, &out)?.display()),
@@ -111,10 +108,9 @@ mod tests {
     #[test]
     fn a_trial_refuses_the_options_of_a_build_and_the_other_trial() {
         let is_taken = |line: &str| Arguments::try_parse_from(line.split(' ')).is_ok();
-        assert!(is_taken("package --profile release --target aarch64-unknown-linux-gnu"));
+        assert!(is_taken("package --target aarch64-unknown-linux-gnu"));
         for trial in ["--try-newest", "--try-library"] {
             assert!(is_taken(&format!("package {trial}")));
-            assert!(!is_taken(&format!("package {trial} --profile release")));
             assert!(!is_taken(&format!("package {trial} --target aarch64-unknown-linux-gnu")));
         }
         assert!(!is_taken("package --try-newest --try-library"));

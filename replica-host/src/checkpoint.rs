@@ -34,20 +34,17 @@ mod retention;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+pub use file::StateSource;
+use file::{Content, Defect, Extent, Kind, Unusable, Version};
+use layout::{Layout, TABLE_BYTES_MAX};
+use loading::{Loading, read_verified};
 use mod_smart::checkpoint::{ChunkedState, Chunking, Manifest, Snapshot, StableCheckpoint};
 use mod_smart::codec::Writer;
 use mod_smart::limits::{CHECKPOINTS_KEPT_MAX, STATE_CHUNK_BYTES, STATE_CHUNKS_MAX};
 use mod_smart::{Digest, GroupId, InstanceId};
+use retention::Retained;
 
 use crate::disk::{Disk, DiskError, DiskFile};
-pub use file::StateSource;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `StateSource`")]
-pub use file::StateSource as Origin;
-use file::{Content, Defect, Extent, Kind, Unusable, Version};
-use layout::{Layout, TABLE_BYTES_MAX};
-use loading::{Loading, read_verified};
-use retention::Retained;
 
 /// The state of a replica after an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]

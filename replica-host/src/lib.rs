@@ -11,7 +11,6 @@
 
 mod application;
 pub mod checkpoint;
-mod deprecated;
 pub mod dictionary;
 pub mod disk;
 pub mod double_vote;

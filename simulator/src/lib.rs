@@ -59,12 +59,6 @@ use checkers::Violation;
 use counts::{Counts, Course};
 pub use plan::Options;
 
-/// Moved to [`faults`].
-#[deprecated(since = "0.3.0", note = "use `faults`")]
-pub mod nemesis {
-    pub use crate::faults::FaultKind;
-}
-
 /// The result of a run.
 #[derive(Debug)]
 pub struct Outcome {

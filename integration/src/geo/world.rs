@@ -1,7 +1,7 @@
 //! Simulates a fault-free group with its clients, to measure latency.
 //!
 //! It runs the real core and block cutter and the frontends' rule of finality in virtual time. The network has only
-//! distances, unless more is configured. Unlike [`crate::sim`] it injects no faults. Nothing reads a clock, and all
+//! distances, unless more is configured. Unlike [`simulator`] it injects no faults. Nothing reads a clock, and all
 //! randomness comes from one seed, so two runs have the same hash.
 
 mod client;
@@ -18,19 +18,18 @@ use std::time::Duration;
 
 use anyhow::ensure;
 use blockcutter::RequestBatchBuilder;
-use fastrand::Rng;
-use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
-
-use crate::sim::channel::genesis::{channel, envelope};
-use crate::sim::keys::{Key, checksum};
-use crate::sim::plan::GROUP;
 use client::{Client, Rule};
 use core_node::CoreNode;
+use fastrand::Rng;
 use frame::Frame;
 use future::Future;
 use links::{Links, Place};
+use mod_smart::{Client as Asker, ReplicaId, Request, RequestId, SessionId, Time};
 use node::{Effect, Node};
 pub use setup::{Bodies, Cost, Engine, Load, Setup, Weather};
+use simulator::channel::genesis::{channel, envelope};
+use simulator::keys::{Key, checksum};
+use simulator::plan::GROUP;
 use step_node::StepNode;
 
 /// The result of a run.

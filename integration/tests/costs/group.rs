@@ -5,11 +5,11 @@ use std::hint::black_box;
 use std::time::Duration;
 
 use bytes::Bytes;
-use integration::sim::keys::{Key, Keys};
 use mod_smart::{
     Action, Event, Limits, Message, Replica, ReplicaId, Request, RequestId, Sealed, Sequence, SessionId, Time, View,
 };
 use replica_host::replica::actions::{Links, Peers};
+use simulator::keys::{Key, Keys};
 
 use super::input::{FRONTEND, GROUP};
 

@@ -8,8 +8,8 @@ use block_store::ledger::Ledger;
 use blockcutter::{RequestBatchBuilder, Verification, validate};
 use bytes::Bytes;
 use fabric_proto::Envelope;
-use integration::sim::keys::Key;
 use mod_smart::InstanceId;
+use simulator::keys::Key;
 
 use super::group::{Group, request};
 use super::input::{self, FRONTEND, GROUP, Stored};

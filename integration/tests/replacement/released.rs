@@ -4,11 +4,8 @@
 
 mod archive;
 mod command_lines;
-mod items;
-mod libraries;
 mod networks;
 mod operations;
-mod programs;
 
 use std::path::PathBuf;
 

@@ -8,7 +8,6 @@ mod reference;
 mod skipping;
 mod targets;
 mod words;
-mod wrapper;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs;

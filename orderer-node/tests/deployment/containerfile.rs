@@ -84,7 +84,7 @@ fn what_is_copied_makes_a_workspace_with_the_programs_that_are_built() {
     let recipe = recipe();
     let build = &recipe["build"];
     let known = programs_of_what_is_copied(build);
-    let run = build.all("RUN").into_iter().find(|run| run.starts_with("cargo build --profile dist --locked")).unwrap();
+    let run = build.all("RUN").into_iter().find(|run| run.starts_with("cargo build --release --locked")).unwrap();
     let built: BTreeSet<&str> = run.split(" --bin ").skip(1).map(str::trim).collect();
     assert!(built.iter().all(|program| known.contains(*program)), "{built:?} of {known:?}");
     for variant in ["slim", "shell"] {
@@ -103,7 +103,7 @@ fn every_source_of_a_copy_exists() {
         for source in &copied.sources {
             let exists = match &copied.from {
                 None => tree().join(source).exists(),
-                Some(_) if source.starts_with("/src/target/dist/") => build.one("WORKDIR") == "/src",
+                Some(_) if source.starts_with("/src/target/release/") => build.one("WORKDIR") == "/src",
                 Some(_) => made.contains(&format!("{source}/")),
             };
             assert!(exists, "{source} is not there");

@@ -252,13 +252,6 @@ pub struct SigningIdentity {
     current: watch::Sender<(Certificate, Bytes)>,
 }
 
-// Signing changes nothing in a key, so a panic cannot leave one half changed.
-impl std::panic::UnwindSafe for SigningKey {}
-impl std::panic::RefUnwindSafe for SigningKey {}
-// A renewal replaces one value as a whole.
-impl std::panic::UnwindSafe for SigningIdentity {}
-impl std::panic::RefUnwindSafe for SigningIdentity {}
-
 impl SigningIdentity {
     /// The identity of the owner of a certificate, in its sanitised form, that belongs to this MSP.
     #[must_use]

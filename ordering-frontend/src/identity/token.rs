@@ -9,9 +9,6 @@ mod key;
 mod pkcs11;
 mod settings;
 
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `SecretSource`")]
-pub use device::SecretSource as Origin;
 pub use device::{Device, SESSIONS_MAX, Secret, SecretSource};
 pub use error::{Cause, TokenError};
 pub use key::TokenKey;

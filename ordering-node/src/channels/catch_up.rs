@@ -49,8 +49,6 @@ use self::channel::ChannelCatchUp;
 pub use self::limits::CatchUpLimits;
 pub use self::source::{BlockSource, Connection};
 pub use self::tip_sync::TipAnswers;
-#[allow(deprecated)]
-pub use crate::deprecated::renamed::Heard;
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
 use crate::tasks::spawn;

@@ -182,18 +182,6 @@ struct Following {
 }
 
 impl Registrar {
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
-    pub async fn start(setup: RegistrarSetup) -> anyhow::Result<Self> {
-        Self::resume(setup, GroupLife::default(), None).await
-    }
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::start`")]
-    pub async fn start_with(setup: RegistrarSetup, life: GroupLife) -> anyhow::Result<Self> {
-        Self::resume(setup, life, None).await
-    }
-
     /// The frontends towards the groups in which this process has no vote.
     pub(crate) fn relays(&self) -> Vec<FrontendHandle> {
         self.0.hosting.relays.list()

@@ -39,9 +39,6 @@ use ordering_frontend::traces::TraceSettings;
 
 use self::collect::Collection;
 pub use self::environment::Environment;
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `SettingSource`")]
-pub use self::error::SettingSource as Origin;
 pub use self::error::{OrdererYamlError, SettingSource};
 pub(crate) use self::journals::{
     FabricFolders, JournalMove, RECORD as JOURNAL_RECORD, fabrics_logs, group_folders, holds_fabrics_log,
@@ -71,22 +68,6 @@ pub struct Loaded {
 /// See [`OrdererYamlError`]; the text names the file and the line, or the variable.
 pub fn load(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
     load_settings(environment, working_dir).and_then(|(loaded, settings, _)| without_extras(loaded, &settings))
-}
-
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
-pub fn load_and_check(environment: &Environment, working_dir: &Path) -> Result<Loaded, OrdererYamlError> {
-    let (loaded, settings, _) = load_checked(environment, working_dir)?;
-    match resolve::audit(&settings)? {
-        None => without_extras(loaded, &settings),
-        Some(_) => Err(settings.wrong("BFT.Audit.Dir", NO_AUDIT_LOG)),
-    }
-}
-
-#[doc(hidden)]
-#[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_orderer_yaml`")]
-pub fn load_with_extras(environment: &Environment, working_dir: &Path) -> Result<(Loaded, Extras), OrdererYamlError> {
-    load_to_start(environment, working_dir).map(|(loaded, extras, _)| (loaded, extras))
 }
 
 /// As [`load`], with the extras and the folders of Fabric's consensus. Fails for a file that the node needs and cannot

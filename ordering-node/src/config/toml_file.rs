@@ -86,21 +86,6 @@ impl Config {
         Self::parse(&read(path)?, path)
     }
 
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
-    pub fn load_and_check(path: &Path) -> Result<Resolved, ConfigError> {
-        match Self::load_to_start(path)? {
-            loaded @ (_, Extras { audit: None, .. }, _) => Ok(without_extras(loaded)),
-            _ => Err(Place { path }.wrong("audit.dir", NO_AUDIT_LOG)),
-        }
-    }
-
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `NodeBuilder::from_toml`")]
-    pub fn load_with_extras(path: &Path) -> Result<(Resolved, Extras), ConfigError> {
-        Self::load_to_start(path).map(|(config, extras, _)| (config, extras))
-    }
-
     /// As [`Config::load`], with the extras and notices, and fails for a file that the node needs and cannot open.
     pub(crate) fn load_to_start(path: &Path) -> Result<(Resolved, Extras, Vec<Notice>), ConfigError> {
         let (config, mut extras, notices) = resolve(&read(path)?, path)?;

@@ -125,12 +125,6 @@ impl Settings {
         Ok(settings)
     }
 
-    #[doc(hidden)]
-    #[deprecated(since = "0.3.0", note = "use `StandaloneBuilder::from_toml`")]
-    pub fn load_with_extras(path: &Path) -> Result<(Self, Extras), SettingsError> {
-        Self::load_without_options(path)
-    }
-
     /// A socket that silently lost its TLS or its mode would be open to more clients than its operator thinks.
     fn load_without_options(path: &Path) -> Result<(Self, Extras), SettingsError> {
         let (settings, extras, options) = Self::load_to_start(path)?;

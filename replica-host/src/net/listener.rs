@@ -36,8 +36,6 @@ pub use self::acceptor::{
 use self::handshakes::Handshakes;
 pub use self::places::{PlaceLimits, Priority};
 pub use self::socket::Socket;
-#[allow(deprecated)]
-pub use crate::deprecated::Judge;
 use crate::log::pace::LogPace;
 use crate::net::restart::needs_restart;
 use crate::net::tcp;

@@ -1,7 +1,6 @@
 //! Serves other members' requests for stored data from blocking threads: journal decisions or checkpoint chunks.
 
 use std::collections::BTreeMap;
-use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -46,10 +45,6 @@ pub struct DamageSeen {
     /// Why the marker of lost votes could not be written. The replica ends once it is.
     pub(super) unwritten_marker: OnceLock<String>,
 }
-
-// Released programs may rely on both, and the journal's `dyn Disk` would take them away. The journal is only read from here.
-impl UnwindSafe for DamageSeen {}
-impl RefUnwindSafe for DamageSeen {}
 
 impl DamageSeen {
     /// How often damage was found, and the description of the latest.

@@ -34,10 +34,6 @@ use mod_smart::{
 
 use super::actor::BlockPush;
 
-/// The old name of [`Health`].
-#[deprecated(since = "0.3.0", note = "use `Health`")]
-pub type Standing = Health;
-
 /// Whether a replica is correct, or in which way it is faulty.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Health {

@@ -10,14 +10,14 @@ use mod_smart::message::DecidedBatch;
 use mod_smart::{Action, Decision, Event, FrontendId, InstanceId, Message, Recipients, Replica, ReplicaId, Time, View};
 use replica_host::replica::actions::{Links, Peers, split};
 use replica_host::replica::disk_thread::Batch;
+use simulator::keys::Key;
+use simulator::plan::GROUP;
 
 use super::frame::{Frame, Push};
 use super::links::Place;
 use super::node::{Effect, Node};
 use super::setup::{Bodies, Cost, Setup};
 use super::view::limits_of;
-use crate::sim::keys::Key;
-use crate::sim::plan::GROUP;
 
 /// A replica; its number is its place.
 pub(super) struct CoreNode {

@@ -5,11 +5,11 @@ use std::time::Duration;
 use blockcutter::Ordering;
 use fabric_proto::orderer::BatchSize;
 use mod_smart::{Limits, ReplicaId, View};
+use simulator::channel::genesis::{Writers, opened_with};
+use simulator::plan::GROUP;
 
 use super::setup::Setup;
 use crate::geo::deployment::{Deployment, Pattern};
-use crate::sim::channel::genesis::{Writers, opened_with};
-use crate::sim::plan::GROUP;
 
 /// The view of a deployment: its replicas in order, so the first one leads.
 ///
