@@ -7,10 +7,6 @@
 mod stale;
 
 use anyhow::Context as _;
-use channel_report::explain::{
-    Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_authors,
-    describe_changes,
-};
 use fabric_channel::authoring::{Outcome, SignedUpdate};
 use fabric_channel::{Bundle, ChannelConfig, ConfigChange, ExpiryCheck, filters};
 use fabric_proto::Envelope;
@@ -19,6 +15,10 @@ use prost::Message as _;
 use crate::arguments::ExplainArgs;
 use crate::artifact::{explained, read_bundle};
 use crate::display::{Report, line};
+use crate::report::explain::{
+    Signers, check_consenters, check_effect, check_marks, check_members, describe_authorisation, describe_authors,
+    describe_changes,
+};
 use crate::{files, time};
 
 /// Explains an update; fails if it would be refused.

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-pub(crate) use channel_report::replace_file as write;
 use input_files::credentials;
+
+pub(crate) use crate::report::replace_file as write;
 
 /// Reads a file of bounded size.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Bytes> {

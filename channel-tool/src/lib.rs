@@ -22,19 +22,20 @@ mod json;
 mod msp_folder;
 #[doc(hidden)]
 pub mod program;
+pub mod report;
 mod update;
 mod verify;
-
-pub use failure::{Usage, describe, exit_code};
 
 use std::path::Path;
 
 use arguments::{Arguments, Command};
-use channel_report::{display, time};
 use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Subcommand as _};
 use fabric_channel::Bundle;
 use fabric_channel::config_tree::ConfigTree;
+pub use failure::{Usage, describe, exit_code};
 use update::marks::{self, MarkCommand};
+
+use crate::report::{display, time};
 
 /// Runs one command and appends its output to `report`.
 ///
@@ -66,7 +67,7 @@ pub fn write_update(
     report: &mut String,
     edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    channel_report::write_update(current, out, report, edit)
+    crate::report::write_update(current, out, report, edit)
 }
 
 /// The whole command line. [`Arguments`] is released and cannot grow, so later subcommands are added here.

@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
-use channel_report::explain::{check_genesis, describe_flaws};
+use chain::Chain;
 use fabric_proto::common::Block;
 use prost::Message as _;
 
@@ -21,8 +21,8 @@ use crate::arguments::VerifyArgs;
 use crate::artifact::explained;
 use crate::display::{Report, line};
 use crate::failure::usage;
+use crate::report::explain::{check_genesis, describe_flaws};
 use crate::{files, time};
-use chain::Chain;
 
 /// Verifies all blocks in order of their numbers and reports the tip, or the first fault.
 pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {

@@ -1,16 +1,18 @@
-//! Fabric's AtomicBroadcast in front of an ordering cluster, as a library and as the program `frontend-shim`.
+//! The frontend: Fabric's AtomicBroadcast in front of an ordering cluster.
 //!
-//! What serves clients is in `ordering-frontend`. A standalone frontend is a node without a vote, so `ordering-node` starts
-//! it. This crate gives their items the paths that programs use, and keeps those of earlier releases.
+//! Towards clients it is an orderer ([`api`]): envelopes come in by Broadcast and are validated by [`admission`], and
+//! certified blocks leave by Deliver. Towards the cluster it is a client of Mod-SMaRt ([`links`]): it relays envelopes
+//! to the nodes and collects the blocks that they sign. `orderer-node` runs it, inside a node or as a process of its own.
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
-pub mod program;
-
-pub use ordering_frontend::{admission, api, audit, channels, extras, identity, limits, links, release, traces};
-
-/// The standalone frontend process. A node reuses its log and its status report.
-pub mod process {
-    pub use ordering_frontend::process::{log, status};
-    pub use ordering_node::standalone::{self, config};
-}
+pub mod admission;
+pub mod api;
+pub mod audit;
+pub mod channels;
+pub mod extras;
+pub mod identity;
+pub mod limits;
+pub mod links;
+pub mod process;
+pub mod release;
+pub mod traces;

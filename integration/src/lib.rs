@@ -20,9 +20,11 @@ pub mod dev_network;
 pub mod fabric;
 pub mod folder;
 pub mod geo;
+pub mod loadgen;
 pub mod loop_disk;
 pub mod material;
 pub mod network;
+pub mod page;
 pub mod ports;
 pub mod process;
 pub mod processors;
@@ -32,7 +34,7 @@ pub mod standalone;
 pub mod verifier;
 pub mod wan;
 
-pub use loadgen;
 // Only its features are needed: see the manifest.
 use proptest as _;
-pub use report_pages as page;
+
+pub use crate::{loadgen, page};

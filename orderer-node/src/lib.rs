@@ -1,20 +1,61 @@
-//! An ordering node as a library, and the programs `orderer-node` and `orderer`.
+//! One ordering node: the process that runs the ordering service on a replica for each of its groups.
 //!
-//! The node is in `ordering-node`, and `dev` and the load client are in `devnet`. This crate gives their items the paths
-//! that programs use, and keeps those of earlier releases.
+//! `replica-host` runs the replicas. This crate adds what is Fabric's: [`execution`] turns decisions into signed
+//! blocks, [`sessions`] serves frontends, and [`channels`] joins, moves and removes channels. A [`standalone`]
+//! frontend is such a process without a vote.
+//!
+//! # Why it differs from Fabric's orderer
+//!
+//! docs/differences-from-fabric.md lists the differences. These are the reasons that no single module holds:
+//!
+//! - Broadcast accepts envelopes during a leader change, because acknowledging needs no leader.
+//! - A duplicate gets SUCCESS. With 503, a gateway would report a failure for a committed transaction.
+//! - A `BFT` channel orders every message type that Raft does, because what is acknowledged must be ordered.
+//! - Its blocks are cut after the shorter of two timeouts, because an operator may have set either as the longest wait.
+//! - The dead leader of an idle channel stays, because deadlines belong to requests.
+//! - A node whose certificate has expired starts, so that the group keeps its quorum during the renewal.
+//! - A node that a channel does not accept answers updates with 503, because another orderer can serve the client.
+//! - A config block has at most 4 MiB, because every checkpoint holds it.
+//! - If TLS with the cluster's client certificate fails, blocks are pulled with the listener's settings, because
+//!   networks that were set up for 0.1.0 rely on that.
 #![forbid(unsafe_code)]
 
-pub mod programs;
-
-pub use devnet::client;
+pub mod channels;
+pub mod client;
 #[doc(hidden)]
-pub use ordering_node::verify;
-pub use ordering_node::{channels, config, error_text, execution, fault, keys, node, operations, recover, sessions};
+pub mod commands;
+pub mod config;
+pub mod dev;
+pub mod error_text;
+pub mod execution;
+#[doc(hidden)]
+pub mod exit_status;
+pub mod fault;
+pub mod keys;
+pub mod node;
+pub mod operations;
+pub mod programs;
+pub mod recover;
+#[doc(hidden)]
+pub mod runtime;
+pub mod sessions;
+pub mod standalone;
+#[doc(hidden)]
+pub mod stop_signals;
+mod tasks;
+#[doc(hidden)]
+pub mod verify;
 
-/// `orderer-node dev`: a whole network on loopback, with one command.
-pub mod dev {
-    pub use devnet::{
-        ChannelEntry, ChannelOptions, ClientEntry, DevArgs, FaultModelOption, FrontendEntry, NetworkFile, NodeEntry,
-        OrderingOptions, ProcessEntry, VerificationOption, channel_profile, make_keys, run, wan,
-    };
+/// The commands `rehearse` and `export`.
+#[doc(hidden)]
+pub mod migration {
+    pub use crate::channels::registrar::migration::export::{ExportArgs, export};
+    pub use crate::channels::registrar::migration::rehearsal::rehearse;
+}
+
+/// The commands `check` and `restore`.
+#[doc(hidden)]
+pub mod procedures {
+    pub use crate::channels::registrar::procedures::check::{CheckArgs, check};
+    pub use crate::channels::registrar::procedures::restore::{RestoreArgs, restore};
 }

@@ -6,9 +6,8 @@ use std::fs;
 use std::process::{Child, Command};
 
 use anyhow::ensure;
-use packaging::{run, tree};
 
-use crate::{cargo, git};
+use crate::{cargo, git, run, tree};
 
 /// Takes the last commit, and leaves nothing behind.
 pub(crate) fn try_examples() -> anyhow::Result<()> {

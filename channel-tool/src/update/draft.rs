@@ -1,11 +1,11 @@
 //! Applies an edit to the configuration that the arguments name.
 
-use channel_report::write_update;
 use fabric_channel::config_tree::ConfigTree;
 
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
 use crate::display::Report;
+use crate::report::write_update;
 
 /// Writes the update that an edit of the present configuration amounts to; nothing if it would be refused.
 pub(super) fn write_draft(

@@ -3,7 +3,6 @@
 use std::num::NonZeroU32;
 
 use anyhow::{Context as _, ensure};
-use channel_report::write_update;
 use clap::Subcommand;
 use fabric_channel::ChannelConfig;
 use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
@@ -11,6 +10,7 @@ use fabric_channel::authoring::edit::{make_marks_portable, set_incarnation};
 use crate::arguments::DraftArgs;
 use crate::artifact::read_bundle;
 use crate::display::Report;
+use crate::report::write_update;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum MarkCommand {

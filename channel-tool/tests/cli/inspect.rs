@@ -108,7 +108,7 @@ fn policies_that_are_cut_short_differ_in_words_if_they_differ_behind_the_cut() {
         let identities = vec![member("a".repeat(1000)), member(last.to_owned())];
         let value = SignaturePolicyEnvelope { version: 0, rule, identities }.encode_to_vec().into();
         let policy = Some(PolicyBody { kind: 1, value, ..PolicyBody::default() });
-        channel_report::display::policy_entry(&PolicyEntry { policy, ..PolicyEntry::default() })
+        channel_tool::report::display::policy_entry(&PolicyEntry { policy, ..PolicyEntry::default() })
     };
     let (one, other) = (words("Org1MSP"), words("Org2MSP"));
     assert!(one.len() < 100_000 && one.contains("cut short") && one != other);

@@ -8,5 +8,4 @@ mod connections;
 #[path = "../../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
 mod links;
-mod standalone;
 mod support;

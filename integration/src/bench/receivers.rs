@@ -3,7 +3,8 @@
 //! They run in this process, so their processor time counts neither for the nodes nor for the load generator.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
 
 use anyhow::Context as _;
 use orderer_node::client::{Content, DeliverClient, Position, Seek};

@@ -124,7 +124,7 @@ async fn drive(network: &mut Network, plan: &QuietPlan, figures: &mut Figures) -
 
 /// Signs so many envelopes beforehand: what signing takes is not the service's.
 fn sign(file: &Path, count: u64) -> anyhow::Result<()> {
-    loadgen::sign(&SignArgs {
+    crate::loadgen::sign(&SignArgs {
         network: None,
         msp: Some(material::user_msp()),
         mspid: Some(material::PEER_MSP_ID.to_owned()),
@@ -152,7 +152,7 @@ async fn load(site: &Site, file: &Path, time: Duration, more: &[&str]) -> anyhow
     ]);
     line.extend(["--msp-id", material::PEER_MSP_ID, "--channel", CHANNEL].map(str::to_owned));
     line.extend(more.iter().map(|word| (*word).to_owned()));
-    let report = loadgen::run(&LoadgenArgs::try_parse_from(line)?).await?;
+    let report = crate::loadgen::run(&LoadgenArgs::try_parse_from(line)?).await?;
     ensure!(report.failures.is_empty(), "the load generator: {}", report.failures.join("; "));
     Ok(report)
 }

@@ -8,17 +8,16 @@ mod lies;
 
 use std::time::Duration;
 
+use false_node::{FalseNode, Manners};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 use integration::client::{Load, LoadPlan, Outcome};
 use integration::material::Cutting;
 use integration::network::Network;
 use integration::site::{NodeId, section, wait_until};
 use integration::standalone::StandaloneFrontend;
+use lies::Lie;
 use orderer_node::operations::status::OrderingReport;
 use serde_json::Value;
-
-use false_node::{FalseNode, Manners};
-use lies::Lie;
 
 use crate::processes::chains::chain_after;
 

@@ -151,7 +151,7 @@ async fn load(network: &Network, more: &str) -> Report {
 
 async fn run(line: &str) -> Report {
     let words = std::iter::once("loadgen").chain(line.split_ascii_whitespace());
-    loadgen::run(&LoadgenArgs::try_parse_from(words).unwrap()).await.unwrap()
+    integration::loadgen::run(&LoadgenArgs::try_parse_from(words).unwrap()).await.unwrap()
 }
 
 fn sign(file: &Path, count: u64) {
@@ -165,7 +165,7 @@ fn sign(file: &Path, count: u64) {
     let Some(Command::Sign(args)) = Cli::try_parse_from(line.split_ascii_whitespace()).unwrap().command else {
         panic!("not the command to sign");
     };
-    loadgen::sign(&args).unwrap();
+    integration::loadgen::sign(&args).unwrap();
 }
 
 /// The configuration file of a node, beside its sockets.

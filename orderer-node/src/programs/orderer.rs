@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::{Parser, Subcommand};
-use ordering_node::runtime::block_on;
-use ordering_node::{commands, migration, procedures};
 use replica_host::log::{output, panics};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::config::orderer_yaml::{self, Environment, OrdererYamlError};
+use crate::config::orderer_yaml;
+use crate::config::orderer_yaml::{Environment, OrdererYamlError};
 use crate::node::NodeBuilder;
 use crate::operations::{logging, version};
-use crate::{error_text, recover, verify};
+use crate::runtime::block_on;
+use crate::{commands, error_text, migration, procedures, recover, verify};
 
 /// A Byzantine-fault-tolerant ordering node for Hyperledger Fabric.
 #[derive(Debug, Parser)]
@@ -84,7 +84,7 @@ pub fn main() -> ExitCode {
             let is_logged =
                 format.is_some_and(|it| logging::in_format(&it, || tracing::error!(target: TARGET, "{line}")).is_ok());
             output::finish(&if is_logged { String::new() } else { line + "\n" });
-            ordering_node::exit_status::after(&error)
+            crate::exit_status::after(&error)
         }
     }
 }

@@ -6,8 +6,6 @@ use std::process::ExitCode;
 
 use clap::{Arg, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use frontend_shim::process::log::{lenient_filter, plain_log};
-use ordering_node::runtime::block_on;
-use ordering_node::{commands, migration, procedures};
 use replica_host::log::{output, panics};
 use replica_host::net::descriptors;
 use tracing_subscriber::util::SubscriberInitExt as _;
@@ -15,7 +13,8 @@ use tracing_subscriber::util::SubscriberInitExt as _;
 use crate::node::NodeBuilder;
 use crate::operations::logging::names::TARGETS;
 use crate::operations::version;
-use crate::{dev, error_text, programs, recover, verify};
+use crate::runtime::block_on;
+use crate::{commands, dev, error_text, migration, procedures, programs, recover, verify};
 
 /// A Byzantine-fault-tolerant ordering service for Hyperledger Fabric.
 #[derive(Debug, Parser)]
@@ -111,7 +110,7 @@ pub fn main() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             output::finish(&format!("error: {}\n", error_text::describe(&error)));
-            ordering_node::exit_status::after(&error)
+            crate::exit_status::after(&error)
         }
     }
 }

@@ -16,7 +16,8 @@ mod yaml;
 
 use std::path::{Path, PathBuf};
 
-use orderer_node::config::orderer_yaml::{self, Environment, Loaded};
+use orderer_node::config::orderer_yaml;
+use orderer_node::config::orderer_yaml::{Environment, Loaded};
 
 /// The root of the source tree.
 fn tree() -> PathBuf {

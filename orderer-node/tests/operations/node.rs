@@ -12,12 +12,13 @@ use mod_smart::Epoch;
 use orderer_node::channels::catch_up::CatchUpReport;
 use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::execution::application::ApplicationCounts;
+use orderer_node::operations;
 use orderer_node::operations::http_server::HttpTls;
 use orderer_node::operations::status::{
     GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
 };
 use orderer_node::operations::{
-    self, ChannelMeasurements, ConsenterCertificate, DiskSpace, GroupMeasurements, LogSpec, Measurements, Observed,
+    ChannelMeasurements, ConsenterCertificate, DiskSpace, GroupMeasurements, LogSpec, Measurements, Observed,
     Operations, ProcessFigures, Snapshot, Version, WatchedCertificate,
 };
 use replica_host::histogram::{Distribution, Histogram};

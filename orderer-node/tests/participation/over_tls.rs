@@ -1,6 +1,7 @@
 //! With TLS the API wants a certificate of an authority that the configuration names.
 
-use orderer_node::channels::participation::{self, ParticipationSettings};
+use orderer_node::channels::participation;
+use orderer_node::channels::participation::ParticipationSettings;
 use orderer_node::operations::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 

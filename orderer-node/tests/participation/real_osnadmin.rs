@@ -6,7 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use fabric_proto::common::HeaderType;
-use orderer_node::channels::participation::{self, ParticipationSettings};
+use orderer_node::channels::participation;
+use orderer_node::channels::participation::ParticipationSettings;
 use orderer_node::operations::http_server::HttpTls;
 use skips::deadline::InTime as _;
 use tokio_util::sync::CancellationToken;

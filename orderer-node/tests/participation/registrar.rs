@@ -12,8 +12,9 @@ use fabric_proto::common::{
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use orderer_node::channels::participation;
 use orderer_node::channels::participation::{
-    self, BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError,
+    BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError,
     ParticipationSettings, Registrar, RemoveError, UpdateError,
 };
 use prost::Message as _;

@@ -10,9 +10,9 @@ use fabric_proto::orderer::SeekInfo;
 use fabric_proto::orderer::seek_info::SeekContentType;
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::deliver::ClientConnection;
-use ordering_frontend::api::service::StreamLimits;
-use ordering_frontend::channels::traffic::Pool;
-use ordering_frontend::limits::BROADCAST_IDLE_TIMEOUT;
+use frontend_shim::api::service::StreamLimits;
+use frontend_shim::channels::traffic::Pool;
+use frontend_shim::limits::BROADCAST_IDLE_TIMEOUT;
 use tonic::{Code, Streaming};
 
 use crate::support::chain::{CHANNEL, envelope};

@@ -1,9 +1,8 @@
 //! The envelopes of many signers, as a real network has them, signed into a file before the load.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::thread;
+use std::{fmt, thread};
 
 use anyhow::Context as _;
 use bytes::Bytes;
@@ -140,7 +139,7 @@ impl Maker {
 fn members(target: &Target, folder: &Path, role: &'static str, count: usize) -> anyhow::Result<Vec<SigningIdentity>> {
     let file = folder.join(format!("{count}-{role}.json"));
     if !file.exists() {
-        write_json(&devnet::enrol(&target.crypto, role, count)?, &file)?;
+        write_json(&orderer_node::dev::enrol(&target.crypto, role, count)?, &file)?;
     }
     let identity = |(certificate, key): (String, String)| {
         let key = Arc::new(SigningKey::from_pem(key.as_bytes())?);
@@ -189,7 +188,7 @@ mod tests {
     fn every_signer_of_a_crowd_may_write_and_the_first_signs_most() {
         let folder = tempfile::tempdir().unwrap();
         let crypto = folder.path().join("crypto");
-        devnet::make_keys(&crypto, 4).unwrap();
+        orderer_node::dev::make_keys(&crypto, 4).unwrap();
         let profile = material::profile_with(&crypto, "c", 7050, &Cutting::default(), &[1, 2, 3, 4]).unwrap();
         let genesis = Block::decode(material::genesis_block(&profile).unwrap()).unwrap();
         let config = ChannelConfig::from_block(&genesis).unwrap();

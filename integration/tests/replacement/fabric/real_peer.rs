@@ -6,8 +6,7 @@ use std::time::Duration;
 
 use fabric_proto::common::Status;
 use integration::material::ORDERERS;
-use integration::site::PATIENCE;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, wait_until};
 use orderer_node::client::{ClientError, DeliverClient, Seek};
 use serde_json::Value;
 use tokio::time::timeout;

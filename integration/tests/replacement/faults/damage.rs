@@ -2,13 +2,12 @@
 //!
 //! The damage costs what it has hit and no more. It is found, reported, and repaired wherever somebody has the bytes.
 
-use std::assert_matches;
 use std::collections::BTreeMap;
-use std::fs;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use std::{assert_matches, fs};
 
 use bytes::Bytes;
 use fabric_proto::ChannelId;

@@ -2,8 +2,7 @@
 
 use block_store::ledger::Ledger;
 use integration::crypto_folder::PEER_MSP_ID;
-use integration::site::PATIENCE;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, EnvelopeFactory, Seek};
 use tokio::time::timeout;

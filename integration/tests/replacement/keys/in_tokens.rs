@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use frontend_shim::process::status::{self, TokenReport};
+use frontend_shim::process::status;
+use frontend_shim::process::status::TokenReport;
 use integration::binary;
 use integration::client::broadcast;
 use integration::material::ORDERER_MSP_ID;

@@ -1,0 +1,10 @@
+//! What administrators read about a channel's configuration and its updates.
+//!
+//! The commands `channel` and `orderer-node settings` share it. It is no interface for other programs.
+
+pub mod display;
+mod draft;
+pub mod explain;
+pub mod time;
+
+pub use draft::{replace_file, write_update};

@@ -1,0 +1,56 @@
+//! The part of the report that says what a change of group marks means.
+
+use block_store::group::ordering_group;
+use fabric_channel::{Bundle, ChannelConfig, group_marks};
+
+use crate::report::display::{Report, line};
+
+/// Notes the consequences of new marks.
+///
+/// # Errors
+/// The nodes would refuse them.
+pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
+    let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
+    group_marks::check(&current, next)?;
+    if group_marks::is_first_portable(&current, next) {
+        line!(
+            report,
+            "note: Fabric's orderers accept portable marks. Here they need level 5, and nodes and frontends of releases \
+             without it cannot serve the channel afterwards"
+        );
+    } else if group_marks::is_first(&current, next) {
+        line!(
+            report,
+            "note: this is the channel's first group mark. It needs level 4 and cannot be removed: afterwards nodes \
+             and frontends of releases without level 4 cannot serve the channel, and Fabric's orderers only after \
+             `channel update portable-marks`"
+        );
+    }
+    if next.named_settings().is_none() {
+        return Ok(());
+    }
+    // Two consenters with one key are reported with the consenters.
+    let Ok(group) = ordering_group(next) else { return Ok(()) };
+    if let Some(misfit) = group.misfit() {
+        line!(report, "note: the channel's weights lapse: {misfit}");
+    }
+    if current.named_settings() == next.named_settings() {
+        return Ok(());
+    }
+    let view = group.view();
+    line!(report, "note: under these settings {} of the {} consenters may be faulty", view.f(), view.n());
+    if !view.has_writes() {
+        line!(report, "WARNING: with fault model crash, one malicious node can break the channel");
+    }
+    group.remarks_on_policy(next).iter().for_each(|remark| line!(report, "WARNING: {remark}"));
+    Ok(())
+}
+
+/// How many members the group of this configuration needs to begin, in words.
+pub(super) fn founders(config: &ChannelConfig) -> String {
+    let fewer_than_all = ordering_group(config).ok().and_then(|group| {
+        let view = group.view();
+        (1..view.n()).find(|count| view.is_founding_quorum(view.replicas().take(*count).collect()))
+    });
+    fewer_than_all.map_or_else(|| "all".to_owned(), |count| count.to_string())
+}

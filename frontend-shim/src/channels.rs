@@ -1,0 +1,560 @@
+//! The registry of the channels that this process serves.
+//!
+//! Every envelope and Deliver request looks its channel up by name, so lookups take no lock. One thread syncs all
+//! ledgers in turn. A served block is durable at most one interval later; until then it can be recovered from the
+//! nodes' decisions.
+
+mod audit_trail;
+mod config_difference;
+mod governed;
+#[doc(hidden)]
+pub mod known;
+mod level;
+mod outage;
+pub(crate) mod recent_updates;
+pub mod room;
+mod service;
+pub mod settings;
+mod trace_trail;
+pub mod traffic;
+mod trust;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::{fmt, io, thread};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, LedgerError};
+use block_store::tentative_blocks::TentativeBlocks;
+use bytes::Bytes;
+use channel_life::Signers;
+use fabric_channel::{ChannelConfig, Consenter};
+use fabric_proto::ChannelId;
+use replica_host::log::pace::LogPace;
+use replica_host::stages::Stage;
+use tokio::sync::watch;
+use tracing::{error, info};
+
+use self::audit_trail::AuditTrail;
+use self::governed::Governed;
+use self::known::KnownEnvelopes;
+pub use self::level::ChannelLevel;
+pub use self::outage::Outage;
+use self::outage::Outages;
+use self::recent_updates::RecentUpdates;
+use self::service::Service;
+use self::settings::{ChannelSettings, FileSettings};
+use crate::audit::AuditLog;
+use crate::channels::config_difference::difference;
+use crate::channels::room::Room;
+use crate::channels::traffic::ChannelTraffic;
+use crate::extras::{Extras, ExtrasGuard, Recorders};
+use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL, SIGNER_BYTES_MAX};
+use crate::traces::{self, Tracer};
+
+/// All channels of this process. Clones share them.
+#[derive(Clone, Debug)]
+pub struct Channels {
+    registry: Arc<Registry>,
+}
+
+#[derive(Debug, Default)]
+struct Registry {
+    by_id: ArcSwap<BTreeMap<ChannelId, Arc<Channel>>>,
+    /// The newest configuration of each channel that is joined and not served, for its TLS authorities.
+    unserved: Mutex<BTreeMap<ChannelId, Arc<ChannelConfig>>>,
+    // Held while the map is changed; readers never wait.
+    change: Mutex<()>,
+    /// Grows whenever a channel comes, goes, or has another configuration.
+    revision: watch::Sender<u64>,
+    /// The first ledger that could not be made durable.
+    unsynced: watch::Sender<Option<UnsyncedLedger>>,
+    expected: OnceLock<Expected>,
+    /// Each new channel is given these three.
+    recorders: Recorders,
+    known: KnownEnvelopes,
+    room: Room,
+}
+
+/// Tells whether clients have reason to expect a channel here.
+struct Expected(Box<dyn Fn(&str) -> bool + Send + Sync>);
+
+impl fmt::Debug for Expected {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Expected")
+    }
+}
+
+/// A ledger that could not be made durable: the content of its disk is unknown.
+#[derive(Clone, Debug)]
+pub struct UnsyncedLedger {
+    /// The channel whose ledger failed.
+    pub channel: ChannelId,
+    /// The error of the sync.
+    pub error: Arc<LedgerError>,
+}
+
+/// A served channel with its configuration, ledger and state.
+pub struct Channel {
+    id: ChannelId,
+    config: ArcSwap<ChannelConfig>,
+    /// The config sequence in force, for tasks that wait for the next one.
+    sequence: watch::Sender<u64>,
+    ledger: Arc<Ledger>,
+    state: watch::Sender<ChannelState>,
+    outages: Outages,
+    service: Service,
+    signers: ArcSwap<Signers>,
+    governed: Governed,
+    recent_updates: RecentUpdates,
+    level: ChannelLevel,
+    settings: ArcSwapOption<ChannelSettings>,
+    tentative: TentativeBlocks,
+    traffic: ChannelTraffic,
+    /// Shared with the registry.
+    revision: watch::Sender<u64>,
+    room: Room,
+    known: KnownEnvelopes,
+    tracer: Option<Tracer>,
+    /// Rate-limits the warnings about config updates.
+    pub(crate) update_pace: LogPace,
+    /// Rate-limits Deliver's errors about blocks without a configuration.
+    pub(crate) no_config_pace: LogPace,
+    /// Rate-limits Deliver's errors about certified blocks that the ledger lacks.
+    pub(crate) missing_pace: LogPace,
+    read_pace: LogPace,
+    push_pace: LogPace,
+}
+
+/// What a channel can do for clients now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ChannelState {
+    /// Blocks are served; envelopes are not taken yet.
+    Opening,
+    /// Blocks are served and envelopes are taken.
+    Open,
+    /// The channel's ordering or storage has failed, so its newest blocks may be missing here. Only readers that ask
+    /// for the best effort are served (fabric-channel/CONTRACT.md#deliver).
+    Errored,
+    /// The channel was removed: every stream ends.
+    Closed,
+}
+
+impl ChannelState {
+    /// True if blocks are served now; `is_strict` says that the reader wants none from a channel in error.
+    #[must_use]
+    pub const fn is_served(self, is_strict: bool) -> bool {
+        match self {
+            Self::Opening | Self::Open => true,
+            Self::Errored => !is_strict,
+            Self::Closed => false,
+        }
+    }
+
+    /// The word for status reports.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Opening => "opening",
+            Self::Open => "open",
+            Self::Errored => "errored",
+            Self::Closed => "closed",
+        }
+    }
+}
+
+/// Why a channel cannot be added.
+#[derive(Debug, thiserror::Error)]
+pub enum ChannelsError {
+    /// Its name is taken.
+    #[error("channel {0} exists already")]
+    Exists(ChannelId),
+    /// The bound is reached.
+    #[error("there are {CHANNELS_MAX} channels already")]
+    TooMany,
+}
+
+impl Channels {
+    /// A registry without channels, and the thread that syncs their ledgers. The thread ends when the last clone is
+    /// dropped.
+    ///
+    /// # Errors
+    /// When the system gives no thread.
+    pub fn new() -> io::Result<Self> {
+        Self::from_parts(Recorders::default(), Room::default())
+    }
+
+    /// The same for a process with these extras, which it starts. Channels must be added inside a tokio runtime.
+    ///
+    /// # Errors
+    /// The system gives no thread, or the audit log cannot be opened.
+    pub fn with_extras(extras: &Extras) -> io::Result<(Self, ExtrasGuard)> {
+        let (recorders, guard) = extras.start()?;
+        Ok((Self::from_parts(recorders, Room::default())?, guard))
+    }
+
+    /// The same for a process that has its recorders and its watch of the disk, and gives them to whoever needs them.
+    #[doc(hidden)]
+    pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
+        let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
+        let watched = Arc::downgrade(&registry);
+        thread::Builder::new()
+            .name("ledger-sync".into())
+            .spawn(move || {
+                while let Some(registry) = watched.upgrade() {
+                    Stage::Ledger.within(|| sync_ledgers(&registry));
+                    drop(registry);
+                    thread::sleep(LEDGER_SYNC_INTERVAL);
+                }
+            })
+            .map_err(|error| {
+                io::Error::new(error.kind(), format!("cannot start the thread that syncs ledgers: {error}"))
+            })?;
+        Ok(Self { registry })
+    }
+
+    /// Adds a channel in state [`ChannelState::Opening`]. Its ledger should hold the genesis block.
+    ///
+    /// # Errors
+    /// [`ChannelsError`].
+    pub fn add(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Result<Arc<Channel>, ChannelsError> {
+        let channel = self.unlisted(config, ledger);
+        let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
+        if by_id.contains_key(&channel.id) {
+            return Err(ChannelsError::Exists(channel.id.clone()));
+        }
+        if by_id.len() >= CHANNELS_MAX {
+            return Err(ChannelsError::TooMany);
+        }
+        by_id.insert(channel.id.clone(), Arc::clone(&channel));
+        self.registry.by_id.store(Arc::new(by_id));
+        raise(&self.registry.revision);
+        if let Some(log) = &self.recorders().audit {
+            AuditTrail::start(&channel, log);
+        }
+        if let Some(tracer) = &self.recorders().tracer {
+            trace_trail::start(&channel, tracer);
+        }
+        Ok(channel)
+    }
+
+    /// A channel that no client finds. Its owner closes it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn unlisted(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Arc<Channel> {
+        Arc::new(Channel {
+            id: config.channel_id().clone(),
+            sequence: watch::Sender::new(config.sequence()),
+            config: ArcSwap::from_pointee(config),
+            ledger,
+            state: watch::Sender::new(ChannelState::Opening),
+            outages: Outages::default(),
+            service: Service::default(),
+            signers: ArcSwap::default(),
+            governed: Governed::default(),
+            recent_updates: RecentUpdates::default(),
+            level: ChannelLevel::default(),
+            settings: ArcSwapOption::empty(),
+            tentative: TentativeBlocks::default(),
+            traffic: ChannelTraffic::default(),
+            revision: self.registry.revision.clone(),
+            room: self.registry.room.clone(),
+            known: self.registry.known.clone(),
+            tracer: self.recorders().tracer.clone(),
+            update_pace: LogPace::default(),
+            no_config_pace: LogPace::default(),
+            missing_pace: LogPace::default(),
+            read_pace: LogPace::default(),
+            push_pace: LogPace::default(),
+        })
+    }
+
+    /// Takes a channel out and ends its streams. Its files stay.
+    pub fn remove(&self, id: &ChannelId) -> Option<Arc<Channel>> {
+        let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
+        let removed = by_id.remove(id)?;
+        self.registry.by_id.store(Arc::new(by_id));
+        raise(&self.registry.revision);
+        removed.enter_state(ChannelState::Closed);
+        Some(removed)
+    }
+
+    /// Whether envelopes are taken at all, for all channels.
+    #[must_use]
+    pub fn room(&self) -> &Room {
+        &self.registry.room
+    }
+
+    /// The audit log of this process, if it has one.
+    #[must_use]
+    pub fn audit(&self) -> Option<&AuditLog> {
+        self.recorders().audit.as_ref()
+    }
+
+    pub(crate) fn known(&self) -> &KnownEnvelopes {
+        &self.registry.known
+    }
+
+    /// For released constructors, which are given the channels alone. They take the recorders out once.
+    pub(crate) fn recorders(&self) -> &Recorders {
+        &self.registry.recorders
+    }
+
+    /// The number that [`Channels::watch_revision`] follows.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        *self.registry.revision.borrow()
+    }
+
+    /// Subscribes to a number that grows whenever a channel is added, removed or reconfigured. State that is read after
+    /// the number stays valid until the number changes.
+    #[must_use]
+    pub fn watch_revision(&self) -> watch::Receiver<u64> {
+        self.registry.revision.subscribe()
+    }
+
+    /// Waits until a ledger cannot be made durable; never ends otherwise. Its channel is marked as errored.
+    pub async fn unsynced(&self) -> UnsyncedLedger {
+        let mut unsynced = self.registry.unsynced.subscribe();
+        let found = unsynced.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
+        match found {
+            Some(found) => found,
+            // `self` keeps the sender alive.
+            None => std::future::pending().await,
+        }
+    }
+
+    /// The channel of this name, which may come straight from a header.
+    #[must_use]
+    pub fn find(&self, name: &str) -> Option<Arc<Channel>> {
+        self.registry.by_id.load().get(name).cloned()
+    }
+
+    /// Sets the test for channels that clients have reason to expect here, such as one that could not be opened. While
+    /// such a channel is missing they get SERVICE_UNAVAILABLE, because they try no other orderer after a 4xx. Only the
+    /// first call counts.
+    pub fn set_expected(&self, is_expected: impl Fn(&str) -> bool + Send + Sync + 'static) {
+        drop(self.registry.expected.set(Expected(Box::new(is_expected))));
+    }
+
+    /// See [`Channels::set_expected`].
+    pub(crate) fn is_expected(&self, name: &str) -> bool {
+        self.registry.expected.get().is_some_and(|Expected(is_expected)| is_expected(name))
+    }
+
+    /// All channels, in the order of their names.
+    #[must_use]
+    pub fn list(&self) -> Vec<Arc<Channel>> {
+        self.registry.by_id.load().values().cloned().collect()
+    }
+}
+
+impl Channel {
+    /// The shared settings in force, once the channel has come to a group.
+    #[must_use]
+    pub fn settings(&self) -> Option<Arc<ChannelSettings>> {
+        self.settings.load_full()
+    }
+
+    /// Notes the settings of the group that the channel has come to. `named_in` is the config block that named them.
+    pub fn note_settings(&self, group: &OrderingGroup, named_in: Option<u64>, file: FileSettings<'_>) {
+        let settings = Arc::new(ChannelSettings::new(self.id.to_string(), group, named_in, file));
+        let before = self.settings.swap(Some(Arc::clone(&settings)));
+        if named_in.is_some() && before.as_ref() != Some(&settings) {
+            let advice = settings.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
+            info!("channel {}: {settings}{advice}", self.id);
+        }
+    }
+
+    /// Who is known to sign its blocks as whom.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn signers(&self) -> Arc<Signers> {
+        self.signers.load_full()
+    }
+
+    /// Notes the serialized identity by which a consenter signs its blocks now.
+    #[doc(hidden)]
+    pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
+        if self.signers.load().learnt(consenter) == Some(identity) {
+            return;
+        }
+        // A copy does not keep the message that it came in. What is cut off is no identity, and so counts for nothing.
+        let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
+        self.change_signers(|signers| signers.learn(consenter, identity.clone()));
+    }
+
+    pub(crate) fn change_signers(&self, change: impl Fn(&mut Signers)) {
+        self.signers.rcu(|known| {
+            let mut next = Signers::clone(known);
+            change(&mut next);
+            next
+        });
+    }
+
+    /// Whether envelopes are taken in this process.
+    #[must_use]
+    pub const fn room(&self) -> &Room {
+        &self.room
+    }
+
+    /// At which level it is ordered.
+    #[must_use]
+    pub const fn level(&self) -> &ChannelLevel {
+        &self.level
+    }
+
+    /// The channel's name in envelopes.
+    #[must_use]
+    pub fn id(&self) -> &ChannelId {
+        &self.id
+    }
+
+    /// The configuration in force.
+    #[must_use]
+    pub fn config(&self) -> Arc<ChannelConfig> {
+        self.config.load_full()
+    }
+
+    /// Puts the configuration of a newer config block in force, for every envelope that is validated from now on. One
+    /// that is older than the present one changes nothing.
+    pub fn install_config(&self, config: impl Into<Arc<ChannelConfig>>) {
+        let next = config.into();
+        let current = self.config.rcu(|current| {
+            let is_news = next.sequence() >= current.sequence();
+            if is_news { Arc::clone(&next) } else { Arc::clone(current) }
+        });
+        if next.sequence() > current.sequence() {
+            let changes = difference(current.bundle(), next.bundle());
+            info!("channel {}: config sequence {} is in force: {changes}", self.id, next.sequence());
+            raise(&self.revision);
+        }
+        self.sequence.send_if_modified(|sequence| {
+            let is_news = next.sequence() > *sequence;
+            if is_news {
+                *sequence = next.sequence();
+            }
+            is_news
+        });
+    }
+
+    /// Subscribes to the sequence of [`Channel::config`].
+    #[must_use]
+    pub fn watch_sequence(&self) -> watch::Receiver<u64> {
+        self.sequence.subscribe()
+    }
+
+    /// Blocks that a node of this process has signed and that are not decided yet.
+    #[must_use]
+    pub const fn tentative(&self) -> &TentativeBlocks {
+        &self.tentative
+    }
+
+    /// Rate-limits Deliver's errors about blocks that cannot be read.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn read_pace(&self) -> &LogPace {
+        &self.read_pace
+    }
+
+    /// Rate-limits the errors about blocks that cannot be read for a frontend.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn push_pace(&self) -> &LogPace {
+        &self.push_pace
+    }
+
+    /// The cache that all channels of the process share.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn known(&self) -> &KnownEnvelopes {
+        &self.known
+    }
+
+    /// Which config blocks are known to be in force.
+    pub(crate) const fn governed(&self) -> &Governed {
+        &self.governed
+    }
+
+    /// The metrics of its clients' requests.
+    #[must_use]
+    pub const fn traffic(&self) -> &ChannelTraffic {
+        &self.traffic
+    }
+
+    /// Tells traces that the decision which completes this block is known here.
+    pub fn trace_decided(&self, number: u64) {
+        self.trace_block(number, traces::Stage::Decided);
+    }
+
+    pub(crate) fn trace_delivered(&self, number: u64) {
+        self.trace_block(number, traces::Stage::Delivered);
+    }
+
+    fn trace_block(&self, number: u64, stage: traces::Stage) {
+        if let Some(tracer) = &self.tracer {
+            tracer.on_block(&self.id, number, stage);
+        }
+    }
+
+    /// The ledger that stores its blocks.
+    #[must_use]
+    pub fn ledger(&self) -> &Arc<Ledger> {
+        &self.ledger
+    }
+
+    /// Whether it serves blocks and takes envelopes now.
+    #[must_use]
+    pub fn state(&self) -> ChannelState {
+        *self.state.borrow()
+    }
+
+    /// Subscribes to [`Channel::state`].
+    #[must_use]
+    pub fn watch_state(&self) -> watch::Receiver<ChannelState> {
+        self.state.subscribe()
+    }
+
+    /// Changes the state. A closed channel stays closed.
+    pub fn enter_state(&self, next: ChannelState) {
+        self.state.send_if_modified(|state| {
+            let is_news = *state != next && *state != ChannelState::Closed;
+            if is_news {
+                *state = next;
+            }
+            is_news
+        });
+    }
+}
+
+impl fmt::Debug for Channel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Channel").field("id", &self.id).field("state", &self.state()).finish_non_exhaustive()
+    }
+}
+
+fn raise(revision: &watch::Sender<u64>) {
+    revision.send_modify(|revision| *revision += 1);
+}
+
+fn sync_ledgers(registry: &Registry) {
+    for channel in registry.by_id.load().values() {
+        match channel.ledger.sync() {
+            Ok(()) => {}
+            // It has been reported.
+            Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}
+            Err(error) => {
+                error!(channel = %channel.id, %error, "the ledger cannot be made durable");
+                channel.enter_state(ChannelState::Errored);
+                registry.unsynced.send_if_modified(|unsynced| {
+                    let is_first = unsynced.is_none();
+                    unsynced.get_or_insert_with(|| UnsyncedLedger { channel: channel.id.clone(), error: error.into() });
+                    is_first
+                });
+            }
+        }
+    }
+}

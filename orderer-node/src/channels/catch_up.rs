@@ -1,0 +1,280 @@
+//! Fetches the blocks that a ledger lacks after a state transfer.
+//!
+//! The state names the newest block of each channel by its header hash, and a quorum has signed the state, so the hash
+//! chain authenticates every earlier block. Headers are requested downwards from that block until they meet the ledger;
+//! each must have the hash that the one above it names. Then the blocks are fetched upwards and checked against their
+//! headers. One correct source that has the blocks, certified or not, is enough.
+//!
+//! Signature sets are verified under the configuration in force at each block, and stored with it for clients. A block
+//! whose set is incomplete at the source gets only our own signature, as if we had cut it, and its certificate is
+//! collected as usual. It takes `f + 1` sources to know which metadata value to sign.
+//!
+//! Requests are pipelined. Blocks are verified in parallel in the verify pool and stored in order. The node keeps
+//! running meanwhile: the blocks that it cuts wait behind the missing ones ([`Ledger::expect`]). Memory is bounded by a
+//! few megabytes of blocks (or a few blocks, if they are larger) and one section of hashes per channel; pipelined
+//! answers wait at the source. A malicious, silent or slow source costs one retry: it is logged, counted and avoided
+//! for a while.
+//!
+//! ```text
+//! start -> survey (links, downwards) -> for each section: links again, blocks (upwards) -> ledger -> backlog -> done
+//! ```
+
+mod channel;
+mod failure;
+mod flow;
+mod limits;
+mod reading;
+mod section;
+mod source;
+mod store;
+#[cfg(test)]
+pub(crate) mod tests;
+mod tip_sync;
+mod votes;
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, LedgerError, Tip};
+use fabric_proto::ChannelId;
+use frontend_shim::links::counters::NodeCounters;
+use replica_host::work_pool::WorkPool;
+use serde::Serialize;
+use tokio::sync::Semaphore;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use self::channel::ChannelCatchUp;
+pub use self::limits::CatchUpLimits;
+pub use self::source::{BlockSource, Connection};
+pub use self::tip_sync::TipAnswers;
+use crate::execution::signer::{BlockSigner, SignatureStyle};
+use crate::fault::{Fault, Faults};
+use crate::tasks::spawn;
+
+/// What fetching blocks needs.
+#[derive(Debug)]
+pub struct CatchUpSetup {
+    /// The group that orders the channels.
+    pub group: Arc<OrderingGroup>,
+    /// The nodes to fetch from; see [`BlockSource::of_group`].
+    pub sources: Vec<BlockSource>,
+    /// Signs the fetched blocks as this node.
+    pub signer: BlockSigner,
+    /// Verifies the fetched blocks.
+    pub verify: WorkPool,
+    /// Where faults go.
+    pub faults: Faults,
+    /// Timeouts and back-off times.
+    pub limits: CatchUpLimits,
+}
+
+/// Fetches the missing blocks of one group's channels. Clones share it; it ends with the last of them.
+#[derive(Clone, Debug)]
+pub struct BlockCatchUp {
+    shared: Arc<Shared>,
+    running: Arc<Mutex<BTreeMap<ChannelId, Running>>>,
+    stop: CancellationToken,
+    _until_last: Arc<DropGuard>,
+}
+
+/// A channel whose blocks are being fetched.
+#[derive(Debug)]
+struct Running {
+    ledger: Arc<Ledger>,
+    taken_up_at: u64,
+    is_starved: Arc<AtomicBool>,
+    is_refused: Arc<AtomicBool>,
+    stop: CancellationToken,
+}
+
+/// What the channels share.
+#[derive(Debug)]
+struct Shared {
+    group: Arc<OrderingGroup>,
+    sources: Vec<BlockSource>,
+    signer: BlockSigner,
+    verify: WorkPool,
+    faults: Faults,
+    limits: CatchUpLimits,
+    /// Bounds how many channels fetch at once.
+    places: Arc<Semaphore>,
+    counts: Counts,
+}
+
+#[derive(Debug, Default)]
+struct Counts {
+    blocks: AtomicU64,
+    certified: AtomicU64,
+    retries: AtomicU64,
+}
+
+/// What has been fetched, and what is still missing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct CatchUpReport {
+    /// Blocks fetched and stored since the node started.
+    pub blocks: u64,
+    /// Those of them that came with a certificate.
+    pub certified: u64,
+    /// How often another source had to be asked.
+    pub retries: u64,
+    /// The channels that still lack blocks.
+    pub channels: Vec<ChannelReport>,
+    /// The sources, with their misbehaviour counts.
+    pub sources: Vec<NodeCounters>,
+}
+
+/// A channel that lacks blocks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct ChannelReport {
+    /// The channel's name.
+    pub channel: String,
+    /// The first block that is missing.
+    pub from: u64,
+    /// The last block that is missing.
+    pub to: u64,
+}
+
+impl BlockCatchUp {
+    /// Nothing is fetched yet.
+    #[must_use]
+    pub fn new(setup: CatchUpSetup) -> Self {
+        let CatchUpSetup { group, sources, signer, verify, faults, limits } = setup;
+        let places = Arc::new(Semaphore::new(limits.channels_at_once));
+        let shared = Shared { group, sources, signer, verify, faults, limits, places, counts: Counts::default() };
+        let stop = CancellationToken::new();
+        let until_last = Arc::new(stop.clone().drop_guard());
+        Self { shared: Arc::new(shared), running: Arc::default(), stop, _until_last: until_last }
+    }
+
+    /// Makes the ledger of a channel hold every block up to `tip`, the block that this node's state continues from.
+    /// Returns whether blocks are missing; they are then fetched in the background, and [`Ledger::watch`] shows the
+    /// progress. Call it before the ledger is given the first block after `tip`: from this call on, such blocks wait
+    /// there. Blocks up to `taken_up_at` were made before the group took the channel over. It may be called again with
+    /// a later tip, even during a fetch. Needs a tokio runtime.
+    ///
+    /// # Errors
+    /// The ledger holds, or is known to lead to, another block than `tip`; or it does not even hold the genesis block.
+    pub fn start(
+        &self,
+        channel: &ChannelId,
+        ledger: &Arc<Ledger>,
+        style: SignatureStyle,
+        span: (u64, Tip),
+    ) -> Result<bool, Fault> {
+        self.start_or_refuse(channel, ledger, style, span, Err)
+    }
+
+    /// Like [`Self::start`], but a fault during the fetch goes to `refuse` first, which may give up just this channel
+    /// and let the node continue.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_or_refuse(
+        &self,
+        channel: &ChannelId,
+        ledger: &Arc<Ledger>,
+        style: SignatureStyle,
+        (taken_up_at, tip): (u64, Tip),
+        refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send + 'static,
+    ) -> Result<bool, Fault> {
+        if ledger.height() == 0 {
+            return Err(LedgerError::NotStored { number: 0, height: 0 }.into());
+        }
+        if !ledger.expect(tip)? {
+            return Ok(false);
+        }
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        if !running.contains_key(channel) {
+            let (ledger, stop) = (Arc::clone(ledger), self.stop.child_token());
+            let fetching = ChannelCatchUp::new(&self.shared, channel.clone(), Arc::clone(&ledger), style, taken_up_at);
+            let (is_starved, is_refused) = (Arc::clone(&fetching.is_starved), Arc::clone(&fetching.is_refused));
+            spawn(run(fetching, refuse, channel.clone(), Arc::clone(&self.running), stop.clone()));
+            running.insert(channel.clone(), Running { ledger, taken_up_at, is_starved, is_refused, stop });
+        }
+        Ok(true)
+    }
+
+    /// Has every source failed to give this channel what it lacks since the last one gave something, and has one said
+    /// that it lacks that too? A lone consenter has no source, and so is starved at once.
+    pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running
+            .get(channel)
+            .is_some_and(|running| self.shared.sources.is_empty() || running.is_starved.load(Ordering::Relaxed))
+    }
+
+    /// Has every source failed to give this channel what it lacks, long after one first refused? That does not show that
+    /// they lack the blocks, so it is no ground for a fast-forward.
+    pub(crate) fn is_refused(&self, channel: &ChannelId) -> bool {
+        let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        running.get(channel).is_some_and(|running| running.is_refused.load(Ordering::Relaxed))
+    }
+
+    /// The last block that was made before the group took a channel over, while blocks of it are being fetched.
+    pub(crate) fn taken_up_at(&self, channel: &ChannelId) -> Option<u64> {
+        self.running.lock().unwrap_or_else(PoisonError::into_inner).get(channel).map(|running| running.taken_up_at)
+    }
+
+    /// Stops fetching for a channel.
+    pub fn forget(&self, channel: &ChannelId) {
+        let mut running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Running { stop, .. }) = running.remove(channel) {
+            stop.cancel();
+        }
+    }
+
+    /// What has been fetched, and what is still missing.
+    #[must_use]
+    pub fn report(&self) -> CatchUpReport {
+        let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let channel = |(id, running): (&ChannelId, &Running)| {
+            let missing = running.ledger.lately_missing();
+            (!missing.is_empty()).then(|| ChannelReport {
+                channel: id.to_string(),
+                from: missing.start,
+                to: missing.end - 1,
+            })
+        };
+        let channels = self.running.lock().unwrap_or_else(PoisonError::into_inner).iter().filter_map(channel).collect();
+        CatchUpReport {
+            blocks: load(&self.shared.counts.blocks),
+            certified: load(&self.shared.counts.certified),
+            retries: load(&self.shared.counts.retries),
+            channels,
+            sources: self.shared.sources.iter().map(|source| source.record().snapshot()).collect(),
+        }
+    }
+}
+
+/// Fetches until nothing is missing. A tip that arrives at the last moment finds the channel either still running, or
+/// removed and ready to be started again.
+async fn run(
+    mut fetching: ChannelCatchUp,
+    refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send,
+    channel: ChannelId,
+    running: Arc<Mutex<BTreeMap<ChannelId, Running>>>,
+    stop: CancellationToken,
+) {
+    loop {
+        let outcome = tokio::select! {
+            () = stop.cancelled() => return,
+            outcome = fetching.fetch_all() => outcome,
+        };
+        let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
+        // Cancelled at the last moment; the entry may belong to a new fetch by now.
+        if stop.is_cancelled() {
+            return;
+        }
+        if let Err(fault) = outcome {
+            if let Err(fault) = refuse(fault) {
+                fetching.report(fault);
+            }
+        } else if fetching.is_missing_blocks() {
+            continue;
+        }
+        running.remove(&channel);
+        return;
+    }
+}

@@ -1,0 +1,190 @@
+//! Whether a renewed certificate does all that the one in use does.
+
+use std::sync::Arc;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use blockcutter::Level;
+use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use frontend_shim::identity::signing::SigningIdentity;
+use rustls::client::verify_server_name;
+use rustls::server::ParsedCertificate;
+use rustls_pki_types::{CertificateDer, ServerName};
+
+use super::authorities::path_in;
+use super::{Audience, Credential, file_of};
+use crate::channels::registrar::{Entry, Inner};
+
+/// The certificate in use, and the one that is to replace it.
+type Change<'a> = (&'a Certificate, &'a Certificate);
+
+/// A channel of this process.
+struct Joined {
+    config: Arc<ChannelConfig>,
+    /// Set if this node orders it.
+    level: Option<Level>,
+}
+
+impl Inner {
+    /// The error says why the new certificate has to wait, and for what. `new_file` has a TLS certificate with what
+    /// follows it.
+    pub(super) fn vet(
+        &self,
+        credential: &Credential,
+        change: Change<'_>,
+        new_file: &[Certificate],
+        now: SystemTime,
+    ) -> Result<(), String> {
+        check_dates(change, now)?;
+        let (has_new_key, new) = (change.0.spki_der() != change.1.spki_der(), change.1);
+        if has_new_key && credential.audience().is_none() {
+            return Err(
+                "it has another key, which makes this node another consenter and needs a config update and a restart \
+                        (docs/consenters.md#replace-the-enrolment-key)"
+                    .to_owned(),
+            );
+        }
+        credential.audience().map_or(Ok(()), |audience| check_usage(change, audience))?;
+        // A node admits a frontend by the certificate with which that began.
+        let is_frontend = !self.keys.may_vote || !self.hosting.relays.list().is_empty();
+        if credential.audience() == Some(Audience::Dialled) && is_frontend {
+            return Err("a frontend, or a node that serves a followed channel, shows it to nodes only after a restart"
+                .to_owned());
+        }
+        self.channels_with_levels().iter().try_for_each(|Joined { config, level }| {
+            let checked = match credential {
+                Credential::Enrolment(msp) => {
+                    let old = msp.identity().current();
+                    let new = SigningIdentity::new(old.msp_id(), new.clone(), Arc::clone(old.key()));
+                    self.keys.check_renewal((&old, &new), config, level.is_some())
+                }
+                Credential::Tls(Audience::Http(_), _) => Ok(()),
+                Credential::Tls(audience, identity) => {
+                    let is_delegated = self.hosting.mesh_identity().delegated().is_some();
+                    let links_depend_on_it = has_new_key && *audience != Audience::Clients;
+                    check_authority(&file_of(identity), new_file, config)
+                        .and_then(
+                            |()| if *audience == Audience::Dialled { Ok(()) } else { check_names(change, config) },
+                        )
+                        .and_then(
+                            |()| if links_depend_on_it { check_new_key(config, *level, is_delegated) } else { Ok(()) },
+                        )
+                }
+            };
+            checked.map_err(|why| format!("channel {}: {why}", config.channel_id()))
+        })?;
+        // Such a channel may be of type etcdraft.
+        let is_unsettled = |entry: &Entry| !matches!(entry, Entry::Consenter { .. } | Entry::Follower { .. });
+        let is_for_links =
+            matches!(credential.audience(), Some(Audience::Everybody | Audience::Members | Audience::Dialled));
+        match self.entries().iter().find(|(_, entry)| has_new_key && is_for_links && is_unsettled(entry)) {
+            Some((id, _)) => {
+                Err(format!("it has another key, and channel {id} is not in service: wait, or restart the node"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn channels_with_levels(&self) -> Vec<Joined> {
+        let (mut ordered, mut all) = (Vec::new(), Vec::new());
+        for entry in self.entries().values() {
+            match entry {
+                Entry::Consenter { channel, .. } => ordered.push(Arc::clone(channel)),
+                Entry::Follower { following, .. } => {
+                    all.push(Joined { config: Arc::clone(&following.progress.config.borrow()), level: None });
+                }
+                _ => {}
+            }
+        }
+        // The newest configuration may have to be read from the ledger.
+        all.extend(
+            ordered.iter().map(|it| Joined { config: it.newest_config(), level: Some(it.served.level().in_force()) }),
+        );
+        all
+    }
+}
+
+/// Why nobody who verifies this certificate accepts it now.
+pub(super) fn date_fault(certificate: &Certificate, now: SystemTime) -> Option<String> {
+    let (now, from, until) = (unix_s(now), certificate.not_before_unix_s(), certificate.not_after_unix_s());
+    (!(from..=until).contains(&now)).then(|| format!("is valid only from {} until {}", time(from), time(until)))
+}
+
+pub(super) fn unix_s(time: SystemTime) -> i64 {
+    i64::try_from(time.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()).unwrap_or(i64::MAX)
+}
+
+pub(super) const fn time(seconds: i64) -> prost_types::Timestamp {
+    prost_types::Timestamp { seconds, nanos: 0 }
+}
+
+fn check_dates((old, new): Change<'_>, now: SystemTime) -> Result<(), String> {
+    let now = unix_s(now);
+    if now < new.not_before_unix_s() {
+        return Err(format!("it is valid only from {} on, and will be used then", time(new.not_before_unix_s())));
+    }
+    if new.not_after_unix_s() <= now && new.not_after_unix_s() < old.not_after_unix_s() {
+        return Err(format!("it has ended at {}: get another one", time(new.not_after_unix_s())));
+    }
+    Ok(())
+}
+
+fn check_usage((old, new): Change<'_>, audience: Audience) -> Result<(), String> {
+    let (usage, has_it): (_, fn(&Certificate) -> bool) = match audience {
+        Audience::Dialled => ("clientAuth", Certificate::may_authenticate_clients),
+        _ => ("serverAuth", Certificate::may_authenticate_servers),
+    };
+    if has_it(old) && !has_it(new) {
+        return Err(format!("it lacks the extended key usage {usage}: get one that has it"));
+    }
+    Ok(())
+}
+
+/// For the certificates in the old file and in the new one.
+fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelConfig) -> Result<(), String> {
+    let (Some(old_leaf), Some(new_leaf)) = (old.first(), new.first()) else { return Ok(()) };
+    let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    // Config updates and the admission of frontends see no intermediate of a file, so none may become necessary.
+    let length = if organisations().any(|msp| msp.has_issued_tls(old_leaf)) { 1 } else { usize::MAX };
+    // Peers trust an endpoint by the authorities of its own organisation.
+    let owners: Vec<_> =
+        organisations().filter(|msp| path_in(old).take(length).any(|it| msp.has_issued_tls(it))).collect();
+    let is_vouched_for = owners.iter().any(|msp| path_in(new).take(length).any(|it| msp.has_issued_tls(it)));
+    match owners.first().filter(|_| !is_vouched_for) {
+        Some(msp) => {
+            Err(format!("{} does not have its TLS authority {}: add that first", msp.id(), new_leaf.issuer_text()))
+        }
+        None => Ok(()),
+    }
+}
+
+/// Peers and followers verify the host that the configuration names.
+fn check_names((old, new): Change<'_>, config: &ChannelConfig) -> Result<(), String> {
+    let mut addresses = config.endpoints().map(str::to_owned).chain(config.consenters().iter().map(Consenter::address));
+    let lost = addresses.find(|address| is_valid_for(old, address) && !is_valid_for(new, address));
+    lost.map_or(Ok(()), |address| {
+        Err(format!(
+            "it is not valid for {address}: get one that is, or restart the node if that address is not its own"
+        ))
+    })
+}
+
+pub(super) fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+    let der = CertificateDer::from(&certificate.der()[..]);
+    let parsed = ParsedCertificate::try_from(&der).ok().zip(ServerName::try_from(host).ok());
+    parsed.is_some_and(|(certificate, name)| verify_server_name(&certificate, &name).is_ok())
+}
+
+/// Groups that run keep the key with which they began, and fall back on the delegate of the enrolment key.
+fn check_new_key(config: &ChannelConfig, level: Option<Level>, is_delegated: bool) -> Result<(), String> {
+    let why = if config.consenters().iter().any(|consenter| consenter.identity.is_none()) {
+        "type etcdraft knows a consenter by that key, so name it in a config update first".to_owned()
+    } else if level.is_some_and(|level| level < Level::GUARDED || !is_delegated) {
+        format!("below level {} other nodes may not accept it", Level::GUARDED)
+    } else {
+        return Ok(());
+    };
+    Err(format!(
+        "it has another key, which needs a restart: {why} (docs/consenters.md#change-the-tls-key-or-the-address)"
+    ))
+}

@@ -1,0 +1,51 @@
+//! Finds the envelopes of a request that clients have sent to this node too, and prepares for those that they will.
+
+use blockcutter::Rules;
+use blockcutter::command::{self, Command};
+use bytes::Bytes;
+use frontend_client::dispatch::EnvelopeDigest;
+use frontend_shim::channels::known::Known;
+
+use crate::execution::joined::JoinedChannels;
+
+/// For each ordinary envelope of the body: its digest, if this process has admitted it under the configuration that the
+/// body names. `restored` tells that of some already.
+pub(crate) fn find(
+    body: &Bytes,
+    restored: &[Option<EnvelopeDigest>],
+    (rules, channels): (&Rules, &JoinedChannels),
+) -> Vec<Option<EnvelopeDigest>> {
+    let mut admitted = Vec::new();
+    for command in command::decode(body.clone()).unwrap_or_default() {
+        let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
+        let here = channels.get(&channel).zip(rules.in_force(&channel, sequence));
+        for envelope in envelopes {
+            let find =
+                || here.as_ref().and_then(|(joined, config)| joined.served.known().find(&envelope)?.under(config));
+            admitted.push(restored.get(admitted.len()).copied().flatten().or_else(find));
+        }
+    }
+    admitted
+}
+
+/// Remembers the envelopes of a body that were not `admitted` before, and that this node has now verified. `rules` must
+/// be read after that, because a validation passes over envelopes that name an earlier configuration.
+pub(crate) fn remember(
+    (body, commands): (&Bytes, &[Command]),
+    (digests, admitted): (&[EnvelopeDigest], &[Option<EnvelopeDigest>]),
+    (rules, channels): (&Rules, &JoinedChannels),
+) {
+    let (mut found, mut verified, mut served) = (digests.iter().zip(admitted), Vec::new(), None);
+    for command in commands {
+        let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
+        let config = rules.in_force(channel, *sequence);
+        for (envelope, (digest, admitted)) in envelopes.iter().zip(found.by_ref()) {
+            let config = config.filter(|_| admitted.is_none());
+            verified.extend(config.map(|config| Known::new(envelope.clone(), *digest, config)));
+        }
+        served = served.or_else(|| channels.get(channel));
+    }
+    if let Some(joined) = served {
+        joined.served.known().keep(verified, body.len());
+    }
+}

@@ -1,0 +1,201 @@
+//! The channels of one ordering group that are joined at this node. The set changes while the group runs.
+
+mod newest_config;
+mod progress;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+use arc_swap::{ArcSwap, ArcSwapOption};
+use block_store::ledger::{Ledger, Tip};
+use blockcutter::Command;
+use blockcutter::limits::ORDERED_DIGESTS_MAX;
+use channel_life::resubmission::Search;
+use channel_life::serving::{Reason, Verdict};
+use fabric_proto::ChannelId;
+use frontend_shim::channels::{Channel, ChannelState};
+use tokio::sync::watch;
+
+pub use self::newest_config::NewestConfig;
+use crate::execution::signature_style::SignatureStyle;
+
+/// A channel that this node's administrator joined: it has a ledger here.
+#[derive(Debug)]
+pub struct JoinedChannel {
+    /// Where its blocks go.
+    pub ledger: Arc<Ledger>,
+    /// The channel as clients see it here. Closed when it is removed.
+    pub served: Arc<Channel>,
+    /// How this node signs them.
+    pub style: SignatureStyle,
+    /// The block after which the group orders it at the earliest: the genesis block, or the config block that gave it
+    /// to the group. A channel that was taken over from orderers of Fabric is opened at the tip that they came to.
+    pub opened_at: Tip,
+    /// Does its ledger hold blocks that orderers of Fabric made for these consenters?
+    pub is_taken_over: bool,
+    /// The command that votes to open it. None if the group has made blocks of it, so that it must be open, or while a
+    /// node that takes over does not know the others' heights yet.
+    pub opening: ArcSwapOption<Command>,
+    /// Says that the channel takes envelopes.
+    pub open: watch::Sender<bool>,
+    /// The last block that the group has ordered of it, once the channel has moved to another one.
+    pub moved: watch::Sender<Option<Tip>>,
+    /// Does the group order another chain under this name than the one that is here? Then this node takes no part in
+    /// it.
+    pub is_refused: watch::Sender<bool>,
+    /// What [`JoinedChannel::newest_config`] remembers.
+    pub newest: NewestConfig,
+}
+
+impl JoinedChannel {
+    /// Ends once the channel has been removed from this node.
+    pub async fn removed(&self) {
+        let mut state = self.served.watch_state();
+        // The channel owns the sender, so the wait cannot fail.
+        let _ = state.wait_for(|state| *state == ChannelState::Closed).await;
+    }
+
+    /// Waits until the group turns out to order another chain. For ever if the channel is removed first.
+    pub async fn refused(&self) {
+        let mut refused = self.is_refused.subscribe();
+        // The channel owns the sender, so the wait cannot fail.
+        let _ = refused.wait_for(|is_refused| *is_refused).await;
+    }
+
+    /// Waits until the channel has moved to another group. None if it was removed first.
+    pub async fn moved(&self) -> Option<Tip> {
+        let mut moved = self.moved.subscribe();
+        tokio::select! {
+            tip = moved.wait_for(Option::is_some) => *tip.ok()?,
+            () = self.removed() => None,
+        }
+    }
+
+    /// Where to look for the backlog after the channel moved with block `last`.
+    pub(crate) fn search_after(&self, last: u64) -> Search {
+        let per_block = u64::from(self.served.config().batch_size().max_message_count);
+        Search { last, height: self.ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX }
+    }
+
+    /// Waits until the channel is stuck for lack of blocks that nobody gives.
+    pub(crate) async fn lacks_blocks_for_good(&self) {
+        let mut changes = self.served.watch_state();
+        let is_lacking =
+            |verdict: &Verdict| matches!(verdict, Verdict::Stuck(it) if it.reason == Reason::BlocksUnavailable);
+        while !self.served.verdict().as_deref().is_some_and(is_lacking) {
+            // The channel owns the sender, so the wait cannot fail.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// Waits until so many blocks are stored. False if the channel was removed first.
+    pub async fn is_stored(&self, height: u64) -> bool {
+        let mut heights = self.ledger.watch();
+        tokio::select! {
+            stored = heights.wait_for(|heights| heights.height >= height) => stored.is_ok(),
+            () = self.removed() => false,
+        }
+    }
+}
+
+/// The channels of one group that are joined here. Clones share them. Reading takes no lock.
+#[derive(Clone, Debug, Default)]
+pub struct JoinedChannels(Arc<Shared>);
+
+/// Refers to [`JoinedChannels`] without keeping their ledgers open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct WeakChannels(Weak<Shared>);
+
+impl WeakChannels {
+    pub(crate) fn of(channels: &JoinedChannels) -> Self {
+        Self(Arc::downgrade(&channels.0))
+    }
+
+    pub(crate) fn upgrade(&self) -> Option<JoinedChannels> {
+        self.0.upgrade().map(JoinedChannels)
+    }
+}
+
+#[derive(Debug)]
+struct Shared {
+    by_id: ArcSwap<BTreeMap<ChannelId, Arc<JoinedChannel>>>,
+    /// For each channel, the lowest base that its name can have in the group while its chain is the one joined here.
+    bases: ArcSwap<BTreeMap<ChannelId, u64>>,
+    /// Grows with every change.
+    revision: watch::Sender<u64>,
+    // Serialises changes of the map.
+    change: Mutex<()>,
+}
+
+impl Default for Shared {
+    fn default() -> Self {
+        Self {
+            by_id: ArcSwap::default(),
+            bases: ArcSwap::default(),
+            revision: watch::Sender::new(0),
+            change: Mutex::default(),
+        }
+    }
+}
+
+impl FromIterator<(ChannelId, Arc<JoinedChannel>)> for JoinedChannels {
+    fn from_iter<I: IntoIterator<Item = (ChannelId, Arc<JoinedChannel>)>>(channels: I) -> Self {
+        let joined = Self::default();
+        joined.change(|by_id| by_id.extend(channels));
+        joined
+    }
+}
+
+impl JoinedChannels {
+    /// The channel of this name.
+    #[must_use]
+    pub fn get(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
+        self.0.by_id.load().get(id).cloned()
+    }
+
+    /// All of them, as they are now.
+    #[must_use]
+    pub fn list(&self) -> Arc<BTreeMap<ChannelId, Arc<JoinedChannel>>> {
+        self.0.by_id.load_full()
+    }
+
+    /// Adds a channel, in the place of an earlier one of its name.
+    pub fn insert(&self, id: ChannelId, channel: Arc<JoinedChannel>) {
+        self.change(|channels| drop(channels.insert(id, channel)));
+    }
+
+    /// Until the name of a channel has this base, the group's state has an earlier chain under it.
+    pub(crate) fn base(&self, id: &ChannelId) -> u64 {
+        self.0.bases.load().get(id).copied().unwrap_or(0)
+    }
+
+    /// Sets that, before the channel is added.
+    pub(crate) fn set_base(&self, id: &ChannelId, base: u64) {
+        if base != self.base(id) {
+            let _change = self.0.change.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut bases = BTreeMap::clone(&self.0.bases.load());
+            bases.insert(id.clone(), base);
+            self.0.bases.store(Arc::new(bases));
+        }
+    }
+
+    /// Takes a channel out.
+    pub fn remove(&self, id: &ChannelId) {
+        self.change(|channels| drop(channels.remove(id)));
+    }
+
+    /// Says when the set has changed.
+    #[must_use]
+    pub fn watch(&self) -> watch::Receiver<u64> {
+        self.0.revision.subscribe()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut BTreeMap<ChannelId, Arc<JoinedChannel>>)) {
+        let shared = &self.0;
+        let _change = shared.change.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut channels = BTreeMap::clone(&shared.by_id.load());
+        change(&mut channels);
+        shared.by_id.store(Arc::new(channels));
+        shared.revision.send_modify(|revision| *revision += 1);
+    }
+}

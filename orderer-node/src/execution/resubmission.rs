@@ -1,0 +1,413 @@
+//! Resubmits to a moved channel's new group the envelopes that its old group still orders.
+//!
+//! They were acknowledged, so every member that moves along resubmits them; none can rely on another. The new group
+//! drops duplicates. Envelopes that were ordered so long ago that it may have forgotten them are dropped here.
+//!
+//! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
+//! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
+//! (docs/internals/membership.md#succession).
+
+mod merging;
+mod spool;
+mod spool_index;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use channel_life::resubmission::time_in_memory;
+use fabric_proto::ChannelId;
+use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use futures::stream::{FuturesOrdered, FuturesUnordered};
+use futures::{FutureExt as _, StreamExt as _};
+use mod_smart::{GroupId, InstanceId};
+use replica_host::disk::DiskError;
+use replica_host::replica::task::ReplicaStatus;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::{Instant, timeout, timeout_at};
+use tokio_util::sync::CancellationToken;
+
+pub(super) use self::merging::merge_left_overs;
+pub use self::spool::Spool;
+pub(crate) use self::spool_index::{SPOOLED_BYTES_MAX, SpoolIndex};
+use crate::tasks::spawn_blocking;
+
+/// The sending end of a group's resubmission queue. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Resubmissions {
+    queue: mpsc::UnboundedSender<Resubmission>,
+    quota: Arc<Semaphore>,
+    taken: watch::Sender<u64>,
+    passed_on: watch::Receiver<u64>,
+    /// Of the replica, once it has replayed its journal.
+    status: Arc<OnceLock<watch::Receiver<ReplicaStatus>>>,
+    /// For each channel, what discards the envelopes that have been taken so far.
+    discards: Arc<Mutex<BTreeMap<ChannelId, CancellationToken>>>,
+    /// The envelopes up to this instance were resubmitted before the group last ended.
+    pub(crate) settled: InstanceId,
+}
+
+/// The receiving end of a group's resubmission queue.
+#[derive(Debug)]
+pub struct ResubmissionQueue {
+    waiting: mpsc::UnboundedReceiver<Resubmission>,
+    passed_on: watch::Sender<u64>,
+}
+
+/// The envelopes of one command, or of several that were merged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Envelopes {
+    channel: ChannelId,
+    sequence: u64,
+    envelopes: Vec<Bytes>,
+}
+
+#[derive(Debug)]
+struct Resubmission {
+    what: Envelopes,
+    /// Does it come from the journal, or from the history that a restored node catches up with?
+    is_replay: bool,
+    since: Instant,
+    discarded: CancellationToken,
+    _permit: Option<OwnedSemaphorePermit>,
+}
+
+/// Where a channel is ordered now, as far as this node takes part.
+pub trait Destinations: Send + Sync {
+    /// Waits until the channel is ordered by another group than this one. None if it has gone there without this node.
+    fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
+
+    /// Leaves out what the channel has ordered around its move from this group, as far as that may be forgotten there.
+    fn not_ordered(
+        &self,
+        channel: &ChannelId,
+        group: GroupId,
+        envelopes: Vec<Bytes>,
+    ) -> impl Future<Output = Vec<Bytes>> + Send;
+
+    /// Are blocks of the channel still to be fetched? The envelopes may be in those.
+    #[doc(hidden)]
+    fn lacks_blocks(&self, channel: &ChannelId) -> bool {
+        let _ = channel;
+        false
+    }
+
+    /// Are the blocks after the channel's move from this group pruned? Pruning waits for the backlog, so a replay
+    /// has nothing to add then, and could not be told from what is ordered.
+    #[doc(hidden)]
+    fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {
+        let _ = (channel, group);
+        std::future::ready(false)
+    }
+}
+
+/// Both ends for one group.
+#[must_use]
+pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
+    let (queue, waiting) = mpsc::unbounded_channel();
+    let (sender, passed_on) = watch::channel(0);
+    let quota = Arc::new(Semaphore::new(QUEUED_BYTES_MAX));
+    (
+        Resubmissions {
+            queue,
+            quota,
+            taken: watch::Sender::new(0),
+            passed_on,
+            status: Arc::default(),
+            discards: Arc::default(),
+            settled: InstanceId(0),
+        },
+        ResubmissionQueue { waiting, passed_on: sender },
+    )
+}
+
+impl Resubmissions {
+    /// Waits until the queue can take these. A group may hold more than the bound, and orders faster than it passes on.
+    /// What the new group does not take goes to the spool, so the wait lasts only while the disk fails or hangs.
+    pub(crate) async fn wait_for_capacity(&self, envelopes: &[Bytes]) {
+        drop(self.quota.acquire_many(charge(envelopes)).await);
+    }
+
+    /// Queues envelopes in order, and drops none. A group keeps the queue within its bound by waiting before each call.
+    pub fn take(&self, channel: ChannelId, sequence: u64, envelopes: Vec<Bytes>) {
+        self.taken.send_modify(|taken| *taken += 1);
+        let permit = Arc::clone(&self.quota).try_acquire_many_owned(charge(&envelopes)).ok();
+        let discarded = self.discards().entry(channel.clone()).or_default().clone();
+        let what = Envelopes { channel, sequence, envelopes };
+        let is_replay = self.status.get().is_none_or(|status| status.borrow().is_silent);
+        drop(self.queue.send(Resubmission { what, is_replay, since: Instant::now(), discarded, _permit: permit }));
+    }
+
+    /// Drops the backlog of a chain that is closed, in memory and in the group's spool. Does file I/O.
+    pub(crate) fn discard(&self, channel: &ChannelId, spool: &Spool) -> Result<(), DiskError> {
+        // First, so that nothing enters the spool afterwards.
+        if let Some(discarded) = self.discards().remove(channel) {
+            discarded.cancel();
+        }
+        spool.discard(channel)
+    }
+
+    fn discards(&self) -> MutexGuard<'_, BTreeMap<ChannelId, CancellationToken>> {
+        self.discards.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The replica has recovered, and tells there whether it votes.
+    pub(crate) fn follow(&self, status: watch::Receiver<ReplicaStatus>) {
+        drop(self.status.set(status));
+    }
+
+    /// How often something was taken.
+    #[must_use]
+    pub fn taken(&self) -> u64 {
+        *self.taken.borrow()
+    }
+
+    /// Was something taken that is neither passed on nor on the disk?
+    pub(crate) fn is_in_progress(&self) -> bool {
+        *self.passed_on.borrow() < self.taken()
+    }
+
+    /// Waits until the first so many have been passed on or are on the disk, for ever if the node stops before.
+    pub async fn are_passed_on(&self, taken: u64) {
+        let mut passed_on = self.passed_on.clone();
+        if passed_on.wait_for(|passed_on| *passed_on >= taken).await.is_err() {
+            std::future::pending().await
+        }
+    }
+}
+
+fn charge(envelopes: &[Bytes]) -> u32 {
+    let bytes: usize = envelopes.iter().map(Bytes::len).sum();
+    u32::try_from(bytes.clamp(1, QUEUED_BYTES_MAX)).unwrap_or(u32::MAX)
+}
+
+/// Resubmits the envelopes of `group` until it ends. Those that take long are spooled to disk.
+pub async fn pass_on(
+    queue: ResubmissionQueue,
+    group: GroupId,
+    destinations: Arc<impl Destinations + 'static>,
+    spool: Arc<Spool>,
+) {
+    let ResubmissionQueue { mut waiting, passed_on } = queue;
+    let (mut in_flight, mut has_ended) = (FuturesOrdered::new(), false);
+    let mut behind = std::pin::pin!(resubmit_spooled(group, &*destinations, &spool));
+    while !(has_ended && in_flight.is_empty()) {
+        tokio::select! {
+            Some(()) = in_flight.next(), if !in_flight.is_empty() => passed_on.send_modify(|count| *count += 1),
+            resubmission = waiting.recv(), if !has_ended && in_flight.len() < AT_ONCE_MAX => match resubmission {
+                Some(resubmission) => in_flight.push_back(resubmit_or_spool(resubmission, group, &*destinations, &spool)),
+                None => has_ended = true,
+            },
+            () = &mut behind => {}
+        }
+    }
+}
+
+async fn resubmit_or_spool(
+    resubmission: Resubmission,
+    group: GroupId,
+    destinations: &impl Destinations,
+    spool: &Arc<Spool>,
+) {
+    let Resubmission { what, is_replay, since, discarded, _permit } = resubmission;
+    let mut attempt = Attempt::new(what, is_replay);
+    // The group waits during the queue and the search too, so both count.
+    let limit = time_in_memory(spool.after, spool.index.has(&attempt.what.channel)).saturating_sub(since.elapsed());
+    let mut is_passed_on = !limit.is_zero()
+        && timeout(limit, or_discarded(attempt.pass_on(limit, group, destinations), &discarded)).await.unwrap_or(false);
+    let mut _warning = None;
+    while !is_passed_on {
+        let (on_disk, keeping, unless) = (Arc::clone(spool), attempt.what.clone(), discarded.clone());
+        let Envelopes { channel, envelopes, .. } = &attempt.what;
+        match spawn_blocking(move || on_disk.keep(&keeping, &unless)).await {
+            _ if discarded.is_cancelled() => return,
+            Ok(Ok(())) => {
+                tracing::info!(%channel, envelopes = envelopes.len(), "left over by a channel that moved, and its new ordering group does not take it: kept on the disk until it does");
+                return;
+            }
+            Ok(Err(error)) => {
+                tracing::error!(%channel, %error,
+                    "cannot keep what a channel has left over, so its former group may have to wait: correct that, and it goes on by itself");
+                _warning = Some(spool.note_unkept(channel, &error));
+            }
+            Err(_) => {}
+        }
+        is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
+    }
+}
+
+/// Resubmits what is spooled. Never ends, and gives nothing up. The files of a channel that has no group here yet are not
+/// read, so they cost no memory and delay no other channel.
+async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
+    // For each stuck channel, the rest of its first file. The other channels must not wait for it.
+    let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::<u64, Attempt>::new());
+    let mut without_group = Vec::new();
+    loop {
+        let Some((number, channel, discarded)) = spool.index.oldest(&stuck) else {
+            _ = timeout(spool.after, any_arrives(&without_group, group, destinations)).await;
+            stuck.clear();
+            without_group.clear();
+            begun.retain(|_, attempt| spool.index.has(&attempt.what.channel));
+            continue;
+        };
+        if tokio::task::unconstrained(destinations.after(&channel, group)).now_or_never().is_none() {
+            begun.remove(&number);
+            without_group.push(channel.clone());
+            stuck.insert(channel);
+            continue;
+        }
+        let mut attempt = match begun.remove(&number) {
+            Some(attempt) => attempt,
+            None => match on_disk(spool, (channel.clone(), number), Spool::read).await {
+                Ok(Some(what)) => Attempt::new(what, true),
+                Ok(None) => {
+                    stuck.insert(channel);
+                    continue;
+                }
+                Err(error) => {
+                    tracing::error!(%channel, %error, "cannot read what the channel has left over");
+                    spool.index.note_fault(&channel, number, Some(error.to_string()));
+                    stuck.insert(channel);
+                    continue;
+                }
+            },
+        };
+        let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
+        if !is_passed_on {
+            spool.index.note_fault(&channel, number, None);
+            // The others may pass them on before the next attempt.
+            begun.insert(number, Attempt::new(attempt.what, true));
+            stuck.insert(channel);
+            continue;
+        }
+        if let Err(error) = on_disk(spool, (channel.clone(), number), Spool::remove).await {
+            tracing::error!(%channel, %error, "cannot delete what the channel has left over, and has taken");
+            spool.index.note_fault(&channel, number, Some(error.to_string()));
+            stuck.insert(channel);
+        }
+    }
+}
+
+/// Waits until it is known where one of these channels has gone. For ever if there is none.
+async fn any_arrives(channels: &[ChannelId], group: GroupId, destinations: &impl Destinations) {
+    let mut arrivals = FuturesUnordered::new();
+    for channel in channels {
+        arrivals.push(destinations.after(channel, group));
+    }
+    let has_arrived = arrivals.next().await.is_some();
+    if !has_arrived {
+        std::future::pending().await
+    }
+}
+
+/// Envelopes that are discarded count as passed on, and their attempt goes no further.
+async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &CancellationToken) -> bool {
+    tokio::select! {
+        biased;
+        () = discarded.cancelled() => true,
+        is_passed_on = attempt => is_passed_on,
+    }
+}
+
+async fn on_disk<T: Default + Send + 'static>(
+    spool: &Arc<Spool>,
+    (channel, number): (ChannelId, u64),
+    work: fn(&Spool, &ChannelId, u64) -> Result<T, DiskError>,
+) -> Result<T, DiskError> {
+    let spool = Arc::clone(spool);
+    spawn_blocking(move || work(&spool, &channel, number)).await.unwrap_or_else(|_| Ok(T::default()))
+}
+
+/// Something on its way to the new group.
+struct Attempt {
+    what: Envelopes,
+    /// Not yet checked against what the others have resubmitted.
+    is_new: bool,
+    is_replay: bool,
+}
+
+impl Attempt {
+    const fn new(what: Envelopes, is_replay: bool) -> Self {
+        Self { what, is_new: true, is_replay }
+    }
+
+    /// Tries for at most `limit`, not counting the search of the chain. Returns whether nothing is left to do.
+    /// No envelope is lost if the future is dropped.
+    async fn pass_on(&mut self, limit: Duration, group: GroupId, destinations: &impl Destinations) -> bool {
+        let Envelopes { channel, sequence, envelopes } = &mut self.what;
+        let mut until = Instant::now() + limit;
+        while !envelopes.is_empty() {
+            let submitter = match timeout_at(until, destinations.after(channel, group)).await {
+                Ok(Some(submitter)) => submitter,
+                Ok(None) => return true,
+                Err(_) => return false,
+            };
+            if self.is_new && self.is_replay && destinations.is_pruned(channel, group).await {
+                return true;
+            }
+            if self.is_new && destinations.lacks_blocks(channel) {
+                if Instant::now() > until {
+                    return false;
+                }
+                tokio::time::sleep(AGAIN_AFTER).await;
+                continue;
+            }
+            if self.is_new {
+                // If this node was away or has restarted, others resubmitted them long ago.
+                *envelopes = destinations.not_ordered(channel, group, envelopes.clone()).await;
+                self.is_new = false;
+                until = Instant::now() + limit;
+            }
+            let count = envelopes.len();
+            let submitting = timeout_at(until, submit_all(&*submitter, channel, *sequence, envelopes.clone()));
+            let Ok(again) = submitting.await else { return false };
+            *envelopes = again;
+            let left = envelopes.len();
+            tracing::debug!(%channel, envelopes = count - left, left, "left over by a channel that moved, and passed on");
+            if left > 0 {
+                if Instant::now() > until {
+                    return false;
+                }
+                tokio::time::sleep(AGAIN_AFTER).await;
+            }
+        }
+        true
+    }
+}
+
+/// Gives what has to be submitted again.
+async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, envelopes: Vec<Bytes>) -> Vec<Bytes> {
+    let mut submitted: FuturesUnordered<_> = envelopes
+        .into_iter()
+        .map(|envelope| {
+            let outcome = submitter.submit(channel, Order::Envelope { sequence, envelope: envelope.clone() });
+            async move { (outcome.await, envelope) }
+        })
+        .collect();
+    let mut again = Vec::new();
+    while let Some((outcome, envelope)) = submitted.next().await {
+        match outcome {
+            Ok(()) => {}
+            // Ordered under an old configuration, and not permitted by the present one.
+            Err(SubmitError::Refused(why)) => tracing::info!(%channel, why, "left over by a channel that moved"),
+            Err(_) => again.push(envelope),
+        }
+    }
+    again
+}
+
+/// Bytes of envelopes that may wait for resubmission.
+const QUEUED_BYTES_MAX: usize = 256 << 20;
+
+/// Commands whose envelopes are resubmitted concurrently.
+const AT_ONCE_MAX: usize = 16;
+
+const AGAIN_AFTER: Duration = Duration::from_millis(200);
+
+/// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
+pub const KEPT_AFTER: Duration = Duration::from_secs(10);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests;

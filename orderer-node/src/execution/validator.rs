@@ -1,0 +1,298 @@
+//! Validates request bodies under the configurations in force, before they reach the replica.
+//!
+//! The application publishes each change of configuration. A body that names a later configuration waits for it, within
+//! bounds that apply to its sender alone.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use blockcutter::closing::ClosingVote;
+use blockcutter::level::Members;
+use blockcutter::{Command, CommandReject, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_shim::admission::report_disagreement;
+use mod_smart::{Client, Request, Sealed};
+use replica_host::stages::Stage;
+use replica_host::{Rejection, Validator};
+use tokio::sync::watch;
+
+use crate::execution::copies;
+use crate::execution::joined::{JoinedChannels, WeakChannels};
+
+/// Tells validators which configurations are in force.
+#[derive(Clone, Debug)]
+pub struct InForce {
+    rules: watch::Sender<Arc<Rules>>,
+    configurations: watch::Sender<Arc<Configurations>>,
+    is_compact: Arc<AtomicBool>,
+    has_large_batches: Arc<AtomicBool>,
+}
+
+/// Validates request bodies. Clones share their configurations.
+#[derive(Clone, Debug)]
+pub struct BodyValidator {
+    rules: watch::Receiver<Arc<Rules>>,
+    configurations: watch::Receiver<Arc<Configurations>>,
+    members: Option<Arc<Members>>,
+    /// Tasks that hold a validator may outlast a stop, and must not keep the ledgers locked.
+    channels: WeakChannels,
+    verification: Verification,
+}
+
+impl BodyValidator {
+    /// A validator without configurations, and the handle that supplies them.
+    #[must_use]
+    pub fn new(verification: Verification) -> (InForce, Self) {
+        let in_force = InForce {
+            rules: watch::Sender::default(),
+            configurations: watch::Sender::default(),
+            is_compact: Arc::default(),
+            has_large_batches: Arc::default(),
+        };
+        let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
+        (in_force, Self { rules, configurations, members: None, channels: WeakChannels::default(), verification })
+    }
+
+    /// Accepts a raise of the level if these members consent.
+    pub(crate) fn among(self, members: Members) -> Self {
+        Self { members: Some(Arc::new(members)), ..self }
+    }
+
+    /// Does not verify the envelopes of fetched bodies again that these channels know as permitted.
+    pub(crate) fn knowing(self, channels: &JoinedChannels) -> Self {
+        Self { channels: WeakChannels::of(channels), ..self }
+    }
+
+    /// The level in force.
+    #[must_use]
+    pub fn level(&self) -> Level {
+        self.rules.borrow().level()
+    }
+
+    /// What the group's state says of its channels, as of the last change that is more than a further block.
+    pub(crate) fn rules(&self) -> Arc<Rules> {
+        Arc::clone(&self.rules.borrow())
+    }
+
+    /// Whether this node verifies the signatures in other processes' requests.
+    pub(crate) fn verifies_clients(&self) -> bool {
+        self.verification == Verification::Full
+    }
+
+    /// The configurations of the channels that are open in the group's state, joined here or not.
+    pub(crate) fn open_channels(&self) -> Arc<Configurations> {
+        Arc::clone(&self.configurations.borrow())
+    }
+
+    /// The commands of this body, if our replica may hold it.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_body(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
+        self.validate_with(body, origin, self.verification)
+    }
+
+    /// The same for a body whose clients' signatures this process has verified, under the configuration that it names.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
+        self.validate_with(body, origin, Verification::Frontends)
+    }
+
+    /// The same with the clients' signatures, whatever this node's setting is.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_in_full(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
+        self.validate_with(body, origin, Verification::Full)
+    }
+
+    /// As [`Self::validate_body`], for a body that comes straight from another process's frontend. See
+    /// [`Rules::admit_arriving`] for `admitted`.
+    ///
+    /// # Errors
+    /// What is wrong with it.
+    pub(crate) fn validate_arriving(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        admitted: &[bool],
+    ) -> Result<Vec<Command>, Objection> {
+        self.within(self.verification, |rules| rules.admit_arriving(body, origin, (self.verification, admitted)))
+    }
+
+    fn validate_with(
+        &self,
+        body: &Bytes,
+        origin: Client,
+        verification: Verification,
+    ) -> Result<Vec<Command>, Objection> {
+        self.within(verification, |rules| rules.admit(body, origin, self.members.as_deref(), verification))
+    }
+
+    fn within<T>(&self, verification: Verification, validate: impl FnOnce(&Rules) -> T) -> T {
+        let rules = Arc::clone(&self.rules.borrow());
+        let stage = match verification {
+            Verification::Full => Stage::VerifyClient,
+            Verification::Frontends => Stage::Decode,
+        };
+        let verdict = stage.within(|| validate(&rules));
+        report_disagreement();
+        verdict
+    }
+
+    /// The configurations in force, and when they change.
+    #[must_use]
+    pub fn configurations(&self) -> watch::Receiver<Arc<Configurations>> {
+        self.configurations.clone()
+    }
+
+    /// As [`Self::validate_body`], for all of these. It adds nothing to the known envelopes, because old bodies would
+    /// push out those whose copies are still to come.
+    ///
+    /// # Errors
+    /// The first objection.
+    pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
+        requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
+            self.within(self.verification, |rules| {
+                let channels = self.channels.upgrade().filter(|_| self.verifies_clients());
+                let found = channels.map(|channels| copies::find(body, &[], (rules, &channels)));
+                let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
+                rules.admit_knowing(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
+            })
+        })
+    }
+
+    /// Waits until this configuration is in force, or was. Says if it came in time.
+    pub async fn wait_for(&self, channel: &ChannelId, sequence: u64) -> bool {
+        self.wait(|rules| rules.has_reached(channel, sequence)).await
+    }
+
+    async fn wait(&self, is_reached: impl Fn(&Rules) -> bool) -> bool {
+        let mut rules = self.rules.clone();
+        let reached = rules.wait_for(|rules| is_reached(rules));
+        let waited = tokio::time::timeout(AHEAD_WAIT_MAX, reached).await;
+        matches!(waited, Ok(Ok(_)))
+    }
+}
+
+impl Validator for BodyValidator {
+    fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
+        // The sender may have executed the rise of the level before us, so this proves nothing against it.
+        let early = |level| {
+            let validator = self.clone();
+            Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
+        };
+        let level = self.level();
+        if level < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
+            return Err(early(Level::GUARDED));
+        }
+        self.validate_all(requests).map_err(|objection| match objection {
+            Objection::Form(CommandReject::Genesis { .. }) if level < Level::GUARDED => early(Level::GUARDED),
+            Objection::Form(reject) => Rejection::Malformed(reject.to_string()),
+            Objection::NotPermitted { reject: EnvelopeReject::FirstMark, .. } => {
+                early(if level < Level::GROUP_MARKS { Level::GROUP_MARKS } else { Level::GUARDED })
+            }
+            Objection::NotPermitted { .. } => Rejection::NotPermitted(objection.to_string()),
+            Objection::Ahead { channel, sequence } => {
+                let validator = self.clone();
+                Rejection::Early(Box::pin(async move { validator.wait_for(&channel, sequence).await }))
+            }
+        })
+    }
+}
+
+impl InForce {
+    /// Is set when the group reaches [`Level::COMPACT`].
+    pub(crate) fn is_compact(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.is_compact)
+    }
+
+    /// Is set at [`Level::GUARDED`], where no member refuses a large batch any more.
+    pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
+        Arc::clone(&self.has_large_batches)
+    }
+
+    /// These are in force now.
+    pub fn set(&self, configurations: Configurations) {
+        self.set_rules(configurations.into());
+    }
+
+    /// The same at any level.
+    pub fn set_rules(&self, rules: Rules) {
+        self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
+        self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
+        self.configurations.send_replace(Arc::clone(rules.configurations()));
+        self.rules.send_replace(Arc::new(rules));
+    }
+}
+
+/// Longer than one active node lags behind another.
+const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::assert_matches;
+
+    use blockcutter::command;
+    use mod_smart::{FrontendId, InstanceId, ReplicaId};
+    use tokio::time::timeout;
+
+    use super::*;
+
+    const DEADLINE: Duration = Duration::from_secs(60);
+
+    const ENVELOPE: &[u8] = include_bytes!("../../../integration/tests/data/bft/endorser_tx_envelope.pb");
+
+    fn body(channel: &ChannelId) -> Bytes {
+        body_of(channel, Bytes::from_static(ENVELOPE))
+    }
+
+    fn body_of(channel: &ChannelId, envelope: Bytes) -> Bytes {
+        command::encode(&[Command::Envelopes { channel: channel.clone(), sequence: 0, envelopes: vec![envelope] }])
+    }
+
+    fn configurations() -> Configurations {
+        let genesis = Bytes::from_static(include_bytes!("../../../integration/tests/data/bft/genesis.block"));
+        let mut ordering = blockcutter::Ordering::new(mod_smart::View::flat(mod_smart::GroupId([1; 32]), 1).unwrap());
+        let channel = ChannelId::new("bftch").unwrap();
+        let open = command::encode(&[Command::OpenChannel { channel, genesis }]);
+        ordering.apply(InstanceId(1), Client::Replica(ReplicaId(0)), &open, &mut Vec::new());
+        ordering.configurations()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn what_names_a_later_configuration_waits_until_it_is_in_force() {
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
+        let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
+        let ahead = Objection::Ahead { channel: channel.clone(), sequence: 0 };
+        assert_eq!(validator.validate_body(&body(&channel), frontend), Err(ahead));
+        let waiting = tokio::spawn({
+            let (validator, channel) = (validator.clone(), channel.clone());
+            async move { validator.wait_for(&channel, 0).await }
+        });
+        tokio::task::yield_now().await;
+        in_force.set(configurations());
+        assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap());
+        assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(command::decode(body(&channel)).unwrap()));
+    }
+
+    #[test]
+    fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
+        let (in_force, validator) = BodyValidator::new(Verification::Full);
+        in_force.set(configurations());
+        let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
+        // The signature is the last field.
+        let mut forged = ENVELOPE.to_vec();
+        *forged.last_mut().unwrap() ^= 1;
+        let forged = body_of(&channel, forged.into());
+        assert_matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. }));
+        assert_eq!(validator.validate_verified(&forged, frontend).map(drop), Ok(()));
+        let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
+        assert!(validator.validate_verified(&garbage, frontend).is_err(), "its form counts all the same");
+    }
+}

@@ -1,0 +1,240 @@
+//! The levels ([`blockcutter::level`]) that the members of a group have announced.
+//!
+//! A group rises in these steps:
+//!
+//! 1. Each member announces its highest level, with a signature by its pinned key for each level to which it consents.
+//! 2. A member that is linked with all others and has their signatures submits `RaiseLevel` with them.
+//! 3. Members verify the signatures before they hold the request. The new rules apply from the next command on.
+//! 4. Nodes tell frontends the level in force every five seconds, and a frontend uses the level that `f + 1` report.
+//!
+//! A node packs its journal and ledgers once the group has level 3. If it starts with its operator's consent to that
+//! level, it does so even before the group has risen.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use blockcutter::level::Members;
+use blockcutter::limits::CONSENT_BYTES_MAX;
+use blockcutter::{Command, Level};
+use bytes::Bytes;
+use fabric_channel::PublicKey;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::identity::token::TokenError;
+use frontend_shim::release::{Notice, RELEASE_NOTICE};
+use mod_smart::codec::{CodecError, Reader, Writer};
+use mod_smart::{GroupId, ReplicaId};
+use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
+
+/// One member's announcement: which levels it can execute, and to which its operator consents.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LevelMessage {
+    /// The last level that its release can execute.
+    pub(crate) highest: Level,
+    /// One for each level from the second on, as far as its operator goes.
+    consents: Vec<Bytes>,
+    /// The highest level that a channel has brought along to this group.
+    pub(crate) inherited: Level,
+}
+
+impl LevelMessage {
+    /// The level message of a member whose operator has configured `set`, and that has inherited `inherited`. A token
+    /// blocks the thread.
+    pub(crate) fn inheriting(
+        group: GroupId,
+        me: ReplicaId,
+        (set, inherited): (Level, Level),
+        pinned: &SigningKey,
+    ) -> Result<Self, TokenError> {
+        Ok(Self { inherited, ..Self::sign(group, me, set.max(inherited), pinned)? })
+    }
+
+    fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Result<Self, TokenError> {
+        let consent = |level: Level| pinned.try_sign(&level.consent(group, me)).map(Bytes::from);
+        let consents = raised_up_to(consented).map(consent).collect::<Result<_, _>>()?;
+        Ok(Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST })
+    }
+
+    /// The last level that it consents to.
+    pub(crate) fn consented(&self) -> Level {
+        raised_up_to(self.highest).take(self.consents.len()).last().unwrap_or(Level::FIRST)
+    }
+
+    pub(crate) fn encode(&self) -> Bytes {
+        let mut writer = Writer::default();
+        writer.u16(self.highest.0);
+        writer.count(self.consents.len());
+        self.consents.iter().for_each(|consent| writer.bytes(consent));
+        writer.u16(self.inherited.0);
+        writer.finish()
+    }
+
+    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are ignored. Keeps
+    /// nothing of the frame's memory.
+    pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
+        let mut reader = Reader::new(payload);
+        let highest = Level(reader.u16()?);
+        let read = |reader: &mut Reader| match reader.bytes()? {
+            consent if consent.len() > CONSENT_BYTES_MAX => Err(CodecError::Count(consent.len() as u64)),
+            consent => Ok(Bytes::copy_from_slice(&consent)),
+        };
+        let mut consents = reader.list(LEVELS_MAX, 4, read)?;
+        consents.truncate(raised_up_to(highest.min(Level::HIGHEST)).count());
+        Ok(Self { highest, consents, inherited: reader.u16().map_or(Level::FIRST, Level) })
+    }
+}
+
+/// The latest level message of each member. None for one that was never linked or runs the first release.
+#[derive(Debug)]
+pub(crate) struct Levels {
+    members: Members,
+    messages: Mutex<Vec<Option<LevelMessage>>>,
+    releases: Mutex<BTreeMap<ReplicaId, Notice>>,
+}
+
+impl Levels {
+    pub(super) fn new(group: GroupId, pins: Vec<PublicKey>) -> Self {
+        Self {
+            messages: Mutex::new(vec![None; pins.len()]),
+            releases: Mutex::default(),
+            members: Members::new(group, pins),
+        }
+    }
+
+    pub(crate) const fn members(&self) -> &Members {
+        &self.members
+    }
+
+    /// Records a member's level message, without the consents whose signatures do not verify.
+    pub(crate) fn record(&self, member: ReplicaId, mut message: Option<LevelMessage>) {
+        if let Some(LevelMessage { highest, consents, .. }) = &mut message {
+            let is_signed = |(level, consent): &(Level, &Bytes)| self.members.consents(member, *level, consent);
+            consents.truncate(raised_up_to(*highest).zip(consents.iter()).take_while(is_signed).count());
+        }
+        if let Some(known) = self.messages().get_mut(member.index()) {
+            *known = message;
+        }
+    }
+
+    pub(crate) fn of(&self, member: ReplicaId) -> Option<LevelMessage> {
+        self.messages().get(member.index())?.clone()
+    }
+
+    /// Records which release a member runs, or that this is unknown again.
+    pub(crate) fn record_release(&self, member: ReplicaId, message: Option<Notice>) {
+        let mut releases = self.releases.lock().unwrap_or_else(PoisonError::into_inner);
+        releases.remove(&member);
+        releases.extend(message.map(|message| (member, message)));
+    }
+
+    pub(crate) fn release_of(&self, member: ReplicaId) -> Option<Notice> {
+        self.releases.lock().unwrap_or_else(PoisonError::into_inner).get(&member).cloned()
+    }
+
+    /// A number that must be equal at two members, and is not.
+    pub(crate) fn difference(&self, here: ReplicaId, there: ReplicaId) -> Option<String> {
+        self.release_of(here)?.difference(&self.release_of(there)?)
+    }
+
+    /// The frames in which a member announces its level and its release.
+    pub(super) fn frames_of(&self, member: ReplicaId) -> Vec<Bytes> {
+        let level = self.of(member).map(|message| encode_frame(LEVEL_MESSAGE, &[&message.encode()]));
+        level.into_iter().chain(self.release_of(member).map(|message| message.encode())).collect()
+    }
+
+    /// Reads such a frame. Returns a number that must be equal at both members and is not.
+    pub(super) fn on_control_message(
+        &self,
+        me: ReplicaId,
+        from: ReplicaId,
+        frame: Frame,
+    ) -> Result<Option<String>, CodecError> {
+        match frame.kind {
+            LEVEL_MESSAGE => self.record(from, Some(LevelMessage::decode(frame.payload)?)),
+            RELEASE_NOTICE => {
+                self.record_release(from, Some(Notice::decode(frame.payload)?));
+                return Ok(self.difference(me, from));
+            }
+            _ => {}
+        }
+        Ok(None)
+    }
+
+    /// The command that raises a group of this level by one, if all consent.
+    pub(crate) fn raise(&self, from: Level) -> Option<Command> {
+        let at = usize::from(from.0 - Level::FIRST.0);
+        let consent = |message: &Option<LevelMessage>| message.as_ref()?.consents.get(at).cloned();
+        let consents = self.messages().iter().map(consent).collect::<Option<_>>()?;
+        Some(Command::RaiseLevel { level: Level(from.0 + 1), consents })
+    }
+
+    fn messages(&self) -> MutexGuard<'_, Vec<Option<LevelMessage>>> {
+        self.messages.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The levels that a group is raised to on its way to this one.
+fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
+    (Level::FIRST.0 + 1..=last.0).map(Level)
+}
+
+/// The kind of a frame with a [`LevelMessage`].
+const LEVEL_MESSAGE: u8 = FIRST_NOTICE;
+
+/// Consents in one level message.
+const LEVELS_MAX: usize = 256;
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use blockcutter::{CommandReject, Rules, Verification, command};
+    use mod_smart::Client;
+
+    use super::*;
+    use crate::keys::test_authority::pinned;
+
+    const GROUP: GroupId = GroupId([7; 32]);
+
+    #[test]
+    fn a_level_is_asked_for_and_taken_only_with_the_consent_of_every_member() {
+        let (keys, pins): (Vec<_>, Vec<_>) = (0..4).map(|_| pinned()).unzip();
+        let levels = Levels::new(GROUP, pins);
+        let record = |member, group, level, key: u16| {
+            let message = LevelMessage::sign(group, ReplicaId(member), Level(level), &keys[usize::from(key)]).unwrap();
+            levels.record(ReplicaId(member), Some(LevelMessage::decode(message.encode()).unwrap()));
+            levels.raise(Level::FIRST)
+        };
+        (0..3).for_each(|member| assert_eq!(record(member, GROUP, 2, member), None));
+        assert_eq!(
+            [record(3, GROUP, 1, 3), record(3, GROUP, 2, 0), record(3, GroupId([8; 32]), 2, 3)],
+            [None, None, None]
+        );
+        let Some(Command::RaiseLevel { level, consents }) = record(3, GROUP, 2, 3) else { panic!("all consent") };
+        assert_eq!(levels.raise(level), None);
+
+        let verify = |level, of: &[usize]| {
+            let consents = of.iter().map(|member| consents[*member].clone()).collect();
+            let body = command::encode(&[Command::RaiseLevel { level, consents }]);
+            Rules::default().validate(
+                &body,
+                Client::Replica(ReplicaId(0)),
+                Some(levels.members()),
+                Verification::Frontends,
+            )
+        };
+        assert_eq!(verify(level, &[0, 1, 2, 3]), Ok(()));
+        for (level, of) in [(level, &[0, 1, 2][..]), (level, &[0, 1, 2, 2]), (level, &[]), (Level(3), &[0, 1, 2, 3])] {
+            assert_eq!(verify(level, of), Err(CommandReject::Consents.into()));
+        }
+    }
+
+    #[test]
+    fn a_level_message_of_a_later_release_is_read_as_far_as_it_is_known() {
+        let later = LevelMessage {
+            highest: Level(9),
+            ..LevelMessage::sign(GROUP, ReplicaId(0), Level(5), &pinned().0).unwrap()
+        };
+        let read = LevelMessage::decode([&later.encode()[..], b"more"].concat().into()).unwrap();
+        assert_eq!((read.highest, read.consented()), (Level(9), Level::HIGHEST));
+        assert!((0..20).all(|length| LevelMessage::decode(later.encode().slice(..length)).is_err()));
+    }
+}

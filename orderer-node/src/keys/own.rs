@@ -1,0 +1,135 @@
+//! What this node signs with its pinned key when a group starts.
+
+use std::fs;
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use blockcutter::Level;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::identity::token::{Secret, SecretSource};
+use mod_smart::ReplicaId;
+use replica_host::disk::presence;
+use replica_host::keys::{VoteBinding, VoteKey, VotePublicKey, stored_vote_keys};
+
+use super::keyring::NodeKeyring;
+use super::levels::LevelMessage;
+use super::vote_secret::VoteSecret;
+use crate::tasks::spawn_blocking;
+
+/// This node as a member of a group.
+pub(crate) struct OwnMember {
+    pub(crate) me: ReplicaId,
+    pub(crate) pinned: Arc<SigningKey>,
+    /// The level that the operator has configured, and the one that channels have brought along.
+    pub(crate) levels: (Level, Level),
+    /// The folder of the group, beside those of the node's other groups, and that of its journal.
+    pub(crate) folders: (PathBuf, PathBuf),
+}
+
+impl OwnMember {
+    /// Makes the vote key with its binding, and records this member's consent to levels in the keyring.
+    ///
+    /// # Errors
+    /// The token fails, or may give another vote key than the one that this node has used.
+    pub(crate) async fn enter(self, keyring: &Arc<NodeKeyring>) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
+        let keyring = Arc::clone(keyring);
+        spawn_blocking(move || self.sign(&keyring)).await?
+    }
+
+    fn sign(&self, keyring: &NodeKeyring) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
+        let (group, me, pinned) = (keyring.vote_keys().group(), self.me, &self.pinned);
+        let secret = self.vote_secret().find()?;
+        let vote_key = VoteKey::from_secret(secret.value);
+        self.check_unchanged(keyring, &secret, vote_key.public())?;
+        self.vote_secret().keep(&secret)?;
+        let binding = VoteBinding::try_sign(group, me, &vote_key, |statement| pinned.try_sign(statement))?;
+        keyring.announce_level(me, LevelMessage::inheriting(group, me, self.levels, pinned)?);
+        Ok((Arc::new(vote_key), binding))
+    }
+
+    /// Refuses a vote key unless the disk shows that the pinned key has had no other.
+    fn check_unchanged(&self, keyring: &NodeKeyring, secret: &Secret, now: VotePublicKey) -> anyhow::Result<()> {
+        let Some((folder, before)) = self.bound_before(keyring)? else { return self.check_journal(secret) };
+        if before.contains(&now) {
+            return Ok(());
+        }
+        let remedy = match self.pinned.token() {
+            Some(_) => format!(
+                "if the key has moved from a file into the token, start once with that file in the keystore too; \
+                 otherwise restore {}",
+                self.vote_secret().homes()
+            ),
+            None => "the key was in a PKCS#11 token before: configure that token again".to_owned(),
+        };
+        bail!(
+            "this node has voted in group {} with vote key {}, and its signing key now gives another, for which the \
+             other members would exclude it; {remedy}",
+            folder.file_name().unwrap_or_default().display(),
+            before[0]
+        )
+    }
+
+    /// The first group, beginning with this one, in which the pinned key has bound vote keys. The others count because
+    /// a token keeps one secret for all groups: a new one stored for this group would displace theirs.
+    fn bound_before(&self, keyring: &NodeKeyring) -> anyhow::Result<Option<(PathBuf, Vec<VotePublicKey>)>> {
+        let own = &self.folders.0;
+        let others = entries(own.parent().unwrap_or(own))?.into_iter().filter(|folder| folder != own);
+        for folder in [own.clone()].into_iter().chain(others) {
+            let before = stored_vote_keys(&folder, keyring.vote_keys(), self.me)
+                .with_context(|| format!("cannot read the vote keys in {}", folder.display()))?;
+            if !before.is_empty() {
+                return Ok(Some((folder, before)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The first release stored no bindings and knew no tokens, so a journal without a binding holds votes under the
+    /// secret of the key's file. A secret that the token keeps has passed this check before.
+    fn check_journal(&self, secret: &Secret) -> anyhow::Result<()> {
+        let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
+        let homes = self.vote_secret().homes();
+        let remedy = match of_file {
+            Some(value) if value == secret.value => return Ok(()),
+            None if secret.origin == SecretSource::Kept => return Ok(()),
+            Some(_) => format!(
+                "the node keeps another secret than the key's file gives. Back up the token and the MSP folder first. If it \
+                 has voted with the key's file, delete {homes}; otherwise move the key's file out of the keystore"
+            ),
+            None => format!(
+                "if the key has moved from a file into the token, start once with that file in the keystore too; \
+                 otherwise restore the group's folder, or {homes}"
+            ),
+        };
+        if entries(journal)?.is_empty() {
+            return Ok(());
+        }
+        bail!(
+            "this node has the journal {} but no record of its vote key, and the other members would exclude it for a \
+             second one; {remedy}",
+            journal.display()
+        )
+    }
+
+    /// The folder of all groups is in the data folder.
+    fn vote_secret(&self) -> VoteSecret<'_> {
+        let group = self.folders.0.as_path();
+        VoteSecret::of(&self.pinned, group.ancestors().nth(2).unwrap_or(group))
+    }
+}
+
+/// What a folder holds of ours; nothing if it does not exist.
+fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let listed = match fs::read_dir(folder) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        listed => listed.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
+    };
+    let mut listed: Vec<PathBuf> = listed.with_context(|| format!("cannot read {}", folder.display()))?;
+    listed.retain(|path| !path.file_name().is_some_and(presence::is_foreign));
+    Ok(listed)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,188 @@
+//! Where the seed of this node's vote key is kept (docs/keys.md#back-up-the-token).
+//!
+//! A token that neither derives nor stores it leaves it to a file in the local MSP, which outlives the data folder.
+//! Only a token's refusal creates that file, never a failure, and nothing replaces it. The public vote key is recorded
+//! beside the join blocks, because a backup has those and lacks the groups' bindings.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::identity::token::{Cause, Secret, SecretSource, TokenError};
+use nix::unistd::{AccessFlags, access};
+use replica_host::disk::{presence, private};
+use replica_host::keys::VoteKey;
+use sha2::{Digest as _, Sha256};
+
+use crate::error_text::describe;
+
+/// The vote secret of one pinned key.
+pub(crate) struct VoteSecret<'a> {
+    key: &'a SigningKey,
+    /// Its home outside the token. A key from a file needs none.
+    file: Option<PathBuf>,
+    /// Holds the public vote key.
+    record: PathBuf,
+}
+
+impl<'a> VoteSecret<'a> {
+    /// Both files are named after the key, so that no other key takes over the secret with a copied folder.
+    pub(crate) fn of(key: &'a SigningKey, data_dir: &Path) -> Self {
+        let id = hex::encode(&Sha256::digest(key.spki_der())[..8]);
+        let file = key.msp_dir().map(|dir| dir.join(format!("vote-secret-{id}")));
+        Self { key, file, record: data_dir.join("joined").join(format!("{VOTE_KEY_RECORD}{id}")) }
+    }
+
+    /// Logs what would keep a node with a token out of a BFT channel, and stores nothing. The node may never need the
+    /// secret, so only a group that needs it ends the start.
+    pub(crate) fn check_at_start(&self) {
+        if let Err(error) = self.check_home() {
+            tracing::error!("this node is not ready for BFT channels: {}", describe(&error));
+        }
+    }
+
+    fn check_home(&self) -> anyhow::Result<()> {
+        let (Some(token), Some(file)) = (self.key.token(), &self.file) else { return Ok(()) };
+        let secret = self.find()?;
+        self.check_record(&secret)?;
+        if secret.origin != SecretSource::New || self.in_file()?.is_some() {
+            return Ok(());
+        }
+        match token.probe_storage() {
+            Err(refusal @ TokenError { cause: Cause::NoDataObjects(_), .. }) => {
+                access(folder_of(file), AccessFlags::W_OK).with_context(|| no_home(&refusal, file))
+            }
+            probed => {
+                probed.map_err(|error| anyhow!("{error}; let the token store data objects; {}", by_operator(file)))
+            }
+        }
+    }
+
+    /// The secret that there is, or a new one. Stores nothing.
+    pub(super) fn find(&self) -> anyhow::Result<Secret> {
+        let of_key = self.key.secret(VoteKey::LABEL)?;
+        let Some(value) = self.in_file()? else { return Ok(of_key) };
+        ensure!(
+            of_key.origin != SecretSource::Kept || of_key.value == value,
+            "there are two vote secrets; keep only the one that this node has voted with, {}",
+            self.homes()
+        );
+        // An operator may have written the file, so it has passed no check until there is a record.
+        Ok(Secret {
+            value,
+            origin: if presence::exists(&self.record)? { SecretSource::Kept } else { SecretSource::New },
+        })
+    }
+
+    /// Makes sure that [`Self::find`] gives this secret from now on. Refuses it if another is on record.
+    pub(super) fn keep(&self, secret: &Secret) -> anyhow::Result<()> {
+        self.check_record(secret)?;
+        if self.key.token().is_none() {
+            return Ok(());
+        }
+        if self.in_file()? != Some(secret.value) {
+            self.store(secret)?;
+        }
+        let joined = folder_of(&self.record);
+        private::create_folder(joined).with_context(|| format!("cannot create {}", joined.display()))?;
+        write_once(&self.record, VoteKey::from_secret(secret.value).public().0)
+    }
+
+    /// The places of the secret, for an error's remedy.
+    pub(super) fn homes(&self) -> String {
+        let object = "the token's data object whose label begins with \"orderer-node vote key\"";
+        self.file.as_ref().map_or_else(|| object.to_owned(), |file| format!("{object} or the file {}", file.display()))
+    }
+
+    fn store(&self, secret: &Secret) -> anyhow::Result<()> {
+        let Err(error) = self.key.keep_secret(VoteKey::LABEL, secret) else { return Ok(()) };
+        match (&error.cause, &self.file) {
+            (Cause::NoDataObjects(_), Some(file)) => {
+                write_once(file, secret.value).with_context(|| no_home(&error, file))?;
+                tracing::warn!(file = %file.display(), "stored the vote secret in a file; back it up now: {error}");
+                Ok(())
+            }
+            // The token's usual remedies would not keep the secret of a key's file.
+            (Cause::NotKept { object, why }, _) if self.key.secret_of_file(VoteKey::LABEL).is_some() => Err(anyhow!(
+                "PKCS#11 token {:?}: the secret of the key's file cannot be stored as the data object {object:?} \
+                 ({why}); let this user create objects. Only if this node has never voted with the file, you may \
+                 remove it from the keystore instead",
+                error.label
+            )),
+            (Cause::NotKept { .. }, Some(file)) => Err(anyhow!("{error}; {}", by_operator(file))),
+            _ => Err(error.into()),
+        }
+    }
+
+    fn check_record(&self, secret: &Secret) -> anyhow::Result<()> {
+        ensure!(
+            read(&self.record)?.is_none_or(|before| before == VoteKey::from_secret(secret.value).public().0),
+            "this node has had another vote secret according to {}, and the other members would exclude it for a \
+             second one; use the same token and restore {}, or replace the enrolment key. If that record is damaged, restore it",
+            self.record.display(),
+            self.homes()
+        );
+        Ok(())
+    }
+
+    fn in_file(&self) -> anyhow::Result<Option<[u8; 32]>> {
+        self.file.as_deref().map_or(Ok(None), read)
+    }
+}
+
+fn no_home(refusal: &TokenError, file: &Path) -> String {
+    format!(
+        "{refusal}, and the vote secret cannot be written to the MSP folder; make that writable until the node has a \
+         BFT channel; {}",
+        by_operator(file)
+    )
+}
+
+fn by_operator(file: &Path) -> String {
+    format!("or, only if this node has never voted, put the output of `openssl rand -hex 32` into {}", file.display())
+}
+
+/// `None` only if nothing has this name. A link that leads nowhere may be a volume that is not mounted.
+fn read(path: &Path) -> anyhow::Result<Option<[u8; 32]>> {
+    if fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+        return Ok(None);
+    }
+    let (text, mut value) = (input_files::read_text(path)?, [0; 32]);
+    if hex::decode_to_slice(text.trim(), &mut value).is_err() {
+        bail!("{} does not hold 64 hexadecimal digits; restore it from a backup", path.display());
+    }
+    Ok(Some(value))
+}
+
+fn write_once(path: &Path, value: [u8; 32]) -> anyhow::Result<()> {
+    // Groups may start at the same time.
+    static WRITING: Mutex<()> = Mutex::new(());
+    let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
+    if let Some(before) = read(path)? {
+        ensure!(before == value, "{} was written meanwhile; try again", path.display());
+        return Ok(());
+    }
+    write(path, value).with_context(|| format!("cannot write {}", path.display()))
+}
+
+/// Atomic, durable, and for the owner alone.
+fn write(path: &Path, value: [u8; 32]) -> io::Result<()> {
+    let draft = path.with_extension("new");
+    // A crash may have left one. If it stays, the next line fails.
+    drop(fs::remove_file(&draft));
+    let mut file = private::create_secret(&draft)?;
+    writeln!(file, "{}", hex::encode(value))?;
+    file.sync_all()?;
+    fs::rename(&draft, path)?;
+    File::open(folder_of(path))?.sync_all()
+}
+
+fn folder_of(file: &Path) -> &Path {
+    file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
+}
+
+/// How the name of a record begins. No channel's name holds a capital letter.
+pub(crate) const VOTE_KEY_RECORD: &str = "VOTE-KEY-";

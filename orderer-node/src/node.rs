@@ -1,0 +1,381 @@
+//! Puts a node together from its configuration. Programs start one with [`NodeBuilder`].
+
+mod builder;
+mod connections;
+pub(crate) mod folders;
+pub(crate) mod journal_folder;
+mod journal_move;
+pub(crate) mod owned;
+pub(crate) mod permissions;
+pub(crate) mod services;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use blockcutter::Verification;
+use bytes::Bytes;
+use frontend_shim::api::service::{Service, ServiceLimits};
+use frontend_shim::audit;
+use frontend_shim::audit::AuditLog;
+use frontend_shim::channels::room::Room;
+use frontend_shim::channels::{Channels, UnsyncedLedger};
+use frontend_shim::extras::{Extras, ExtrasGuard};
+use frontend_shim::identity::client_chains;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningKey;
+use frontend_shim::links::router::Router;
+use frontend_shim::process::status::Counters;
+use replica_host::disk::DirDisk;
+use replica_host::mesh::MeshAcceptor;
+use replica_host::net::descriptors;
+use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
+use replica_host::stages;
+use replica_host::tls::identity::TlsIdentity;
+use replica_host::tls::trusted_clients::TrustedClients;
+use replica_host::tls::{self, ClientAuth, Spki};
+use replica_host::work_pool::WorkPool;
+use tokio_util::sync::CancellationToken;
+
+pub use self::builder::NodeBuilder;
+use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients, serve_frontends};
+use crate::channels::participation::JoinError;
+use crate::channels::registrar::renewal::{Audience, Credential};
+use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
+use crate::commands::renew;
+use crate::config::orderer_yaml::FabricFolders;
+use crate::config::{CertificateFiles, Resolved};
+use crate::execution::signer::BlockSigner;
+use crate::fault::{Fault, Faults};
+use crate::keys::VoteSecret;
+use crate::operations::disk_space::Disks;
+use crate::operations::status::NodeStatus;
+use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
+use crate::runtime::begin_start_step;
+use crate::tasks::{spawn, spawn_blocking};
+
+/// What is read before the first socket opens.
+struct Node {
+    msp: LocalMsp,
+    tls: Option<TlsIdentity>,
+    mesh_identity: TlsIdentity,
+    /// Shown to nodes that this one connects to.
+    mesh_client_identity: TlsIdentity,
+    /// The key of `mesh_identity`, by which a channel of type etcdraft knows this node.
+    tls_key: Arc<SigningKey>,
+    channels: Channels,
+    audit: Option<AuditLog>,
+    room: Room,
+    extras: ExtrasGuard,
+    /// Join blocks that the configuration names.
+    join_blocks: Vec<(PathBuf, Bytes)>,
+    /// Where Fabric's orderer kept its write-ahead logs.
+    fabrics_wal: Option<PathBuf>,
+    /// The lock of the data folder, until the registrar takes it.
+    alone: Option<DirDisk>,
+}
+
+impl Node {
+    fn prepare(config: &Resolved, extras: &Extras, fabric: FabricFolders) -> anyhow::Result<Self> {
+        let msp =
+            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
+        let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
+        let files = config.mesh_identity.as_ref().context(
+            "no certificate for connections with other nodes: the configuration needs a [tls] or a [cluster] section",
+        )?;
+        let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
+        let mesh_identity = with_delegate(load(files)?, msp.identity().key());
+        let tls = tls.map(|tls| tls.with_delegate_of(&mesh_identity));
+        let mesh_client_identity =
+            load(config.mesh_client_identity.as_ref().unwrap_or(files))?.with_delegate_of(&mesh_identity);
+        let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
+            .map(Arc::new)
+            .with_context(|| files.key.display().to_string())?;
+        Registrar::check_not_left_to_fabric(&config.data_dir)?;
+        // That makes the name of a new folder durable.
+        DirDisk::open_shared(&config.data_dir)
+            .map_err(|error| error.source)
+            .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
+        permissions::tighten_data(&config.data_dir);
+        permissions::tighten_consensus(config.journal_dir.as_deref(), &fabric);
+        // A second process with other settings must not change what the running node has recorded.
+        let alone = Registrar::lock_if_used(&config.data_dir)?;
+        let FabricFolders { wal: fabrics_wal, journal_move, .. } = fabric;
+        let journals_now = journal_move.as_ref().map(|plan| &plan.from).or(config.journal_dir.as_ref());
+        folders::check(&config.data_dir, journals_now.map(PathBuf::as_path), fabrics_wal.as_deref())?;
+        if let Some(plan) = &journal_move {
+            journal_move::run(&config.data_dir, plan)?;
+        }
+        VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
+        let (recorders, extras) = extras.start()?;
+        let (audit, room) = (recorders.audit.clone(), Room::default());
+        let channels = Channels::from_parts(recorders, room.clone())?;
+        let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
+            let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;
+            Ok((path.clone(), block.into()))
+        };
+        let join_blocks = config.channels.iter().map(read).collect::<anyhow::Result<_>>()?;
+        Ok(Self {
+            msp,
+            tls,
+            mesh_identity,
+            mesh_client_identity,
+            tls_key,
+            channels,
+            audit,
+            room,
+            extras,
+            join_blocks,
+            fabrics_wal,
+            alone,
+        })
+    }
+
+    async fn start(
+        mut self,
+        config: &Resolved,
+        log: Arc<dyn LogSpec>,
+        faults: Faults,
+        shutdown: CancellationToken,
+    ) -> anyhow::Result<Registrar> {
+        if !config.stage_times {
+            stages::switch_off();
+        }
+        if config.stage_times_exact {
+            stages::time_every_visit();
+        }
+        let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
+        log_verification_mode(config.verification);
+        services::warn_of_ignored_settings(config);
+        services::warn_of_long_waits(&config.limits);
+        for (named, dialled) in &config.addresses {
+            tracing::info!("where a channel names {named}, this node dials {dialled}");
+        }
+        begin_start_step("resolving and binding the listen addresses");
+        let listener = Listener::bind(config.listen_address.resolve().await?).await?;
+        let cluster = match &config.cluster {
+            Some(cluster) => Some(Listener::bind(cluster.listen_address.resolve().await?).await?),
+            None => None,
+        };
+        let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
+        let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
+
+        begin_start_step("opening the endpoints");
+        self.credentials(config).into_iter().for_each(|credential| registrar.keep_current(credential));
+
+        let counters = Arc::new(Counters::default());
+        let limits = ServiceLimits::for_connections(config.connections_max);
+        let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits)
+            .signing_with(Arc::new(self.msp.identity().clone()))
+            .authenticating(config.authentication);
+        let service = services::bounded(service, config);
+        // With a place to spare, it is the service that refuses a client, and that says why.
+        let places = descriptors::connections(config.connections_max).max(limits.connections_max + 1);
+        let (grpc, accepted_grpc) = acceptor(places);
+        let (mesh, accepted_mesh) = acceptor(MESH_CONNECTIONS_MAX);
+        let (frontend, accepted_frontends) = frontend_acceptor(registrar.clone());
+        let private = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
+        let grpc = config.embedded_frontend.then_some(grpc);
+        let acceptors = match cluster {
+            Some(_) => Acceptors { grpc, mesh: None, frontend: None },
+            None => Acceptors { grpc, ..private.clone() },
+        };
+        let trusted = self.trusted_clients(config, &mesh_acceptor)?;
+        let address = listener.address();
+        let limits = ListenerLimits { handshake_time_max: config.grpc.connection_timeout, ..ListenerLimits::default() };
+        let mut listeners = vec![listener.start(self.security(trusted.clone())?, acceptors, limits)];
+        if let Some(cluster) = cluster {
+            let security =
+                Security::Tls(tls::server_config(&self.mesh_identity, &tls::ALPN_PRIVATE, ClientAuth::Requested)?);
+            listeners.push(cluster.start(security, private, limits));
+        }
+        spawn(mesh_acceptor.clone().run(accepted_mesh));
+        spawn(serve_frontends(accepted_frontends, registrar.clone()));
+        spawn(serve_clients(accepted_grpc, service.clone(), trusted, shutdown.clone()));
+        if let Some(path) = &config.sockets.broadcast {
+            let (socket, service, shutdown) = (bind_unix(path, None)?, service.clone(), shutdown.clone());
+            spawn(async move { socket.serve(|listener| service.serve_unix(listener, shutdown.clone())).await });
+        }
+        let watched = self.watched_certificates(config)?;
+        let status = NodeStatus {
+            channels: self.channels.clone(),
+            counters,
+            registrar: registrar.clone(),
+            mesh_door: mesh_acceptor,
+            listeners,
+        };
+        let observer = services::Services::of(config).start((status, service), watched, log, &shutdown).await?;
+        if let Some((socket, short_path)) = bind_status(config)? {
+            let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
+            let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
+            let others = others.merge(renew::routes(registrar.clone()));
+            let others = audit::http::commands(others, self.audit.clone());
+            let others = others.merge(crate::channels::registrar::recovery::routes(registrar.clone()));
+            let observer = Arc::clone(&observer);
+            spawn(shutdown.clone().run_until_cancelled_owned(async move {
+                socket.serve(move |listener| Arc::clone(&observer).serve_status(listener, others.clone())).await;
+                drop(short_path);
+            }));
+        }
+        spawn(report_unsynced(self.channels.clone(), faults));
+        let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
+        spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
+        // Listeners, frontends and extras live as long as the node.
+        let extras = self.extras;
+        spawn(async move {
+            shutdown.cancelled().await;
+            drop((observer, closing, extras));
+        });
+        tracing::info!(%address, "Beginning to serve requests");
+        Ok(registrar)
+    }
+
+    /// Takes up what was joined before, and joins what the configuration names besides.
+    async fn registrar(
+        &mut self,
+        config: &Resolved,
+        (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
+        faults: Faults,
+    ) -> anyhow::Result<Registrar> {
+        let identity = Arc::new(self.msp.identity().clone());
+        let hosting = HostingSetup {
+            identity: Arc::clone(&identity),
+            mesh_identity: self.mesh_client_identity.clone(),
+            addresses: config.addresses.clone(),
+            dir: config.data_dir.join("groups"),
+            journal_dir: config.journal_dir.clone(),
+            durability: config.durability,
+            verification: config.verification,
+            authentication: config.authentication,
+            limits: config.limits.clone(),
+            settings: config.group_settings.clone(),
+            // One thread is always free of large jobs.
+            verify: WorkPool::start("verify", threads().max(2), VERIFY_JOBS_MAX)?,
+            // One member may take every processor, and a thread is still free for the others.
+            hear: WorkPool::start("hear", threads() + 1, VERIFY_JOBS_MAX)?,
+            sign: BlockSigner::new(identity).start_pool(threads())?,
+            mesh_door: mesh_acceptor.clone(),
+            router: config.embedded_frontend.then(|| Arc::clone(router)),
+            faults,
+        };
+        let setup = RegistrarSetup {
+            data_dir: config.data_dir.clone(),
+            tls_key: Some(Arc::clone(&self.tls_key)),
+            tls: self.tls.clone(),
+            channels: self.channels.clone(),
+            hosting,
+        };
+        begin_start_step("checking the journal folder");
+        // Only now, because an empty folder outdates the journals of the last start, even if no group gets to run.
+        let (data_dir, journal_dir) = (config.data_dir.clone(), config.journal_dir.clone());
+        spawn_blocking(move || journal_folder::pair(&data_dir, journal_dir.as_deref())).await??;
+        drop(self.alone.take());
+        let registrar = Registrar::resume(setup, config.group_life.clone(), self.fabrics_wal.take()).await?;
+        for (path, block) in std::mem::take(&mut self.join_blocks) {
+            begin_start_step(format!("joining the channel of {}", path.display()));
+            if registrar.would_begin_again(block.clone()) {
+                tracing::warn!(file = %path.display(),
+                    "the configured genesis block is not joined, because its channel was removed here and could begin \
+                     again: join it with osnadmin, or take it out of the settings (docs/channels.md#use-a-name-again)");
+                continue;
+            }
+            match registrar.join(block.clone()).await {
+                Ok(joined) => tracing::info!(channel = %joined.id, relation = ?joined.relation, "joined the channel"),
+                Err(JoinError::AlreadyExists) => {}
+                // A chain that was not taken over must not stop the others.
+                Err(error) if registrar.reports_channel_of(block.clone()) => {
+                    tracing::warn!(file = %path.display(), %error, "the configured block is not joined");
+                }
+                Err(error) => return Err(anyhow::Error::new(error).context(path.display().to_string())),
+            }
+        }
+        Ok(registrar)
+    }
+
+    /// What is renewed from its files.
+    fn credentials(&self, config: &Resolved) -> Vec<Credential> {
+        let audience = if config.cluster.is_some() { Audience::Clients } else { Audience::Everybody };
+        let mut all = vec![
+            Credential::Enrolment(self.msp.clone()),
+            Credential::Tls(Audience::Members, self.mesh_identity.clone()),
+            Credential::Tls(Audience::Dialled, self.mesh_client_identity.clone()),
+        ];
+        all.extend(self.tls.clone().map(|identity| Credential::Tls(audience, identity)));
+        all
+    }
+
+    /// The certificates of this node whose expiry is monitored.
+    fn watched_certificates(&self, config: &Resolved) -> anyhow::Result<Vec<WatchedCertificate>> {
+        let mut watched = vec![WatchedCertificate::new("signing", self.msp.identity().certificate().der())?];
+        if let Some(tls) = &self.tls {
+            watched.push(WatchedCertificate::new("tls", tls.certificate())?);
+        }
+        if config.cluster.is_some() || config.mesh_client_identity != config.mesh_identity {
+            watched.push(WatchedCertificate::new("cluster", self.mesh_client_identity.certificate())?);
+        }
+        Ok(watched)
+    }
+
+    /// Who may connect, if certificates are required: the clients of every organisation of every channel, those of the
+    /// operator's authorities, and the consenters. A removed consenter may still be needed in its former group.
+    fn trusted_clients(&self, config: &Resolved, groups: &MeshAcceptor) -> anyhow::Result<Option<Arc<TrustedClients>>> {
+        let Some(files) = config.tls.as_ref().filter(|tls| tls.client_auth_required) else { return Ok(None) };
+        let authorities = services::authorities(&files.client_root_cas)?;
+        let trusted = TrustedClients::following(self.channels.clone(), authorities)?.admitting(groups.clone());
+        Ok(Some(Arc::new(trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric))))
+    }
+
+    fn security(&self, trusted: Option<Arc<TrustedClients>>) -> anyhow::Result<Security> {
+        let Some(identity) = &self.tls else { return Ok(Security::Plain) };
+        let client_auth = trusted.map_or(ClientAuth::Requested, ClientAuth::Required);
+        let protocols = [&[tls::ALPN_GRPC][..], &tls::ALPN_PRIVATE[..]].concat();
+        Ok(Security::Tls(tls::server_config(identity, &protocols, client_auth)?))
+    }
+}
+
+/// Has the enrolment key vouch for this process, so that channels of type BFT need not name its TLS keys.
+fn with_delegate(identity: TlsIdentity, enrolment: &SigningKey) -> TlsIdentity {
+    let owner = Spki::from_der(enrolment.spki_der().to_vec().into());
+    identity.acting_for(owner, |statement| enrolment.try_sign(statement)).unwrap_or_else(|error| {
+        let error = anyhow::Error::new(error);
+        tracing::warn!("until its next start this node links only with the TLS keys that its channels name: {error:#}");
+        identity
+    })
+}
+
+/// Ends the calls to a token when the node stops, before the process exits.
+struct ClosesToken(Arc<SigningKey>);
+
+impl Drop for ClosesToken {
+    fn drop(&mut self) {
+        if let Some(token) = self.0.token() {
+            token.close();
+        }
+    }
+}
+
+/// A node whose blocks do not become durable must not go on as if they did.
+pub(crate) async fn report_unsynced(channels: Channels, faults: Faults) {
+    let UnsyncedLedger { channel, error } = channels.unsynced().await;
+    faults.report(Fault::Unsynced { channel, error });
+}
+
+fn log_verification_mode(verification: Verification) {
+    match verification {
+        Verification::Full => {
+            tracing::info!("verification: every envelope against its channel's Writers policy, by every node")
+        }
+        Verification::Frontends => tracing::warn!(
+            "verification: frontends alone check that the creator of an envelope may write; a frontend or a member that lies can have anything ordered"
+        ),
+    }
+}
+
+fn threads() -> usize {
+    std::thread::available_parallelism().map_or(2, std::num::NonZero::get)
+}
+
+/// Fetched blocks that may be in the verify pool or on their way out of it. The jobs of clients and members have their
+/// own bounds: [`replica_host::work_pool::ClientWork`].
+const VERIFY_JOBS_MAX: usize = 1024;

@@ -1,0 +1,73 @@
+//! TLS of an HTTP server, as `Admin.TLS` or `Operations.TLS` of `orderer.yaml` describes it.
+//! See fabric-channel/CONTRACT.md#orderer-settings.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use frontend_shim::identity::client_chains;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use replica_host::tls::{ClientAuth, TlsError, TrustedClients, server_config};
+use rustls_pki_types::CertificateDer;
+
+use crate::config::{CertificateFiles, TlsFiles};
+
+/// What a server shows, and which certificates of clients it takes.
+#[derive(Clone, Debug)]
+pub struct HttpTls {
+    /// What the server shows.
+    pub identity: TlsIdentity,
+    /// Must a client show a certificate? Otherwise it may, and one that is shown must be good all the same.
+    pub client_auth_required: bool,
+    /// Authorities of clients.
+    pub client_root_cas: Vec<CertificateDer<'static>>,
+    /// See [`TrustedClients::looking_back`].
+    pub time_shift: Duration,
+}
+
+impl HttpTls {
+    /// Reads it from files.
+    ///
+    /// # Errors
+    /// A file that cannot be read, or holds something else; the text names it.
+    pub fn load(
+        certificate: &Path,
+        key: &Path,
+        client_auth_required: bool,
+        client_root_cas: &[PathBuf],
+    ) -> Result<Self, TlsError> {
+        let mut authorities = Vec::new();
+        for path in client_root_cas {
+            authorities.extend(load_certificates(path)?);
+        }
+        let identity = TlsIdentity::load(certificate, key)?;
+        Ok(Self { identity, client_auth_required, client_root_cas: authorities, time_shift: Duration::ZERO })
+    }
+
+    /// The same as a configuration names it.
+    pub(crate) fn of(files: &TlsFiles) -> Result<Self, TlsError> {
+        let CertificateFiles { certificate, key } = &files.server;
+        let tls = Self::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;
+        Ok(tls.looking_back(files.time_shift))
+    }
+
+    /// Also accepts client certificates that were valid this long ago.
+    #[must_use]
+    pub const fn looking_back(mut self, time_shift: Duration) -> Self {
+        self.time_shift = time_shift;
+        self
+    }
+
+    pub(super) fn server_config(&self) -> Result<Arc<rustls::ServerConfig>, TlsError> {
+        let trusted = TrustedClients::new(&self.client_root_cas, Vec::new())?.looking_back(self.time_shift);
+        let trusted = Arc::new(trusted.verifying_with(client_chains::as_fabric).advising(ADVICE));
+        let client_auth = match self.client_auth_required {
+            true => ClientAuth::Required(trusted),
+            false => ClientAuth::JudgedIfPresented(trusted),
+        };
+        server_config(&self.identity, &[b"http/1.1"], client_auth)
+    }
+}
+
+const ADVICE: &str = "; it must be a TLS certificate from an authority in Admin.TLS.ClientRootCAs or \
+                      Operations.TLS.ClientRootCAs (TOML: client_root_cas), and no enrolment certificate";

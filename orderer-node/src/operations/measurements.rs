@@ -1,0 +1,87 @@
+//! The figures that only the metrics show, beside those of the status report.
+
+use fabric_channel::ConsensusType;
+use frontend_shim::channels::Channel;
+use frontend_shim::channels::traffic::{CallSnapshot, PoolSnapshot, ProductionSnapshot};
+use replica_host::histogram::Distribution;
+use replica_host::replica::disk_thread::DiskFigures;
+use replica_host::replica::observation::ProtocolFigures;
+
+use crate::channels::registrar::HostedGroup;
+use crate::operations::status::NodeStatus;
+
+/// All of them, at one moment.
+#[derive(Clone, Debug, Default)]
+pub struct Measurements {
+    /// The gRPC calls of clients, by method.
+    pub calls: Vec<CallSnapshot>,
+    /// The streams of clients, by the limit that applies to them.
+    pub pools: Vec<PoolSnapshot>,
+    /// The channels served.
+    pub channels: Vec<ChannelMeasurements>,
+    /// The groups hosted.
+    pub groups: Vec<GroupMeasurements>,
+}
+
+/// The figures of one channel.
+#[derive(Clone, Debug, Default)]
+pub struct ChannelMeasurements {
+    /// Its name.
+    pub channel: String,
+    /// Whether its consensus type is `etcdraft`, and not `BFT`.
+    pub is_etcdraft: bool,
+    /// Blocks stored.
+    pub height: u64,
+    /// The blocks that this node has cut.
+    pub production: ProductionSnapshot,
+    /// How long the ledger took to store each block.
+    pub store_time: Distribution,
+}
+
+/// The figures of one ordering group.
+#[derive(Clone, Debug, Default)]
+pub struct GroupMeasurements {
+    /// Its id, hexadecimal.
+    pub group: String,
+    /// The last regency that has begun here.
+    pub regency_begun: u64,
+    /// Latencies and counts of its replica.
+    pub protocol: ProtocolFigures,
+    /// Its journal.
+    pub journal: DiskFigures,
+}
+
+impl Measurements {
+    pub(super) fn of(status: &NodeStatus) -> Self {
+        Self {
+            calls: status.counters.calls(),
+            pools: status.counters.pools(),
+            channels: status.channels.list().iter().map(|channel| ChannelMeasurements::of(channel)).collect(),
+            groups: status.registrar.hosting().list().iter().map(|group| GroupMeasurements::of(group)).collect(),
+        }
+    }
+}
+
+impl ChannelMeasurements {
+    fn of(channel: &Channel) -> Self {
+        Self {
+            channel: channel.id().to_string(),
+            is_etcdraft: matches!(channel.config().consensus(), ConsensusType::EtcdRaft { .. }),
+            height: channel.ledger().height(),
+            production: channel.traffic().production().snapshot(),
+            store_time: channel.ledger().store_time(),
+        }
+    }
+}
+
+impl GroupMeasurements {
+    fn of(hosted: &HostedGroup) -> Self {
+        let replica = &hosted.group.replica;
+        Self {
+            group: hex::encode(hosted.id().0),
+            regency_begun: replica.status.borrow().regency_begun.0,
+            protocol: replica.protocol.read(),
+            journal: replica.disk.read(),
+        }
+    }
+}

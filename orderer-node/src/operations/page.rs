@@ -1,0 +1,46 @@
+//! The content of the status page.
+
+use frontend_shim::process::status::StatusReport;
+use serde::Serialize;
+
+use super::readiness::Question;
+use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};
+use super::{Component, DiskSpace, FailedCheck, Snapshot, health};
+
+/// The page: it asks for `status.json` every other second.
+pub(super) const PAGE: &str = include_str!("page.html");
+
+/// What the page shows.
+#[derive(Serialize)]
+pub(super) struct Told {
+    time: String,
+    uptime_s: u64,
+    failed_checks: Vec<FailedCheck>,
+    /// Does `/readyz` answer 200?
+    is_ready: bool,
+    /// Does `/readyz?all` too? What only that finds wrong with a node that has channels is among the warnings.
+    is_fully_ready: bool,
+    components: Vec<Component>,
+    participation: Vec<Participation>,
+    certificates: Vec<CertificateEnd>,
+    disk: Option<DiskSpace>,
+    #[serde(flatten)]
+    report: StatusReport,
+}
+
+/// What the page shows of a snapshot.
+pub(super) fn told(snapshot: Snapshot) -> Told {
+    let (is_ready, components) = Question::Any.answer(&snapshot);
+    Told {
+        time: rfc3339(snapshot.time),
+        uptime_s: snapshot.time.duration_since(snapshot.started).unwrap_or_default().as_secs(),
+        failed_checks: health(&snapshot),
+        is_ready,
+        is_fully_ready: is_ready && Question::All.answer(&snapshot).0,
+        components,
+        participation: participation(&snapshot),
+        certificates: certificate_ends(&snapshot),
+        disk: snapshot.disk,
+        report: snapshot.node.into_status_report(),
+    }
+}

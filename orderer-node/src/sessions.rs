@@ -1,0 +1,294 @@
+//! The node's side of frontend sessions.
+//! Requests come in. Answers and signed blocks go out.
+//!
+//! Every session is bounded. Its socket is not read while a request waits for capacity in the verify pool, its answer
+//! queue is as long as a frontend's window, and a subscription holds one block at a time.
+//!
+//! The module `rights` decides what a caller may read. A subscription that is not permitted yet waits for a
+//! configuration that permits it, because this node may lag behind others. One that loses its right ends the whole
+//! session, which is the only refusal that frontends of every version understand; the frontend reconnects at once for
+//! its remaining channels.
+
+mod block_server;
+pub mod credential_store;
+mod dispatch_messages;
+mod handshake;
+mod inbound;
+mod intake;
+#[cfg(test)]
+mod load_tests;
+mod outbound;
+pub(crate) mod priority;
+mod pusher;
+pub(crate) mod rights;
+mod table;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use block_store::group::OrderingGroup;
+use channel_life::life::Departures;
+use frontend_shim::admission::authentication::Timing;
+use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
+use mod_smart::{Event, GroupId, ReplicaId, View};
+use replica_host::log::pace::LogPace;
+use replica_host::net::directory::Directory;
+use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
+use replica_host::replica::observation::ProtocolMetrics;
+use replica_host::replica::task::ReplicaStatus;
+use replica_host::replica::waiting_room::WaitingRoom;
+use replica_host::settings::handshake::HandshakeParameters;
+use replica_host::tls::ConnectionBinding;
+use replica_host::work_pool::WorkPool;
+use rights::Reader;
+use rustls_pki_types::CertificateDer;
+pub use table::SessionTable;
+use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use self::dispatch_messages::DispatchMessages;
+use self::inbound::Session;
+use self::outbound::{refuse, write_all};
+use self::table::Leaving;
+use crate::execution::joined::JoinedChannels;
+pub use crate::execution::joined::NewestConfig;
+use crate::execution::observer::Observer;
+use crate::execution::resubmission::SpoolIndex;
+use crate::execution::signer::BlockSigner;
+use crate::execution::validator::BodyValidator;
+use crate::fault::Faults;
+use crate::keys::NodeKeyring;
+use crate::sessions::credential_store::CredentialStore;
+
+/// What all sessions of one group at this node share.
+#[derive(Debug)]
+pub struct SessionHost {
+    pub(crate) me: ReplicaId,
+    pub(crate) view: View,
+    /// What a frontend's hello must match.
+    pub(crate) parameters: HandshakeParameters,
+    /// Its members, by the keys that never change.
+    pub(crate) group: Arc<OrderingGroup>,
+    /// By which TLS keys they are known now.
+    pub(crate) members: Arc<Directory>,
+    /// Grows after each change of what the configurations say.
+    pub(crate) configured: watch::Sender<u64>,
+    /// Admits frontends.
+    pub(crate) keyring: Arc<NodeKeyring>,
+    /// Says whether the certificate of a reader has expired.
+    pub(crate) timing: Timing,
+    /// Stores the credentials of admitted frontends.
+    pub(crate) credentials: Arc<CredentialStore>,
+    pub(crate) faults: Faults,
+    /// The channels joined here.
+    pub(crate) channels: JoinedChannels,
+    /// Which of the node's channels have left which groups.
+    pub(crate) departures: Arc<ArcSwap<Departures>>,
+    /// What the group has still to pass on of the channels that have moved.
+    pub(crate) spooled: SpoolIndex,
+    /// Signs blocks that others have made.
+    pub(crate) signer: BlockSigner,
+    /// The pool that signs them.
+    pub(crate) sign: WorkPool,
+    /// Has [`PUSH_SIGNATURES_MAX`] permits.
+    pub(crate) sign_turns: Arc<Semaphore>,
+    /// The pool that verifies requests.
+    pub(crate) verify: WorkPool,
+    pub(crate) validator: BodyValidator,
+    /// Where checked requests go.
+    pub(crate) inbox: mpsc::Sender<Event>,
+    /// Tells who leads.
+    pub(crate) status: watch::Receiver<ReplicaStatus>,
+    /// Tells how far the others are.
+    pub(crate) protocol: Arc<ProtocolMetrics>,
+    pub(crate) table: Arc<SessionTable>,
+    /// Our own frontend, which follows the requests of the others.
+    pub(crate) observer: Observer,
+    /// Rate-limits the log lines about subscriptions to pruned blocks.
+    pub(crate) pruned_pace: LogPace,
+    /// Rate-limits the log lines about subscriptions without a right.
+    pub(crate) no_right_pace: LogPace,
+}
+
+/// The jobs that the pushers of a group have in the signing pool at a time. New blocks wait behind them.
+pub(crate) const PUSH_SIGNATURES_MAX: usize = 8;
+
+/// Why a session ended.
+#[derive(Debug, thiserror::Error)]
+pub enum SessionEnd {
+    /// The frontend did not say hello in time, or not at all.
+    #[error("no hello")]
+    NoHello,
+    /// It was refused.
+    #[error("refused: {0}")]
+    Refused(String),
+    /// What came is no frame of the protocol.
+    #[error("garbage: {0}")]
+    Garbage(String),
+    /// The connection failed.
+    #[error("connection: {0}")]
+    Connection(#[from] std::io::Error),
+}
+
+/// Where a frontend connects from.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Caller {
+    /// Over mutual TLS, with this certificate.
+    Tls(CertificateDer<'static>),
+    /// From our own process.
+    Embedded,
+}
+
+/// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no TLS,
+/// so the caller can prove no enrolment identity.
+///
+/// # Errors
+/// Why it ended, if not in good order.
+pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Result<(), SessionEnd>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    serve_among(|_| hosts.to_vec(), Greeting::read(io).await?, caller, None).await
+}
+
+/// A connection with its first frame.
+pub(crate) struct Greeting<IO> {
+    pub(crate) first: Frame,
+    pub(crate) reader: FrameReader<ReadHalf<IO>>,
+    pub(crate) writer: FrameWriter<WriteHalf<IO>>,
+}
+
+impl<IO: AsyncRead + AsyncWrite> Greeting<IO> {
+    pub(crate) async fn read(io: IO) -> Result<Self, SessionEnd> {
+        let (read, write) = tokio::io::split(io);
+        let mut reader = FrameReader::new(read, HELLO_FRAME_BYTES_MAX);
+        let first = tokio::time::timeout(HELLO_TIMEOUT, reader.read_frame()).await.unwrap_or(Ok(None))?;
+        Ok(Self { first: first.ok_or(SessionEnd::NoHello)?, reader, writer: FrameWriter::new(write) })
+    }
+}
+
+/// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
+/// no other group from ending. `connection` is what the caller must sign to prove an enrolment identity.
+pub(crate) async fn serve_among<IO>(
+    hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
+    Greeting { first, mut reader, mut writer }: Greeting<IO>,
+    caller: Caller,
+    connection: Option<ConnectionBinding>,
+) -> Result<(), SessionEnd>
+where
+    IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
+{
+    let hello = match decode(first)? {
+        ToNode::Hello(hello) => hello,
+        ToNode::Read(read) => {
+            let host = hosts(read.group).into_iter().find(|host| host.view.group() == read.group);
+            return block_server::serve(host.as_deref(), read, &caller, reader, writer).await;
+        }
+        _ => return Err(SessionEnd::NoHello),
+    };
+    // A frontend with other settings knows another id. Only the group itself can tell it how to follow.
+    let is_running = hosts(hello.group).iter().any(|host| host.view.group() == hello.group);
+    let hosts = hosts(if is_running { hello.group } else { hello.terms.members });
+    let of_members = || hosts.iter().find(|host| host.parameters.members == hello.terms.members);
+    let named = hosts.iter().find(|host| host.view.group() == hello.group).or_else(of_members).or(hosts.first());
+    let Some(host) = named.cloned() else { return Err(SessionEnd::NoHello) };
+    drop(hosts);
+    let (owner, caller) = match host.admit(&hello, &caller, connection).await {
+        Ok(admitted) => admitted,
+        Err(reason) => return refuse(&mut writer, reason).await,
+    };
+    packing::accept(&mut reader, &mut writer);
+    let frontend = hello.credential.frontend;
+    let (answers, answer_queue) = mpsc::channel(ANSWERS_MAX);
+    let (pushes, push_queue) = mpsc::channel(PUSHES_MAX);
+    let work = host.verify.client(owner.clone());
+    let work = if caller.is_member() { work.of_member() } else { work };
+    // The session is registered before the welcome, so that no answer is lost between the two.
+    let seat = host.table.insert_with((frontend, owner), answers.clone(), || work.sit(host.view.group(), frontend));
+    let _leaving = Leaving { table: &host.table, frontend, answers: &answers };
+    let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
+    let first = ToFrontend::Welcome(welcome).encode();
+    let refusal = watch::Sender::new(None);
+    let session = Session {
+        host: Arc::clone(&host),
+        frontend,
+        caller: Arc::clone(&caller),
+        sponsor: host.sponsor_of(&caller),
+        refusal: refusal.clone(),
+        held_back: BTreeSet::new(),
+        dispatch_messages: DispatchMessages::new(&host, caller.replica(), frontend),
+        work,
+        answers: answers.clone(),
+        pushes,
+        credits: BTreeMap::new(),
+        fetches: Arc::new(Semaphore::new(FETCHES_MAX)),
+        waiting: WaitingRoom::default(),
+        reporting: None,
+    };
+    let ended = tokio::select! {
+        ended = session.read(reader) => ended,
+        ended = write_all(writer, first, (answer_queue, push_queue), refusal.subscribe()) => ended,
+        reason = host.refuses(&caller, &refusal) => Err(SessionEnd::Refused(reason)),
+        () = seat.taken() => Ok(()),
+        () = host.inbox.closed() => Ok(()),
+    };
+    // A refused frontend may close the connection before we do.
+    let refused = refusal.borrow().clone();
+    refused.map_or(ended, |reason| Err(SessionEnd::Refused(reason)))
+}
+
+impl SessionHost {
+    /// Waits until the configurations end a session, then a moment more for the refusal to be sent.
+    async fn refuses(&self, caller: &Reader, refusal: &watch::Sender<Option<String>>) -> String {
+        let mut refused = refusal.subscribe();
+        let of_a_channel = async {
+            // The sender is ours.
+            refused.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
+        };
+        let reason = tokio::select! {
+            biased;
+            reason = of_a_channel => reason,
+            reason = self.loses_session(caller) => reason,
+        };
+        refusal.send_replace(Some(reason.clone()));
+        tokio::time::sleep(REFUSAL_TIME_MAX).await;
+        reason
+    }
+
+    /// Has the group had channels, and have all of them moved to other consenters?
+    fn is_deserted(&self) -> bool {
+        let channels = self.channels.list();
+        !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
+    }
+}
+
+fn decode(frame: Frame) -> Result<ToNode, SessionEnd> {
+    ToNode::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))
+}
+
+impl From<FrameError> for SessionEnd {
+    fn from(error: FrameError) -> Self {
+        match error {
+            FrameError::Io(error) => Self::Connection(error),
+            garbage => Self::Garbage(garbage.to_string()),
+        }
+    }
+}
+
+const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How long sending the reason for a refusal may take.
+const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Answers that may wait for a slow frontend: more than its window of requests.
+const ANSWERS_MAX: usize = 8192;
+
+/// Blocks asked for by number that a session may be waiting to send.
+const FETCHES_MAX: usize = 16;
+
+/// Pushed blocks that may wait for a slow frontend, in frames.
+const PUSHES_MAX: usize = 4;

@@ -1,0 +1,108 @@
+//! Passes the dispatch messages of another member's frontend on to our own (docs/internals/dispatch.md).
+
+#[cfg(test)]
+mod tests;
+
+use std::sync::Arc;
+
+use blockcutter::Command;
+use bytes::Bytes;
+use frontend_client::limits::FORWARDED_ENVELOPE_BYTES_MAX;
+use frontend_shim::admission::is_of_level;
+use frontend_shim::links::dispatch::Dispatch;
+use frontend_shim::links::frame::ToFrontend;
+use frontend_shim::links::hint::{Arrived, Hint, Incomplete};
+use mod_smart::{Client, FrontendId, ReplicaId};
+use replica_host::stages::Stage;
+use replica_host::work_pool::ClientWork;
+use tokio::sync::mpsc;
+use tokio::task::JoinHandle;
+
+use super::{SessionEnd, SessionHost};
+use crate::tasks::spawn;
+
+/// The dispatch messages of one session.
+pub(super) struct DispatchMessages {
+    host: Arc<SessionHost>,
+    dispatch: Arc<Dispatch>,
+    member: ReplicaId,
+    frontend: FrontendId,
+    /// The task of the last forward. Forwards are validated in parallel, and passed on in their order.
+    last_forward: Option<JoinHandle<()>>,
+}
+
+impl DispatchMessages {
+    /// `None` unless this node has a frontend, and the caller is another member.
+    pub(super) fn new(host: &Arc<SessionHost>, member: Option<ReplicaId>, frontend: FrontendId) -> Option<Self> {
+        let (dispatch, member) = (Arc::clone(host.observer.dispatch()?), member.filter(|member| *member != host.me)?);
+        Some(Self { host: Arc::clone(host), dispatch, member, frontend, last_forward: None })
+    }
+
+    /// Handles a dispatch message. Returns the request that it stands for, if any.
+    pub(super) async fn take(
+        &mut self,
+        message: Hint,
+        work: &ClientWork,
+        answers: &mpsc::Sender<Bytes>,
+    ) -> Result<Option<Arrived>, SessionEnd> {
+        match message {
+            Hint::Forward(body) => self.forward(body, work).await,
+            Hint::Copy(digest) => self.dispatch.on_copy_reported(self.member, digest),
+            Hint::Announce(digests) => self.dispatch.on_announced(self.member, &digests),
+            Hint::Abridged(abridged) => match self.dispatch.restore(self.member, &abridged) {
+                Ok(request) => return Ok(Some(request)),
+                Err(Incomplete::Missing) => drop(answers.try_send(ToFrontend::Answer(abridged.refusal()).encode())),
+                Err(error) => return Err(SessionEnd::Garbage(error.to_string())),
+            },
+        }
+        Ok(None)
+    }
+
+    /// The envelopes are validated in full, also by a node that trusts frontends: one invalid envelope would have the
+    /// nodes that do not refuse all that our frontend sends with it.
+    async fn forward(&mut self, body: Bytes, work: &ClientWork) {
+        if body.len() > 2 * FORWARDED_ENVELOPE_BYTES_MAX || !self.host.has_disk_space() {
+            return;
+        }
+        let Some(permit) = work.room(body.len()).await else { return };
+        let (host, dispatch, member, frontend) =
+            (Arc::clone(&self.host), Arc::clone(&self.dispatch), self.member, self.frontend);
+        let previous = self.last_forward.take();
+        self.last_forward = Some(spawn(Stage::Intake.follow(async move {
+            let valid = permit.run(move || host.valid_envelopes(&body, frontend)).await;
+            if let Some(previous) = previous {
+                drop(previous.await);
+            }
+            for command in valid.unwrap_or_default() {
+                let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
+                for envelope in envelopes {
+                    // A copy, because the bound on forwarded envelopes counts only their own bytes.
+                    dispatch.on_forwarded(member, channel.clone(), sequence, Bytes::copy_from_slice(&envelope));
+                }
+            }
+        })));
+    }
+}
+
+impl SessionHost {
+    /// The commands of a forwarded body whose envelopes the configuration in force permits.
+    fn valid_envelopes(&self, body: &Bytes, frontend: FrontendId) -> Vec<Command> {
+        let mut commands = match self.validator.validate_in_full(body, Client::Frontend(frontend)) {
+            Ok(commands) => commands,
+            Err(objection) => {
+                tracing::debug!(%frontend, %objection, "forwarded envelopes not taken");
+                return Vec::new();
+            }
+        };
+        // Read after the validation, which passes over envelopes that name an earlier configuration.
+        let rules = self.validator.rules();
+        commands.retain(|command| {
+            let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
+            let Some((config, joined)) = rules.in_force(channel, *sequence).zip(self.channels.get(channel)) else {
+                return false;
+            };
+            envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
+        });
+        commands
+    }
+}

@@ -1,0 +1,76 @@
+//! Answers a frontend's hello with a welcome or a refusal.
+
+use std::sync::Arc;
+
+use fabric_proto::ChannelId;
+use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, Statement, VERSION};
+use replica_host::keys::frontend::Credential;
+use replica_host::tls::{ConnectionBinding, Spki};
+
+use super::rights::{Claim, Reader};
+use super::{Caller, SessionHost};
+use crate::execution::joined::JoinedChannel;
+use crate::tasks::aside;
+
+impl SessionHost {
+    /// Validates a hello. The credential's certificate must be the one that the connection authenticated. Returns its
+    /// key and the caller's identity. A proof counts only over the `connection`.
+    pub(super) async fn admit(
+        &self,
+        hello: &Hello,
+        caller: &Caller,
+        connection: Option<ConnectionBinding>,
+    ) -> Result<(Spki, Arc<Reader>), String> {
+        if hello.version != VERSION {
+            return Err(format!("this node speaks version {VERSION} of the frontend protocol, not {}", hello.version));
+        }
+        if hello.group != self.view.group() {
+            let difference = self.parameters.difference(&hello.terms, "frontend");
+            let why = difference.map_or_else(String::new, |difference| format!(": {difference}"));
+            return Err(format!("this node serves ordering group {}, not {}{why}", self.view.group(), hello.group));
+        }
+        if let Caller::Tls(certificate) = caller
+            && certificate.as_ref() != hello.credential.certificate.as_ref()
+        {
+            return Err("the credential's certificate is not the one of this connection".to_owned());
+        }
+        let statement = connection.map(|connection| Statement::new(connection, &hello.credential.certificate));
+        let claim = Claim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
+        let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
+        // This can take long, because a wrong proof is verified once for each channel.
+        aside(async { self.check_session(&reader) }).await.map_err(|refusal| refusal.to_string())?;
+        self.admit_credential(&hello.credential, caller).await?;
+        let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
+        Ok((owner, Arc::new(reader)))
+    }
+
+    /// The mesh introduces each admitted frontend to the other nodes. The admission is durable before the welcome, and
+    /// so before any acknowledgement.
+    async fn admit_credential(&self, credential: &Credential, caller: &Caller) -> Result<(), String> {
+        let admitted = match caller {
+            Caller::Embedded => self.keyring.admit_own(credential),
+            Caller::Tls(_) => self.keyring.admit(credential),
+        };
+        admitted.map_err(|error| error.to_string())?;
+        match self.credentials.keep_in_turn(&self.keyring, credential).await {
+            Some(Ok(())) => Ok(()),
+            None => Err("this node is stopping".to_owned()),
+            Some(Err(error)) => {
+                self.faults.report(error.into());
+                Err("this node cannot write to its disk".to_owned())
+            }
+        }
+    }
+
+    /// The open channels that the caller may have something of.
+    pub(super) fn opened(&self, caller: &Reader) -> Vec<Opened> {
+        let channels = self.channels.list();
+        let open = channels.iter().filter(|(_, channel)| *channel.open.borrow() && caller.right(channel).is_ok());
+        open.filter_map(|(id, channel)| opened(id, channel)).take(CHANNELS_MAX).collect()
+    }
+}
+
+pub(super) fn opened(id: &ChannelId, channel: &JoinedChannel) -> Option<Opened> {
+    let genesis = channel.served.genesis_hash().ok().flatten()?;
+    Some(Opened { channel: id.clone(), genesis, height: channel.ledger.height() })
+}

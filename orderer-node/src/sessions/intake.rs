@@ -1,0 +1,156 @@
+//! The checks of a request on its way from a session to the replica.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use blockcutter::Objection;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use frontend_shim::links::hint::Arrived;
+use mod_smart::id::Sponsor;
+use mod_smart::{Client, Event, FrontendId, Keyring, Reject, ReplicaId, Request, Sealed, Signature};
+use replica_host::replica::waiting_room::WaitingRoom;
+use replica_host::stages::Stage;
+use replica_host::work_pool::{ClientRoom, ClientWork};
+
+use super::SessionHost;
+use crate::execution::copies;
+use crate::execution::joined::JoinedChannel;
+use crate::keys::NodeKeyring;
+
+/// A request that the replica does not take in this time is dropped, and its frontend sends it again. While it waits, it
+/// holds a part of its sender's quota, which that needs for this node's other groups too.
+const INBOX_WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// Whose requests a session brings.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sender {
+    pub frontend: FrontendId,
+    /// Is it the frontend in our own process? What that has verified and sealed need not be verified again.
+    pub is_ours: bool,
+    pub sponsor: Sponsor,
+}
+
+impl SessionHost {
+    /// Verifies a request in the pool and hands it to the replica. If the disk is almost full, requests of external
+    /// frontends are dropped; they send them again, and to the other nodes too.
+    pub(super) async fn take(&self, permit: &ClientRoom, sender: Sender, arrived: Arrived) -> Result<(), NotTaken> {
+        if !sender.is_ours && !self.has_disk_space() {
+            return Ok(());
+        }
+        let (keyring, group, validator) = (Arc::clone(&self.keyring), self.view.group(), self.validator.clone());
+        let is_cheap = sender.is_ours && arrived.bytes.len() <= CHECKED_AT_ONCE_BYTES_MAX;
+        let (observer, channels, departures, spooled) =
+            (self.observer.clone(), self.channels.clone(), self.departures.load_full(), self.spooled.clone());
+        let check = move || {
+            let _entered = Stage::Decode.enter();
+            let request = open(&arrived, sender, group, &keyring)?;
+            let (Request { id, body }, restored) = (request.value(), arrived.admitted(request.value()));
+            // Only a frontend with clients gets copies.
+            let may_be_copies = !sender.is_ours && observer.active().is_some();
+            let found = may_be_copies.then(|| copies::find(body, restored, (&validator.rules(), &channels)));
+            let admitted = found.as_deref().unwrap_or(restored);
+            let commands = if sender.is_ours {
+                validator.validate_verified(body, id.client)
+            } else {
+                validator.validate_arriving(body, id.client, &Vec::from_iter(admitted.iter().map(Option::is_some)))
+            }?;
+            let rules = validator.rules();
+            let passes_on = |id: &ChannelId| {
+                let is_wanted = !departures.is_followed(id) && !spooled.is_full(id);
+                let moved = channels.get(id).filter(|_| is_wanted).zip(rules.stretch(id));
+                moved.is_some_and(|(channel, stretch)| channel.search_after(stretch.tip.number).covers_new_envelopes())
+            };
+            if !commands.iter().all(|command| rules.can_carry(command, |id| departures.has(id, group), passes_on)) {
+                return Ok(None);
+            }
+            let digests = observer.on_request((&request, &commands), admitted, sender.is_ours);
+            if may_be_copies && validator.verifies_clients() {
+                copies::remember((body, &commands), (&digests, admitted), (&rules, &channels));
+            }
+            Ok::<_, NotTaken>(Some(request))
+        };
+        let checked = if is_cheap { Some(check()) } else { permit.run(check).await };
+        // A check that has panicked proves nothing against the frontend.
+        let Some(request) = checked.transpose()?.flatten() else { return Ok(()) };
+        drop(self.inbox.send_timeout(Event::Request(request.sponsored_by(sender.sponsor)), INBOX_WAIT_MAX).await);
+        Ok(())
+    }
+
+    /// The same for a request that names a future configuration, if that comes soon and the queue is not full. A
+    /// correct frontend resends what was dropped.
+    pub(super) async fn take_in_time(
+        &self,
+        work: &ClientWork,
+        sender: Sender,
+        bytes: Bytes,
+        waiting: &WaitingRoom,
+        (channel, sequence): (ChannelId, u64),
+    ) {
+        let Some(_place) = waiting.enter(bytes.len()) else { return };
+        if !self.validator.wait_for(&channel, sequence).await {
+            return tracing::debug!(frontend = %sender.frontend, %channel, sequence, "a frontend names a configuration that does not come");
+        }
+        let Some(permit) = work.room(bytes.len()).await else { return };
+        if let Err(reason) = self.take(&permit, sender, bytes.into()).await {
+            self.on_refused(sender.frontend, &reason);
+        }
+    }
+
+    pub(crate) fn has_disk_space(&self) -> bool {
+        let has_space = |channel: &Arc<JoinedChannel>| !channel.served.room().lack().is_some_and(|lack| lack.is_urgent);
+        self.channels.list().values().all(has_space)
+    }
+
+    pub(super) fn on_refused(&self, frontend: FrontendId, reason: &NotTaken) {
+        let refused = self.table.count_refused();
+        if refused.is_power_of_two() {
+            tracing::warn!(%frontend, %reason, refused, "a frontend sent a request that no correct frontend sends");
+        }
+    }
+}
+
+/// Why a request of a frontend does not reach the replica.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum NotTaken {
+    #[error("a request with a {0}")]
+    Seal(#[from] Reject),
+    #[error("a request of another client")]
+    OtherClient,
+    #[error(transparent)]
+    Body(#[from] Objection),
+}
+
+/// Checks the seal of a request, and that it is the frontend's own.
+fn open(
+    arrived: &Arrived,
+    Sender { frontend, is_ours, .. }: Sender,
+    group: mod_smart::GroupId,
+    keyring: &NodeKeyring,
+) -> Result<Sealed<Request>, NotTaken> {
+    let ours = OurFrontend(frontend);
+    let keyring: &dyn Keyring = if is_ours { &ours } else { &**keyring.vote_keys() };
+    let request =
+        arrived.sealed.clone().map_or_else(|| Sealed::<Request>::open(arrived.bytes.clone(), group, keyring), Ok)?;
+    if request.value().id.client == Client::Frontend(frontend) { Ok(request) } else { Err(NotTaken::OtherClient) }
+}
+
+/// The frontend in our own process seals with its own key, over memory that only this process writes to.
+struct OurFrontend(FrontendId);
+
+impl Keyring for OurFrontend {
+    fn verify_replica(&self, _: ReplicaId, _: &[u8], _: &Signature) -> bool {
+        false
+    }
+
+    fn verify_client(&self, client: Client, _: &[u8], _: &Signature) -> bool {
+        client == Client::Frontend(self.0)
+    }
+}
+
+/// Our own frontend's requests up to this length are checked in the session's task, because the trip to the pool and
+/// back costs more. Only a configuration takes longer, and only an administrator gets one past our frontend.
+const CHECKED_AT_ONCE_BYTES_MAX: usize = 64 << 10;
+
+// A full batch of envelopes must count as small work.
+const _: () = assert!(replica_host::work_pool::SMALL_BYTES_MAX >= 2 * frontend_client::limits::BATCH_BYTES_MAX);
