@@ -41,12 +41,10 @@ use mod_smart::{FaultModel, ReplicaId, Voters};
 use prost::Message as _;
 use replica_host::stages::Stage;
 
+pub use self::seats::Seats;
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::group::OrderingGroup;
 use crate::ledger::Ledger;
-
-#[doc(hidden)]
-pub use self::seats::Seats;
 
 /// Verifies the block signatures of single members under one configuration of a channel.
 #[derive(Debug)]
@@ -223,7 +221,6 @@ impl CertificateVerifier {
 
     /// Do these signatures certify a block of which nothing else is known? Then an organisation counts for no more signers
     /// than it runs consenters, so that it cannot pose as several.
-    #[doc(hidden)]
     #[must_use]
     pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, seats: &Seats) -> bool {
         let Self(verifier) = self;

@@ -21,7 +21,6 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, BlockData, BlockHeader, BlockMetadata};
 use replica_host::disk::presence;
 
-#[doc(hidden)]
 pub use self::writing::FabricChainWriter;
 use crate::limits::LEDGER_RECORD_BYTES_MAX;
 
@@ -75,7 +74,6 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
 }
 
 /// The join blocks of the channels that an orderer of Fabric had accepted and not caught up with, as files.
-#[doc(hidden)]
 pub fn pending_joins(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
     let dir = location.join(PENDING_JOINS);
     if !is_dir(&dir)? {
@@ -135,7 +133,6 @@ impl FabricBlocks {
     }
 
     /// Those from this number on. Reads the first block of a few files, and the lengths in one.
-    #[doc(hidden)]
     pub fn open_at(dir: &Path, first: u64) -> Result<Self, FabricLedgerError> {
         let begins_with = |number| Some(BlockFile::open(dir, number).ok()??.next_block().ok()??.header?.number);
         let later_files: Vec<u32> = (1..count_files(dir)).collect();
@@ -321,7 +318,6 @@ fn block_file(dir: &Path, number: u32) -> PathBuf {
 }
 
 /// Where an orderer keeps its chains.
-#[doc(hidden)]
 pub const CHAINS: &str = "chains";
 
 /// Where an orderer notes the channels whose removal has begun.

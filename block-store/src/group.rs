@@ -121,7 +121,6 @@ impl OrderingGroup {
     }
 
     /// Whether releases before 0.3.0 cannot read the configurations of its channels.
-    #[doc(hidden)]
     #[must_use]
     pub fn bars_earlier_releases(&self) -> bool {
         self.marks.iter().any(|mark| mark == ChannelConfig::RELEASE_MARK)
@@ -220,14 +219,12 @@ impl Members for OrderingGroup {
 }
 
 /// The key that may vouch for other TLS keys of a consenter. Only type BFT names one.
-#[doc(hidden)]
 #[must_use]
 pub fn enrolment_key_of(consenter: &Consenter) -> Option<Spki> {
     consenter.identity.is_some().then(|| Spki::from_der(consenter.pinned_key().clone()))
 }
 
 /// The keys by which a consenter is known on connections.
-#[doc(hidden)]
 #[must_use]
 pub fn link_keys_of(consenter: &Consenter) -> [Spki; 3] {
     [&consenter.client_tls_cert, &consenter.server_tls_cert, consenter.pinned_certificate()]

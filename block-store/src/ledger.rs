@@ -62,9 +62,9 @@ pub use self::missing::{Link, Missing};
 pub use self::packed::PIECE_BYTES;
 pub use self::pieces::BlockPieces;
 pub use self::pruning::PruneError;
+pub use self::repair::DamageReport;
 pub use self::repair::front::Damage;
-#[doc(hidden)]
-pub use self::repair::{DamageReport, scrub::Scrub};
+pub use self::repair::scrub::Scrub;
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
@@ -186,7 +186,6 @@ impl Ledger {
     }
 
     /// The same for a ledger that is in use.
-    #[doc(hidden)]
     pub fn start_packing(&self) {
         self.state().files.is_packing = true;
     }
@@ -292,7 +291,6 @@ impl Ledger {
     }
 
     /// Has a sync failed? Then it stores nothing until it is opened again, whatever the error says.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_failed_sync(&self) -> bool {
         let files = &self.state().files;
@@ -300,14 +298,12 @@ impl Ledger {
     }
 
     /// Why a block or certificate could not be written, unless one has been since. It does not wait for the disk.
-    #[doc(hidden)]
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
         self.write_fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Makes everything durable, and begins a new segment. The next start then reads summaries and no block.
-    #[doc(hidden)]
     pub fn close_segment(&self) -> Result<(), LedgerError> {
         {
             let files = &mut self.state().files;
@@ -322,7 +318,6 @@ impl Ledger {
 
     /// Must be called before the folder is moved or deleted. Those who still hold the ledger would otherwise fail, which
     /// stops a node, or write into the next folder of that name. From now on blocks and certificates are dropped.
-    #[doc(hidden)]
     pub fn retire(&self) {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         self.state().files.retire();

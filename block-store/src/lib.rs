@@ -14,8 +14,6 @@ pub mod fetch;
 pub mod group;
 pub mod ledger;
 pub mod limits;
-#[doc(hidden)]
 pub mod locking;
 pub mod tentative_blocks;
-#[doc(hidden)]
 pub mod verified_chain;

@@ -39,5 +39,4 @@ pub const LEDGERS_OPEN_FILES_MAX: usize = 256;
 const _: () = assert!(LEDGER_SEGMENT_BYTES + LEDGER_RECORD_BYTES_MAX as u64 <= u32::MAX as u64);
 
 /// The usual pace at which the ledgers of a process are read to find damage: a terabyte in six days.
-#[doc(hidden)]
 pub const SCRUB_BYTES_PER_SECOND: u64 = 2 << 20;

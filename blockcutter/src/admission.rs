@@ -81,14 +81,12 @@ impl Rules {
     }
 
     /// What the group had ordered under this name when these rules were taken.
-    #[doc(hidden)]
     #[must_use]
     pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
         self.stretches.get(channel).copied()
     }
 
     /// See [`crate::Ordering::closings`].
-    #[doc(hidden)]
     #[must_use]
     pub const fn closings(&self) -> &Closings {
         &self.closings
@@ -98,7 +96,6 @@ impl Rules {
     /// that the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as
     /// the node orders it in a later one. `has_left` is what the node knows besides this state, which never tells of a
     /// recovery.
-    #[doc(hidden)]
     #[must_use]
     pub fn can_carry(
         &self,
@@ -136,7 +133,6 @@ impl Rules {
     }
 
     /// Like [`Self::validate`], and gives the commands of the body.
-    #[doc(hidden)]
     pub fn admit(
         &self,
         body: &Bytes,
@@ -151,7 +147,6 @@ impl Rules {
     ///
     /// # Errors
     /// The same.
-    #[doc(hidden)]
     pub fn admit_knowing(
         &self,
         body: &Bytes,
@@ -170,7 +165,6 @@ impl Rules {
     ///
     /// # Errors
     /// The same.
-    #[doc(hidden)]
     pub fn admit_arriving(
         &self,
         body: &Bytes,
@@ -192,7 +186,6 @@ impl Rules {
     }
 
     /// The configuration that a command names, if it is in force.
-    #[doc(hidden)]
     #[must_use]
     pub fn in_force(&self, channel: &ChannelId, sequence: u64) -> Option<&Arc<ChannelConfig>> {
         let config = self.configurations.get(channel).filter(|_| !self.moved.contains_key(channel))?;

@@ -79,7 +79,6 @@ pub enum Command {
 
 impl Command {
     /// Its envelopes, unless they are CONFIG envelopes.
-    #[doc(hidden)]
     #[must_use]
     pub fn ordinary_envelopes(&self) -> &[Bytes] {
         if let Self::Envelopes { envelopes, .. } = self { envelopes } else { &[] }
@@ -127,7 +126,6 @@ pub fn encode(commands: &[Command]) -> Bytes {
 }
 
 /// The same in one buffer with `head`.
-#[doc(hidden)]
 #[must_use]
 pub fn encode_behind(head: &[u8], commands: &[Command]) -> Bytes {
     let mut writer = Writer::with_capacity(head.len() + commands.iter().map(encoded_bytes).sum::<usize>());

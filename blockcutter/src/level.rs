@@ -46,7 +46,6 @@ impl Level {
     pub const GROUP_MARKS: Self = Self(4);
     /// From this level on an update is skipped if its configuration shows that it would stop the channel, the name of
     /// a channel can be used again, and its marks can be made portable.
-    #[doc(hidden)]
     pub const GUARDED: Self = Self(5);
     /// The highest level that this release can execute.
     pub const HIGHEST: Self = Self::GUARDED;
@@ -59,7 +58,6 @@ impl Level {
 
     /// The level that this update needs, and for what. Earlier releases refuse every group mark, so none of them orders
     /// a channel that has one already.
-    #[doc(hidden)]
     #[must_use]
     pub fn needed_by(current: &ChannelConfig, next: &ChannelConfig) -> Option<(Self, &'static str)> {
         if group_marks::is_first_portable(current, next) {

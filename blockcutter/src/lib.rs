@@ -12,7 +12,6 @@
 pub mod admission;
 pub mod ahead;
 pub mod chain;
-#[doc(hidden)]
 pub mod closing;
 pub mod command;
 pub mod config_block;

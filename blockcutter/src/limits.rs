@@ -17,7 +17,6 @@ pub const CONFIG_BLOCK_BYTES_MAX: usize = 4 << 20;
 
 /// From level 5 on, most bytes of a block's envelopes, whatever the batch size allows. The rest of Fabric's 100 MiB
 /// messages is for the signatures.
-#[doc(hidden)]
 pub const BLOCK_DATA_BYTES_MAX: u32 = (100 << 20) - (512 << 10);
 
 /// At level 1, most channels that a group opens. From level 2 on, how many keep their de-duplication memory when

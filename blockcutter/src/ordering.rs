@@ -20,9 +20,7 @@ use fabric_proto::block::Tip;
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
-#[doc(hidden)]
 pub use self::executed::{Executed, Noted};
-#[doc(hidden)]
 pub use self::execution::Execution;
 use crate::admission::{CheckedEnvelope, Configurations, Rules, admit_config};
 use crate::chain::{Chain, OpenCut};
@@ -80,7 +78,6 @@ impl Ordering {
     }
 
     /// The same for a group of channels that earlier releases cannot read. For that reason no other group opens them.
-    #[doc(hidden)]
     #[must_use]
     pub fn without_earlier_releases(view: View) -> Self {
         Self { marks: Marks::AnyAndNewer, ..Self::new(view) }

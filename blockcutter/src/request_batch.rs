@@ -63,7 +63,6 @@ impl RequestBatchBuilder {
     }
 
     /// The same with the envelope's digest, if the caller has it.
-    #[doc(hidden)]
     pub fn push_digested(
         &mut self,
         channel: &ChannelId,
@@ -81,7 +80,6 @@ impl RequestBatchBuilder {
     }
 
     /// The digests of the ordinary envelopes in the order of the body, if all came with one.
-    #[doc(hidden)]
     #[must_use]
     pub fn digests(&self) -> Option<Vec<EnvelopeDigest>> {
         let digests: Vec<_> = self.groups.values().flat_map(|group| &group.digests).copied().collect();
@@ -123,7 +121,6 @@ impl RequestBatchBuilder {
     }
 
     /// Appends the body, which has [`Self::bytes`].
-    #[doc(hidden)]
     pub fn write(&self, writer: &mut Writer) {
         for ((channel, sequence), Group { envelopes, .. }) in &self.groups {
             write_envelopes(writer, channel, *sequence, envelopes);

@@ -31,7 +31,6 @@ use thiserror::Error;
 
 pub use self::advice::{WeakPolicy, weak_policy, weak_policy_warning};
 pub(crate) use self::certifying::check_without;
-#[doc(hidden)]
 pub use self::peers::sole_endpoint;
 use self::roll::Roll;
 pub(crate) use self::roll::name;

@@ -3,7 +3,6 @@
 //! The crate is pure: it reads no clock and touches no socket or file. It is the inside of our programs, and nothing in
 //! it is promised to other programs.
 #![forbid(unsafe_code)]
-#![doc(hidden)]
 
 pub mod following;
 pub mod forks;

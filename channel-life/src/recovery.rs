@@ -67,7 +67,6 @@ pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
 }
 
 /// What an orderer's Broadcast shows of the votes in a channel's group.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Testimony {
     /// It serves the channel, or is of a release that never says otherwise.
@@ -94,7 +93,6 @@ impl Testimony {
 
 /// Whether the group needs the journal of the stopped member `me`, though a quorum of others is `running`. A member that
 /// complains only takes itself out, as it could by not running. An endpoint of no known member counts among all answers.
-#[doc(hidden)]
 #[must_use]
 pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, Testimony)]) -> bool {
     let complains =

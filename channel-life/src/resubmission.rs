@@ -138,7 +138,6 @@ pub struct Search {
 
 /// What the searches around one move have read, so that no block is read twice. It holds the digests of at most five
 /// times what a group remembers, and of two more blocks.
-#[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct Seen {
     digests: BTreeSet<[u8; 32]>,

@@ -42,7 +42,6 @@ use self::need::Others;
 use self::peer_ahead::{Part, PeerWatch};
 pub use self::peer_ahead::{PeerAhead, PeerRequest};
 use self::peer_behind::BehindWatch;
-#[doc(hidden)]
 pub use self::peer_behind::PeerBehind;
 pub use self::reason::Reason;
 use self::relay::Pace;
@@ -188,7 +187,6 @@ impl Judge {
     }
 
     /// The peers whose next block is pruned here, as far as [`Self::look_at_peers`] knows.
-    #[doc(hidden)]
     #[must_use]
     pub fn peers_behind(&self) -> &[PeerBehind] {
         self.behind.found()
@@ -228,7 +226,6 @@ impl Judge {
     /// Are readers that wait for a block sent to another orderer? `wait_max` is the limit for
     /// [`Self::keeps_readers_waiting_for`], if the channel has one. Without one they go only if members that serve are
     /// ahead, because a peer that is refused everywhere waits ever longer between its attempts.
-    #[doc(hidden)]
     #[must_use]
     pub fn sends_readers_away(&self, now: Duration, wait_max: Option<Duration>) -> bool {
         let is_late = self.progress.as_ref().is_some_and(Progress::is_late);

@@ -20,7 +20,6 @@ mod files;
 mod inspect;
 mod json;
 mod msp_folder;
-#[doc(hidden)]
 pub mod program;
 pub mod report;
 mod update;
@@ -47,7 +46,6 @@ pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
 }
 
 /// [`run`] for a report that need not fit into memory. Errors of the writer are ignored.
-#[doc(hidden)]
 pub fn run_streaming(arguments: Arguments, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match arguments.command {
         Command::Inspect(inspect) => inspect::run(&inspect, report),
@@ -71,7 +69,6 @@ pub fn write_update(
 }
 
 /// The whole command line. [`Arguments`] is released and cannot grow, so later subcommands are added here.
-#[doc(hidden)]
 #[must_use]
 pub fn command_line() -> clap::Command {
     Arguments::command().mut_subcommand("update", MarkCommand::augment_subcommands)
@@ -81,7 +78,6 @@ pub fn command_line() -> clap::Command {
 ///
 /// # Errors
 /// As [`run`].
-#[doc(hidden)]
 pub fn run_matched(matches: &ArgMatches, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match matches
         .subcommand_matches("update")

@@ -18,6 +18,7 @@ use std::fmt;
 use fabric_proto::common::{HeaderType, SignatureHeader};
 use fabric_proto::msp::SerializedIdentity;
 use fabric_proto::{Envelope, EnvelopeError, go};
+pub use readers::{ReaderReject, check_reader};
 use thiserror::Error;
 
 use crate::config::channel_config::{ChannelConfig, ConsensusState};
@@ -27,8 +28,6 @@ use crate::msp::identity::Identity;
 use crate::msp::identity_error::IdentityError;
 use crate::policy::evaluation::Policy;
 use crate::x509::certificate::Certificate;
-
-pub use readers::{ReaderReject, check_reader};
 
 /// Why an envelope is rejected. Texts are those of Fabric's orderer, which clients and tests look for.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -230,7 +229,6 @@ pub fn is_ordinary(envelope: &Envelope) -> bool {
 }
 
 /// The same by the header type.
-#[doc(hidden)]
 #[must_use]
 pub fn is_ordinary_type(header_type: i32) -> bool {
     let special = [HeaderType::Config, HeaderType::ConfigUpdate, HeaderType::OrdererTransaction];

@@ -77,7 +77,6 @@
 pub mod allowlist;
 pub mod authoring;
 mod block;
-#[doc(hidden)]
 pub mod bounds;
 mod config;
 pub mod filters;
@@ -92,12 +91,8 @@ mod unknown_fields;
 pub mod update;
 mod x509;
 
-pub use fabric_proto::ecdsa::Curve;
-
 pub use block::join_block;
-#[doc(hidden)]
-pub use block::policy_fit::policy_fit_of;
-pub use block::policy_fit::{PolicyFit, PolicyFitError, name_consenters, policy_fit};
+pub use block::policy_fit::{PolicyFit, PolicyFitError, name_consenters, policy_fit, policy_fit_of};
 pub use block::reject::{BlockReject, Reject};
 pub use block::verifier::BlockVerifier;
 pub use block::well_formed::{DataError, EntryError};
@@ -112,16 +107,13 @@ pub use config::membership::Member;
 pub use config::named_settings::{NamedSettings, SettingsMarkError};
 pub use config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
 pub use config::{config_tree, go_duration};
+pub use fabric_proto::ecdsa::Curve;
 pub use genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 pub use genesis::profile::{ConsenterProfile, GenesisCapabilities, GenesisProfile};
 pub use keys::algorithm::{KeyAlgorithm, KeyError};
-#[doc(hidden)]
-pub use keys::cross_check::switch_tables_off;
-pub use keys::cross_check::table_disagreements;
-#[doc(hidden)]
+pub use keys::cross_check::{switch_tables_off, table_disagreements};
 pub use keys::hashed::hashed_bytes;
 pub use keys::public_key::{PublicKey, SignatureError};
-#[doc(hidden)]
 pub use keys::table_cache::{Arithmetic, table_count};
 pub use msp::chain::{ChainError, SanitiseError};
 pub use msp::identity::{Identity, IdentityKey, serialise};
@@ -141,9 +133,7 @@ pub use policy::tree::{PolicyTree, PolicyTreeError};
 pub use update::bft_rules::BftUpdateError;
 pub use update::config_change::{self, ConfigChange};
 pub use update::maintenance::MaintenanceError;
-#[doc(hidden)]
-pub use update::raft_rules::check_raft_metadata;
-pub use update::raft_rules::{ExpiryCheck, RaftMetadataError};
+pub use update::raft_rules::{ExpiryCheck, RaftMetadataError, check_raft_metadata};
 pub use update::transition::TransitionError;
 pub use update::{config_transaction, consenter_set, group_marks};
 pub use x509::certificate::Certificate;

@@ -37,17 +37,16 @@ pub(crate) mod transition;
 mod unauthorised;
 mod validation;
 
-use fabric_proto::Envelope;
-
-use crate::config::bundle::Bundle;
 pub use element::{ElementKey, ElementKind};
 pub use error::{UpdateError, UpdateSet};
-#[doc(hidden)]
+use fabric_proto::Envelope;
 pub use preimages::Preimages;
 use reading::Update;
 pub use result::ProposedConfig;
 pub use unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 pub use validation::{ValidationError, validate};
+
+use crate::config::bundle::Bundle;
 
 /// Evaluates an update against the present configuration.
 ///

@@ -132,14 +132,12 @@ impl common::BlockHeader {
     }
 
     /// The Fabric Operations Console makes genesis blocks without a data hash. No later block vouches for their data.
-    #[doc(hidden)]
     pub fn is_unhashed_genesis(&self) -> bool {
         self.number == 0 && self.data_hash.is_empty()
     }
 
     /// Can these be its entries? Only for a block from a trusted place: any fit an
     /// [unhashed](Self::is_unhashed_genesis) one.
-    #[doc(hidden)]
     pub fn fits_trusted(&self, entries: &[Bytes]) -> bool {
         self.is_unhashed_genesis() || self.data_hash == data_hash(entries)[..]
     }
@@ -164,14 +162,12 @@ impl common::Block {
     }
 
     /// See [`common::BlockHeader::is_unhashed_genesis`].
-    #[doc(hidden)]
     pub fn is_unhashed_genesis(&self) -> bool {
         self.header.as_ref().is_some_and(common::BlockHeader::is_unhashed_genesis)
     }
 
     /// A copy for readers of its configuration that demand a data hash. That of an unhashed genesis block is in no
     /// chain.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_data_hash(&self) -> Self {
         let mut block = self.clone();

@@ -14,7 +14,6 @@ pub mod canonical;
 pub mod der;
 pub mod ecdsa;
 pub mod go;
-#[doc(hidden)]
 pub mod hashed;
 pub mod low_s;
 pub mod metadata;
@@ -24,42 +23,40 @@ mod channel_id;
 mod envelope;
 
 pub use channel_id::{ChannelId, ChannelIdError};
-#[doc(hidden)]
-pub use envelope::EnvelopeOutline;
-pub use envelope::{Envelope, EnvelopeError};
+pub use envelope::{Envelope, EnvelopeError, EnvelopeOutline};
 
 /// Package `common`: envelopes, blocks, the config tree, policies.
 pub mod common {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/common.rs");
 }
 
 /// Package `msp`: identities, membership service providers, principals.
 pub mod msp {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/msp.rs");
 }
 
 /// Package `orderer`: the Broadcast and Deliver messages, the values of `/Channel/Orderer`.
 pub mod orderer {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/orderer.rs");
 }
 
 /// Package `etcdraft`: consensus metadata of channels of that type.
 pub mod etcdraft {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/etcdraft.rs");
 }
 
 /// Package `smartbft`: consensus metadata of channels of type `BFT`.
 pub mod smartbft {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/smartbft.rs");
 }
 
 /// Package `protos`: values of `/Channel/Application`.
 pub mod protos {
-    #![allow(missing_docs, clippy::all)]
+    #![allow(clippy::all)]
     include!("../generated/protos.rs");
 }

@@ -92,7 +92,6 @@ pub fn ordered_by(instance: u64) -> Bytes {
 
 /// Whether a group of this ordering service has ordered a block. Fabric's orderers write other consenter metadata,
 /// except with their first decision, and ours never completes a block with that one. A recovery block has instance 0.
-#[doc(hidden)]
 pub fn is_ordered_by_group(block: &common::Block) -> bool {
     let instance = || {
         let value = parse_signatures_slot(block.metadata.as_ref()?).ok()?.value;

@@ -7,7 +7,6 @@
 mod audit_trail;
 mod config_difference;
 mod governed;
-#[doc(hidden)]
 pub mod known;
 mod level;
 mod outage;
@@ -195,7 +194,6 @@ impl Channels {
     }
 
     /// The same for a process that has its recorders and its watch of the disk, and gives them to whoever needs them.
-    #[doc(hidden)]
     pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
         let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
@@ -241,7 +239,6 @@ impl Channels {
     }
 
     /// A channel that no client finds. Its owner closes it.
-    #[doc(hidden)]
     #[must_use]
     pub fn unlisted(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Arc<Channel> {
         Arc::new(Channel {
@@ -370,14 +367,12 @@ impl Channel {
     }
 
     /// Who is known to sign its blocks as whom.
-    #[doc(hidden)]
     #[must_use]
     pub fn signers(&self) -> Arc<Signers> {
         self.signers.load_full()
     }
 
     /// Notes the serialized identity by which a consenter signs its blocks now.
-    #[doc(hidden)]
     pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
         if self.signers.load().learnt(consenter) == Some(identity) {
             return;
@@ -454,21 +449,18 @@ impl Channel {
     }
 
     /// Rate-limits Deliver's errors about blocks that cannot be read.
-    #[doc(hidden)]
     #[must_use]
     pub const fn read_pace(&self) -> &LogPace {
         &self.read_pace
     }
 
     /// Rate-limits the errors about blocks that cannot be read for a frontend.
-    #[doc(hidden)]
     #[must_use]
     pub const fn push_pace(&self) -> &LogPace {
         &self.push_pace
     }
 
     /// The cache that all channels of the process share.
-    #[doc(hidden)]
     #[must_use]
     pub const fn known(&self) -> &KnownEnvelopes {
         &self.known

@@ -9,7 +9,6 @@ use crate::traces::{ExporterGuard, TraceSettings, Tracer};
 
 /// What a process does besides ordering. By default, nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct Extras {
     /// Where it keeps an audit log.
     pub audit: Option<AuditSettings>,
@@ -20,7 +19,6 @@ pub struct Extras {
 }
 
 /// The running extras, as the parts of the process use them.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default)]
 pub struct Recorders {
     pub audit: Option<AuditLog>,
@@ -36,14 +34,12 @@ pub struct ExtrasGuard {
 
 impl Extras {
     /// Takes the place of `earlier`, but turns no tables on that it has turned off.
-    #[doc(hidden)]
     #[must_use]
     pub fn replacing(self, earlier: &Self) -> Self {
         Self { no_signature_tables: self.no_signature_tables || earlier.no_signature_tables, ..self }
     }
 
     /// Switches the tables of both curves off, if that is asked for.
-    #[doc(hidden)]
     pub fn choose_arithmetic(&self) {
         if self.no_signature_tables {
             fabric_channel::switch_tables_off();
@@ -53,7 +49,6 @@ impl Extras {
     }
 
     /// Chooses the arithmetic, opens the audit log and starts the exporter of traces.
-    #[doc(hidden)]
     pub fn start(&self) -> io::Result<(Recorders, ExtrasGuard)> {
         self.choose_arithmetic();
         let (audit, _audit) = self.audit.as_ref().map(AuditLog::open).transpose()?.unzip();

@@ -3,7 +3,6 @@
 mod chains;
 mod collector;
 pub mod counters;
-#[doc(hidden)]
 pub mod digests;
 pub mod dispatch;
 pub mod frame;
@@ -19,5 +18,4 @@ mod relay;
 pub mod router;
 mod sealing;
 mod subscriptions;
-#[doc(hidden)]
 pub mod trial;

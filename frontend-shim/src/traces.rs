@@ -61,7 +61,6 @@ struct Shared {
 
 /// The section `traces` of the status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct TraceReport {
     /// Spans that the collector has taken since the start.
     pub exported: u64,

@@ -10,7 +10,6 @@ use crate::{pem, text};
 
 /// Why bytes do not hold what is expected. No variant holds any part of a key.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum CredentialError {
     /// Nothing of the kind that is expected.
     #[error("no {expected} in PEM or DER{}", found.map(|found| format!(": the file holds {found}")).unwrap_or_default())]

@@ -24,7 +24,6 @@ pub struct FileError {
 
 /// Why a file cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum Cause {
     /// The operating system's error.
     #[error(transparent)]

@@ -6,12 +6,10 @@
 #![forbid(unsafe_code)]
 
 pub mod address;
-#[doc(hidden)]
 pub mod console;
 pub mod credentials;
 mod der;
 mod file;
-#[doc(hidden)]
 pub mod output;
 mod pem;
 #[cfg(all(test, feature = "yaml"))]

@@ -2,7 +2,6 @@
 
 /// Why bytes are not text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum TextError {
     /// Zero bytes that no encoding explains.
     #[error("not text in UTF-8, UTF-16 or UTF-32: line {line} has a zero byte; save the file as UTF-8")]

@@ -12,7 +12,6 @@ use prost::Message as _;
 
 use crate::client::{self, blocks};
 use crate::crypto_folder::CryptoFolder;
-#[doc(hidden)]
 pub use crate::crypto_folder::Person;
 use crate::dev_network::DevNetwork;
 use crate::material;

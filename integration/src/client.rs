@@ -13,9 +13,7 @@ use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFac
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 
-#[doc(hidden)]
-pub use self::chain::verified_chain;
-pub use self::chain::{assert_same, occurrences, one_chain};
+pub use self::chain::{assert_same, occurrences, one_chain, verified_chain};
 pub use self::load::{Load, LoadPlan, Outcome};
 
 /// What an envelope is recognised by: SHA-256 of its bytes.

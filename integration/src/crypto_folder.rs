@@ -42,7 +42,6 @@ impl CryptoFolder {
     }
 
     /// The MSP, without private keys, of the organisation that has users.
-    #[doc(hidden)]
     pub fn peers_msp(&self) -> PathBuf {
         self.0.join(format!("peerOrganizations/{PEER_DOMAIN}/msp"))
     }

@@ -38,28 +38,22 @@ mod mix;
 mod plan;
 mod progress;
 mod report;
-#[doc(hidden)]
 pub mod result_files;
 mod run;
 mod sign;
 mod streams;
 mod target;
 
-#[doc(hidden)]
-pub use args::CommandLine;
-pub use args::{Cli, Command, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
+pub use args::{Cli, Command, CommandLine, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
 pub use command::{run, run_all};
-#[doc(hidden)]
 pub use envelopes::replay::write as write_envelopes;
 pub use metrics::percentiles::{LatencyPoint, Percentiles};
 pub use metrics::process::NamedProcess;
 pub use metrics::sampler::ProcessShare;
 pub use metrics::stages::{ProcessStages, StageCost};
 pub use metrics::timeline::{Event, Tick};
-#[doc(hidden)]
 pub use metrics::usage;
 pub use mix::Mix;
-#[doc(hidden)]
 pub use plan::{ArgsError, Content, Extent, Pace, Plan, Signatures};
 pub use report::page::render_report;
 pub use report::{ChannelRates, Conditions, Counts, Machine, ProcessCost, Rates, Report};

@@ -7,12 +7,11 @@ mod long_chain;
 mod pruning;
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::slice;
 use std::sync::Arc;
 use std::time::Instant;
+use std::{fs, slice};
 
 use anyhow::{Context as _, bail, ensure};
 use fabric_channel::GenesisProfile;
@@ -142,7 +141,6 @@ impl Network {
     ///
     /// # Errors
     /// The file cannot be read or written.
-    #[doc(hidden)]
     pub fn set_ordering(&self, id: NodeId, key: &str, value: i64) -> anyhow::Result<()> {
         let file = self.file(id, "node.toml");
         let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
@@ -156,7 +154,6 @@ impl Network {
     }
 
     /// From now on a node may say that it serves while its address lets no ordinary client in.
-    #[doc(hidden)]
     pub fn expect_closed_door(&mut self, id: NodeId) {
         self.open_doors.retain(|open| *open != id);
     }
@@ -173,7 +170,6 @@ impl Network {
     ///
     /// # Errors
     /// As [`Network::start_node`].
-    #[doc(hidden)]
     pub fn start_node_by(&mut self, program: &Path, id: NodeId) -> anyhow::Result<()> {
         if self.nodes.contains_key(&id) {
             bail!("node {id} runs");

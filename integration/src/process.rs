@@ -217,7 +217,6 @@ pub fn read_log(path: &Path) -> String {
 ///
 /// # Panics
 /// The log has a panic; the text quotes the first one.
-#[doc(hidden)]
 pub fn assert_no_panic(name: &str, log: &str) {
     if let Some(panic) = first_panic(log).filter(|_| !std::thread::panicking()) {
         panic!("{name} has panicked:\n{panic}");

@@ -1,7 +1,6 @@
 //! Processor affinity, to keep a competing program off the processors of the network.
 
-use std::fs;
-use std::process;
+use std::{fs, process};
 
 use anyhow::{Context as _, ensure};
 use nix::errno::Errno;
@@ -26,7 +25,6 @@ impl Processors {
     ///
     /// # Errors
     /// There is one only.
-    #[doc(hidden)]
     pub fn one_and_others(mut self) -> anyhow::Result<(Self, Self)> {
         ensure!(self.0.len() > 1, "this takes two processors");
         let one = self.0.pop().into_iter().collect();
@@ -94,9 +92,10 @@ impl Drop for Confined {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use super::*;
     use std::sync::mpsc;
     use std::thread;
+
+    use super::*;
 
     /// One test: affinity is the whole process's.
     #[test]

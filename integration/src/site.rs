@@ -243,7 +243,6 @@ pub async fn wait_until(what: &str, mut is_so: impl AsyncFnMut() -> anyhow::Resu
 ///
 /// # Panics
 /// It takes several times the [`PATIENCE`].
-#[doc(hidden)]
 pub async fn in_time<T>(what: &str, waiting: impl Future<Output = T>) -> T {
     let limit = 5 * PATIENCE;
     let ended = tokio::time::timeout(limit, waiting).await;

@@ -73,7 +73,6 @@ impl StandaloneFrontend {
     }
 
     /// SIGKILL if it runs.
-    #[doc(hidden)]
     pub fn kill(&mut self) -> anyhow::Result<()> {
         self.process.take().map(Process::kill).transpose().map(drop)
     }

@@ -110,7 +110,6 @@ impl Verifier {
     ///
     /// # Errors
     /// It is not one.
-    #[doc(hidden)]
     pub fn after_config_block(block: &[u8]) -> Result<Self, Flaw> {
         let opened = Opened::read(block)?;
         let channel = opened.config()?.ok_or(Flaw::Missing("configuration"))?;
@@ -154,7 +153,6 @@ impl Verifier {
     ///
     /// # Errors
     /// The first flaw found.
-    #[doc(hidden)]
     pub fn verify_apart(&self, block: &[u8]) -> Result<VerifiedBlock, Flaw> {
         let opened = Opened::read(block)?;
         let is_config = opened.config()?.is_some();

@@ -112,7 +112,6 @@ bytes32! {
 
 /// Who answers for the clients that submit through it: a member, an organisation or a key. Unlike the name of a client, it
 /// cannot be had for nothing. It means something only within one node.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sponsor {
     name: [u8; 15],

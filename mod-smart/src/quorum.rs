@@ -14,9 +14,9 @@
 
 mod voters;
 
-use crate::id::{GroupId, Regency, ReplicaId};
-
 pub use voters::Voters;
+
+use crate::id::{GroupId, Regency, ReplicaId};
 
 /// Voting power of a replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -281,14 +281,12 @@ impl View {
 
     /// Whether these members, who come from one group, may found this one while the others are away. Only a view that
     /// would otherwise need everybody allows it (docs/internals/recovery.md#a-new-group).
-    #[doc(hidden)]
     #[must_use]
     pub fn may_be_founded_by(&self, founders: Voters) -> bool {
         self.model == FaultModel::Byzantine && self.faults == 0 && self.is_quorum(founders)
     }
 
     /// Whether these are all members.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_everybody(&self, voters: Voters) -> bool {
         self.heads(voters) == self.n()

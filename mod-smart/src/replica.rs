@@ -28,6 +28,12 @@ mod transfer;
 
 use std::collections::BTreeMap;
 
+pub use dropped::{DropReason, Dropped};
+pub use leader_timeout::StopReason;
+pub use pipeline::distance::LargeBatches;
+pub use readmission::Founding;
+pub use recovery::{Recovered, RecoveryError, Restored};
+
 use self::instance::{Instance, Instances};
 use self::pending::{Entrance, Pending};
 use self::pipeline::distance::Distance;
@@ -41,14 +47,6 @@ use crate::record::{Decided, Record};
 use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
-
-pub use dropped::{DropReason, Dropped};
-pub use leader_timeout::StopReason;
-#[doc(hidden)]
-pub use pipeline::distance::LargeBatches;
-#[doc(hidden)]
-pub use readmission::Founding;
-pub use recovery::{Recovered, RecoveryError, Restored};
 
 /// A replica of an ordering group.
 #[derive(Debug)]
@@ -250,7 +248,6 @@ impl Replica {
     }
 
     /// The session number that the host tells a client whose session has ended. The next evictions do not end it.
-    #[doc(hidden)]
     #[must_use]
     pub fn next_session(&self, client: Client) -> SessionId {
         self.sessions.next_session(client)
@@ -269,7 +266,6 @@ impl Replica {
     }
 
     /// The highest instance that a correct replica has delivered, as far as this one has been told.
-    #[doc(hidden)]
     #[must_use]
     pub fn highest_believed(&self) -> InstanceId {
         let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered);

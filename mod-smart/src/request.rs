@@ -19,7 +19,6 @@ pub struct Request {
 }
 
 /// Is any of so many sealed requests, of this size together, more than an empty request of a replica?
-#[doc(hidden)]
 #[must_use]
 pub fn have_content(requests: usize, bytes: usize) -> bool {
     let id = RequestId { client: Client::Replica(ReplicaId(0)), session: SessionId(0), sequence: NO_REQUEST };
@@ -52,7 +51,6 @@ impl Request {
     ///
     /// # Panics
     /// `write` does not write `body_bytes`.
-    #[doc(hidden)]
     pub fn seal_in_frame<const HEAD: usize>(
         head: impl FnOnce(usize) -> [u8; HEAD],
         (id, body_bytes, write): (RequestId, usize, impl FnOnce(&mut Writer)),
@@ -105,7 +103,6 @@ impl Sealed<Request> {
     }
 
     /// Tells the replica through whom the request was submitted. Without a sponsor, every name has a share of its own.
-    #[doc(hidden)]
     #[must_use]
     pub const fn sponsored_by(mut self, sponsor: Sponsor) -> Self {
         self.sponsor = Some(sponsor);
@@ -138,7 +135,6 @@ fn digest_of(id: RequestId, body: &[u8]) -> Digest {
 }
 
 /// The bytes of bodies that this process has hashed, for measurements. No decision depends on it.
-#[doc(hidden)]
 #[must_use]
 pub fn hashed_bytes() -> u64 {
     HASHED.load(Ordering::Relaxed)

@@ -32,9 +32,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{anyhow, bail};
 use blockcutter::Level;
 use clap::Args;
-#[doc(hidden)]
-pub use crypto_folder::enrol;
-pub use crypto_folder::make as make_keys;
+pub use crypto_folder::{enrol, make as make_keys};
 use data_folder::{DataFolder, FrontendFiles, Material, NodeFiles};
 use display::Display;
 use fleet::Fleet;

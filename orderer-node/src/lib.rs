@@ -22,13 +22,11 @@
 
 pub mod channels;
 pub mod client;
-#[doc(hidden)]
 pub mod commands;
 pub mod config;
 pub mod dev;
 pub mod error_text;
 pub mod execution;
-#[doc(hidden)]
 pub mod exit_status;
 pub mod fault;
 pub mod keys;
@@ -36,25 +34,20 @@ pub mod node;
 pub mod operations;
 pub mod programs;
 pub mod recover;
-#[doc(hidden)]
 pub mod runtime;
 pub mod sessions;
 pub mod standalone;
-#[doc(hidden)]
 pub mod stop_signals;
 mod tasks;
-#[doc(hidden)]
 pub mod verify;
 
 /// The commands `rehearse` and `export`.
-#[doc(hidden)]
 pub mod migration {
     pub use crate::channels::registrar::migration::export::{ExportArgs, export};
     pub use crate::channels::registrar::migration::rehearsal::rehearse;
 }
 
 /// The commands `check` and `restore`.
-#[doc(hidden)]
 pub mod procedures {
     pub use crate::channels::registrar::procedures::check::{CheckArgs, check};
     pub use crate::channels::registrar::procedures::restore::{RestoreArgs, restore};

@@ -165,7 +165,6 @@ impl Standalone {
     }
 
     /// Waits for a fault that only a restart cures. After a full disk the process replaces itself instead.
-    #[doc(hidden)]
     pub async fn fault(&mut self) -> anyhow::Error {
         let Some(fault) = self.faults.recv().await else { return std::future::pending().await };
         fault.log();

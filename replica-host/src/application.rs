@@ -23,11 +23,9 @@ pub trait Application: Send + 'static {
     type Control: Send + 'static;
 
     /// Whether [`Self::on_accepting`] is called. An ACCEPT then waits until the earlier decisions are executed.
-    #[doc(hidden)]
     const WATCHES_ACCEPTS: bool = true;
 
     /// Whether it can restart from a checkpoint of any age. One with storage of its own may not.
-    #[doc(hidden)]
     const RESTARTS_FROM_ANY_CHECKPOINT: bool = false;
 
     /// Executes the next decision.
@@ -43,11 +41,9 @@ pub trait Application: Send + 'static {
 
     /// The application has been made from a checkpoint that this replica took. So what [`Application::flush`] waited
     /// for then was durable, and is damaged if it is missing.
-    #[doc(hidden)]
     fn on_own_checkpoint(&self) {}
 
     /// Whether it has the state after the last decision. If not, a checkpoint that is due is left out.
-    #[doc(hidden)]
     fn has_snapshot(&self) -> bool {
         true
     }

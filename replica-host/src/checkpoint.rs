@@ -352,7 +352,6 @@ impl CheckpointStore {
     }
 
     /// The digests of the kept states after [that instance](Self::stable_instance), oldest first.
-    #[doc(hidden)]
     #[must_use]
     pub fn unconfirmed(&self) -> Vec<(InstanceId, Digest)> {
         let (stable, kept) = (self.stable_instance(), self.kept());
@@ -361,14 +360,12 @@ impl CheckpointStore {
     }
 
     /// Was the last state too large to be saved?
-    #[doc(hidden)]
     #[must_use]
     pub fn is_outgrown(&self) -> bool {
         self.outgrown_at().is_some()
     }
 
     /// The instance of the last state, if that was too large to be saved.
-    #[doc(hidden)]
     #[must_use]
     pub fn outgrown_at(&self) -> Option<InstanceId> {
         *lock(&self.outgrown)

@@ -6,27 +6,21 @@
 //! is.
 
 mod dir;
-#[doc(hidden)]
 pub mod flipped_bit;
 mod format;
 mod mem;
 mod overlay;
-#[doc(hidden)]
 pub mod presence;
 pub mod private;
 
-use std::fmt;
-use std::io;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::{fmt, io};
 
-pub use self::dir::DirDisk;
-#[doc(hidden)]
-pub use self::dir::longest_wait;
+pub use self::dir::{DirDisk, longest_wait};
 pub use self::format::{UnknownFormat, unknown_format};
 pub use self::mem::{MemDisk, Unsynced};
-#[doc(hidden)]
 pub use self::overlay::OverlayDisk;
 
 /// One flat directory of named files. Names never contain a slash.
@@ -68,7 +62,6 @@ pub trait Disk: fmt::Debug + Send + Sync {
     fn sync_names(&self) -> Result<(), DiskError>;
 
     /// Do names still lead into the directory that was opened? In doubt they do not.
-    #[doc(hidden)]
     fn is_in_place(&self) -> bool {
         true
     }
@@ -136,11 +129,9 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     fn sync(&self) -> Result<(), DiskError>;
 
     /// Advises that these bytes need not stay in memory.
-    #[doc(hidden)]
     fn release(&self, _bytes: Range<u64>) {}
 
     /// The device and inode, which tell a file from its copy. `None` if they are not known.
-    #[doc(hidden)]
     fn identity(&self) -> Option<(u64, u64)> {
         None
     }
@@ -188,7 +179,6 @@ pub struct DiskError {
 
 impl DiskError {
     /// For an error in reading what was stored: is the file short or gone, or does the disk fail to read it?
-    #[doc(hidden)]
     #[must_use]
     pub fn is_loss(&self) -> bool {
         const EIO: i32 = 5;

@@ -36,14 +36,12 @@ pub enum HostFault {
 
 /// Why a replica has not started. `E` is the error of the function that makes the application.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum StartError<E> {
     /// The application cannot be made, or has failed on a decision of the journal.
     #[error(transparent)]
     Application(E),
     /// A folder cannot be made or opened, or another replica holds it.
     #[error("cannot use folder {}: {cause}", path.display())]
-    #[non_exhaustive]
     Folder {
         /// The folder of the journal or of the checkpoints.
         path: PathBuf,
@@ -55,7 +53,6 @@ pub enum StartError<E> {
         "{} holds the journal of another member: check that this one has its own keys and its own folders. Only if its journal is lost, move these away and restore it as after a lost disk",
         path.display()
     )]
-    #[non_exhaustive]
     OtherMember {
         /// The folder of the journal.
         path: PathBuf,
@@ -93,7 +90,6 @@ pub enum StartError<E> {
 
 impl StartError<anyhow::Error> {
     /// The error inside, for callers that look for its type in a chain of causes.
-    #[doc(hidden)]
     #[must_use]
     pub fn into_cause(self) -> anyhow::Error {
         match self {
@@ -134,7 +130,6 @@ impl<F> Faults<F> {
 
 impl<F: From<HostFault> + Send + 'static> Faults<F> {
     /// Spawns a task that the process cannot do without, and reports its panic.
-    #[doc(hidden)]
     pub fn spawn_vital(&self, name: &'static str, task: impl Future<Output: Send> + Send + 'static) {
         let (task, faults) = (tokio::spawn(task), self.clone());
         tokio::spawn(async move {

@@ -12,7 +12,6 @@ mod vote;
 mod vote_binding;
 mod vote_keys;
 
-#[doc(hidden)]
 pub use ed25519::{switch_tables_off, table_count};
 pub use pinned::{MemberKey, PinnedKey};
 pub use store::stored_vote_keys;

@@ -220,7 +220,6 @@ impl MeshHandle {
     }
 
     /// The members that may run twice at present, this one included, each with the sign of it and the remedy.
-    #[doc(hidden)]
     #[must_use]
     pub fn doubled(&self) -> Vec<(ReplicaId, String)> {
         let peers = self.shared.peers.values().filter_map(|peer| Some((peer.replica, peer.twins().sign_of_peer()?)));

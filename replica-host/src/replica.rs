@@ -20,7 +20,6 @@ pub mod observation;
 pub mod own_requests;
 pub mod own_votes;
 pub mod past;
-#[doc(hidden)]
 pub mod progress;
 mod recovery;
 pub mod serving;
@@ -160,7 +159,6 @@ impl<F> ReplicaBuilder<F> {
     }
 
     /// The journal changes to [`Format::Packed`] once this flag is set.
-    #[doc(hidden)]
     #[must_use]
     pub fn packing_once(mut self, may_pack: Arc<AtomicBool>) -> Self {
         self.may_pack = Some(may_pack);
@@ -168,7 +166,6 @@ impl<F> ReplicaBuilder<F> {
     }
 
     /// The replica votes for [large batches](LargeBatches), and proposes them once this flag says that all members do.
-    #[doc(hidden)]
     #[must_use]
     pub fn enlarging_batches_once(mut self, may_enlarge: Arc<AtomicBool>) -> Self {
         self.may_enlarge = Some(may_enlarge);
@@ -176,7 +173,6 @@ impl<F> ReplicaBuilder<F> {
     }
 
     /// What the caller knows about the beginning of the group.
-    #[doc(hidden)]
     #[must_use]
     pub const fn founding(mut self, founding: Founding) -> Self {
         self.founding = founding;
@@ -184,7 +180,6 @@ impl<F> ReplicaBuilder<F> {
     }
 
     /// The replica submits these request bodies in its own name, or drops them while too many are in flight.
-    #[doc(hidden)]
     #[must_use]
     pub fn submitting(mut self, bodies: mpsc::Receiver<Bytes>) -> Self {
         self.bodies = Some(bodies);
@@ -351,7 +346,6 @@ async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) 
     }
 }
 
-#[doc(hidden)]
 pub async fn start<A: Application>(
     setup: ReplicaSetup<A::Fault>,
     make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
@@ -359,7 +353,6 @@ pub async fn start<A: Application>(
     ReplicaBuilder::new(setup).start(make).await.map_err(StartError::into_cause)
 }
 
-#[doc(hidden)]
 pub async fn start_with_format<A: Application>(
     setup: ReplicaSetup<A::Fault>,
     format: Format,
@@ -368,7 +361,6 @@ pub async fn start_with_format<A: Application>(
     ReplicaBuilder::new(setup).journal_format(format).start(make).await.map_err(StartError::into_cause)
 }
 
-#[doc(hidden)]
 pub async fn start_from_pieces<A: Application>(
     setup: ReplicaSetup<A::Fault>,
     format: Format,

@@ -12,7 +12,6 @@ pub use mod_smart::settings::{
 
 /// Where and how these lines of [`GroupSettings::lines`] are written, in both kinds of file. The text may be read at another
 /// process, whose kind is not known here.
-#[doc(hidden)]
 #[must_use]
 pub fn as_written(lines: &[String]) -> String {
     let in_yaml = |line: &String| {

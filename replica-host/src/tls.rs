@@ -36,7 +36,6 @@ use tokio::net::TcpStream;
 
 pub use self::binding::ConnectionBinding;
 use self::delegation::ALPN_DELEGATE;
-#[doc(hidden)]
 pub use self::delegation::DelegationError;
 use self::dialling::Dialling;
 pub use self::error::TlsError;
@@ -167,7 +166,6 @@ pub async fn dial(
 }
 
 /// The same for the server of `address` that is reached at `dialled`.
-#[doc(hidden)]
 pub async fn dial_via(
     address: &str,
     dialled: &str,

@@ -4,10 +4,8 @@
 //! the sender back-pressure. Clients control how much they send, so they have their own bounds in bytes and are
 //! scheduled fairly ([`ClientWork`]).
 
-#[doc(hidden)]
 pub mod blocking;
 mod client;
-#[doc(hidden)]
 pub mod ongoing;
 #[cfg(test)]
 mod tests;

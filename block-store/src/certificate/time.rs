@@ -17,7 +17,6 @@ pub struct Reading(pub u64);
 
 /// What the clocks in the signatures of a block say together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct BlockTime {
     /// The middle reading, or the earlier of the two middle ones.
     pub median: Reading,

@@ -67,7 +67,6 @@ impl Ledger {
     }
 
     /// The numbers of [`Self::missing`] as of a moment ago. It waits for no disk, so it serves reports.
-    #[doc(hidden)]
     #[must_use]
     pub fn lately_missing(&self) -> Range<u64> {
         self.height()..self.missing_until.load(Ordering::Relaxed)
@@ -79,14 +78,12 @@ impl Ledger {
 
     /// Waits until each block below this height is stored, waits to be, or is missing. [`Ledger::sync`] makes those that
     /// wait durable too. Only for a ledger that [expects](Ledger::expect) blocks.
-    #[doc(hidden)]
     pub async fn has_taken(&self, height: u64) {
         // The ledger owns the sender, so the wait cannot fail.
         let _ = self.taken.subscribe().wait_for(|taken| *taken >= height).await;
     }
 
     /// The block that has waited to follow this one.
-    #[doc(hidden)]
     #[must_use]
     pub fn waiting_after(&self, tip: Tip) -> Option<Bytes> {
         let (state, number) = (self.state(), tip.number + 1);

@@ -18,7 +18,6 @@ use super::{Ledger, LedgerError, StoredBlock, Tip, check_size};
 
 /// Why a ledger is not pruned.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
 pub enum PruneError {
     /// The ledger cannot be read or written, or holds another chain.
     #[error(transparent)]
@@ -75,7 +74,6 @@ impl Ledger {
     }
 
     /// The bytes of those blocks and their certificates.
-    #[doc(hidden)]
     #[must_use]
     pub fn kept_bytes(&self) -> u64 {
         self.state().index.records_in(BASE_SEGMENT).iter().map(|(.., place)| u64::from(place.len)).sum()

@@ -25,7 +25,6 @@ use super::segment::{BASE_SEGMENT, Position};
 use super::{Ledger, LedgerError, LedgerOptions, PruneError, State, open_dir, recovery, summary};
 use crate::limits::LEDGER_SEGMENT_BYTES;
 
-#[doc(hidden)]
 impl Ledger {
     /// Opens the ledger in `dir` with every block that is intact, whatever lies between them.
     pub fn open_mending(dir: &Path) -> Result<Self, LedgerError> {

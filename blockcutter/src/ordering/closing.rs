@@ -9,7 +9,6 @@ use crate::output::{Output, SkipReason};
 
 impl Ordering {
     /// The names under which this group has closed a chain, or has votes to do so.
-    #[doc(hidden)]
     #[must_use]
     pub const fn closings(&self) -> &Closings {
         &self.closings

@@ -61,7 +61,6 @@ impl Executed<'_> {
 
 impl Ordering {
     /// Has the dispatcher of a node that has restored this state answer the clients of what it has ordered.
-    #[doc(hidden)]
     pub fn tell_restored<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
         self.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
         dispatcher.on_restored(|channel, digest| self.has_ordered(channel, digest), outlet);

@@ -26,7 +26,6 @@ pub struct Execution<'a> {
 
 impl Ordering {
     /// Begins to execute what instance `at` ordered. The results are appended to `out`.
-    #[doc(hidden)]
     pub const fn execute<'a>(&'a mut self, at: InstanceId, out: &'a mut Vec<Output>) -> Execution<'a> {
         Execution { ordering: self, at, linked: out.len(), out }
     }

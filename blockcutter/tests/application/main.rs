@@ -1,5 +1,5 @@
 //! Tests of the ordering application through its public interface.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "tests read their data from files")]
 
 mod admission;

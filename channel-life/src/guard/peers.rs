@@ -119,7 +119,6 @@ fn misplaced_since(before: Option<&Routes<'_>>, after: &Routes<'_>) -> Option<St
 }
 
 /// The address, in lower case, if peers can dial and trust only one. Any that is no consenter's counts as trusted.
-#[doc(hidden)]
 #[must_use]
 pub fn sole_endpoint(config: &ChannelConfig) -> Option<String> {
     let mut usable = Routes::of(config).all.into_iter().filter(|(_, route)| route.can_dial);

@@ -9,7 +9,6 @@ use std::time::Duration;
 use super::peer_ahead::{CLAIMS_PER_ORGANISATION_MAX, MEMORY, PeerRequest, Telling};
 
 /// A peer's last request, which was refused. It is displayed as the warning.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBehind {
     request: PeerRequest,

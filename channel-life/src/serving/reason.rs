@@ -158,7 +158,6 @@ impl Reason {
     }
 
     /// The text of a refusal for this reason. Fabric's answer has no field for a code, so that comes first.
-    #[doc(hidden)]
     #[must_use]
     pub fn coded(self, text: &str) -> String {
         format!("[{}] {text}", self.label())

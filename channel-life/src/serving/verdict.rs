@@ -111,7 +111,6 @@ impl Verdict {
 
     /// Does Broadcast pass envelopes to the relay all the same? Only one that the nodes take can show that they do so
     /// again. The relay lets one request at a time out, and refuses the rest.
-    #[doc(hidden)]
     #[must_use]
     pub const fn takes_probes(&self) -> bool {
         matches!(self.reason(), Some(Reason::Blocked))

@@ -9,24 +9,22 @@ mod consenters;
 mod marks;
 mod organization;
 
+pub use access::{set_acl, unset_acl};
+pub use batch::BatchEdit;
 use bytes::Bytes;
+pub use consenters::{
+    ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, remove_consenter, replace_consenter,
+};
+pub use marks::{make_marks_portable, set_group_mark, set_incarnation, set_settings};
+pub use organization::{
+    OrganizationSide, add_organization, application_organization, endpoints, orderer_organization, remove_organization,
+    set_endpoints,
+};
 use thiserror::Error;
 
 use super::message::Fields;
 use crate::config::config_tree::{ConfigTree, Group, Value};
 use crate::x509::error::CertificateError;
-pub use access::{set_acl, unset_acl};
-pub use batch::BatchEdit;
-pub use consenters::{
-    ConsenterEdit, ConsenterSelector, NewConsenter, add_consenter, remove_consenter, replace_consenter,
-};
-#[doc(hidden)]
-pub use marks::make_marks_portable;
-pub use marks::{set_group_mark, set_incarnation, set_settings};
-pub use organization::{
-    OrganizationSide, add_organization, application_organization, endpoints, orderer_organization, remove_organization,
-    set_endpoints,
-};
 
 /// Why an edit cannot be applied.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

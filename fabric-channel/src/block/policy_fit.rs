@@ -49,7 +49,6 @@ pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Re
 ///
 /// # Errors
 /// [`PolicyFitError`].
-#[doc(hidden)]
 pub fn policy_fit_of(
     config: &ChannelConfig,
     known: &dyn Fn(&Consenter) -> Option<Identity>,

@@ -112,14 +112,12 @@ impl OrdererCapabilities {
     }
 
     /// Does a group mark stand as a policy?
-    #[doc(hidden)]
     #[must_use]
     pub fn has_portable_marks(&self) -> bool {
         !self.portable.is_empty()
     }
 
     /// Does one stand as a capability, for which Fabric's orderers refuse the channel?
-    #[doc(hidden)]
     #[must_use]
     pub fn bars_fabric(&self) -> bool {
         self.names().any(|name| name.starts_with(MARK_PREFIX))

@@ -134,7 +134,6 @@ impl ChannelConfig {
 
     /// Like [`Self::from_block`], for a block of a chain's history. A configuration of type `solo` or `kafka` serves
     /// only to verify its blocks, and is read as one of type `etcdraft` without consenters.
-    #[doc(hidden)]
     pub fn from_past_block(block: &Block) -> Result<Self, ConfigError> {
         let bundle = Arc::new(bundle_of(block)?);
         let is_legacy = |orderer: &Arc<OrdererGroup>| matches!(&*orderer.consensus_type.r#type, "solo" | "kafka");
@@ -144,7 +143,6 @@ impl ChannelConfig {
     }
 
     /// The type of a configuration that only [`Self::from_past_block`] reads.
-    #[doc(hidden)]
     #[must_use]
     pub fn legacy_type(&self) -> Option<&str> {
         self.consenters.is_empty().then_some(&self.orderer.consensus_type.r#type)
@@ -266,14 +264,12 @@ impl ChannelConfig {
 
     /// Whether it has type BFT and still lacks capability V3_0, which is valid only in maintenance. Peers then read no
     /// consenter ids in signatures, so its consenters have no identities, and are known and sign as on etcdraft.
-    #[doc(hidden)]
     #[must_use]
     pub fn awaits_bft_capability(&self) -> bool {
         matches!(self.consensus, ConsensusType::Bft { .. }) && !self.has_bft_capability()
     }
 
     /// Whether releases before 0.3.0 cannot read it.
-    #[doc(hidden)]
     #[must_use]
     pub fn bars_earlier_releases(&self) -> bool {
         self.msps().has_idemix_under_v3() || self.awaits_bft_capability()
@@ -281,13 +277,11 @@ impl ChannelConfig {
 
     /// What tells its group from others of the same consenters: its group marks, and whether earlier releases can read
     /// it. So those never compute the id of a group whose channels they cannot read.
-    #[doc(hidden)]
     pub fn marks_of_group(&self) -> impl Iterator<Item = &str> {
         self.orderer.capabilities.group_marks().chain(self.bars_earlier_releases().then_some(Self::RELEASE_MARK))
     }
 
     /// No capability of this name is a mark.
-    #[doc(hidden)]
     pub const RELEASE_MARK: &'static str = "since 0.3";
 
     /// The limits by which blocks are cut.
@@ -303,7 +297,6 @@ impl ChannelConfig {
     }
 
     /// The timeout by which blocks are cut (fabric-channel/CONTRACT.md#block-cutting).
-    #[doc(hidden)]
     #[must_use]
     pub fn cut_timeout(&self) -> Duration {
         let timeout = self.batch_timeout();

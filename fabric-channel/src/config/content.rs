@@ -1,9 +1,8 @@
 //! The data of a CONFIG payload: a whole configuration with the update that led to it.
 
 use bytes::Bytes;
-use fabric_proto::canonical;
 use fabric_proto::common::Envelope;
-use fabric_proto::wire;
+use fabric_proto::{canonical, wire};
 use prost::Message as _;
 
 use crate::config::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
@@ -30,7 +29,6 @@ impl ConfigContent {
     ///
     /// # Errors
     /// [`TreeError`], the same.
-    #[doc(hidden)]
     pub fn outline(bytes: &Bytes) -> Result<Self, TreeError> {
         Self::read(bytes, Decoder::without_members(bytes))
     }

@@ -55,7 +55,6 @@ impl NamedSettings {
     pub const PREFIX: &'static str = "MOD_SMART_SETTINGS_";
 
     /// The longest checkpoint interval that a mark may name.
-    #[doc(hidden)]
     pub const LONGEST_INTERVAL: u64 = CHECKPOINT_INTERVAL_MAX;
 
     /// # Errors

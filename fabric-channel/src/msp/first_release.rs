@@ -11,7 +11,6 @@ use crate::x509::certificate::Certificate;
 
 /// What the first release refused a certificate for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Unsupported {
     /// An organizational unit has a legacy string type.
     #[error("an organizational unit that is a T61String or a BMPString")]

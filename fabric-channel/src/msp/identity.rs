@@ -119,7 +119,6 @@ impl Identity {
     }
 
     /// Has it the role of a peer, or no role at all?
-    #[doc(hidden)]
     #[must_use]
     pub fn may_be_peer(&self) -> bool {
         self.roles().peer || self.is_orderer().is_none()
@@ -127,7 +126,6 @@ impl Identity {
 
     /// Can [`Self::verify`] accept what a node or a tool signs with this key? They sign over SHA-256, and Ed25519 takes
     /// no hash.
-    #[doc(hidden)]
     #[must_use]
     pub fn verifies_usual_signatures(&self) -> bool {
         self.0.signing_hash == SigningHash::Sha256

@@ -160,7 +160,6 @@ impl Msps {
     }
 
     /// Whether one of them is an Idemix MSP.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_idemix(&self) -> bool {
         self.members.values().any(|member| member.msp.is_none())
@@ -203,7 +202,6 @@ impl Msps {
     }
 
     /// As [`Self::deserialise`], if that costs only a lookup.
-    #[doc(hidden)]
     #[must_use]
     pub fn cached(&self, serialised: &[u8]) -> Option<Identity> {
         self.known.get(serialised)
@@ -243,7 +241,6 @@ impl Msps {
 
     /// As [`Self::distinct_signers`], for a caller that puts the signed bytes together only when they are needed. Each
     /// claim comes with its serialised identity.
-    #[doc(hidden)]
     pub fn distinct_verified<'a, C>(
         &self,
         claims: impl IntoIterator<Item = (&'a [u8], C)>,

@@ -82,7 +82,6 @@ impl NodeOus {
     }
 
     /// The name of the unit that makes a peer; none while node OUs are off.
-    #[doc(hidden)]
     #[must_use]
     pub fn peer_name(&self) -> Option<&str> {
         self.peer.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)

@@ -87,7 +87,6 @@ impl Msp {
     }
 
     /// Is an administrator listed, or could an authority issue one? A listed one has that role even if it is invalid.
-    #[doc(hidden)]
     #[must_use]
     pub fn can_have_admin(&self) -> bool {
         let issuers = self.roots().iter().chain(self.intermediates()).filter(|it| !self.is_internal(it));
@@ -108,14 +107,12 @@ impl Msp {
     }
 
     /// Does a revocation list lack the authority key identifier? Then no identity is valid.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_unusable_revocation_list(&self) -> bool {
         !self.revocation_lists.iter().all(RevocationList::names_authority)
     }
 
     /// The same for the content of one file.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_unusable_revocation_list(list: &[u8]) -> bool {
         RevocationList::parse(list).is_ok_and(|list| !list.names_authority())
@@ -123,14 +120,12 @@ impl Msp {
 
     /// Does it verify ECDSA signatures as they are made? Nodes, peers and the tools of both sign over SHA-256, whatever
     /// the channel says.
-    #[doc(hidden)]
     #[must_use]
     pub fn verifies_usual_signatures(&self) -> bool {
         self.signing_hash == SigningHash::Sha256
     }
 
     /// Can any ECDSA signature verify under it?
-    #[doc(hidden)]
     #[must_use]
     pub fn has_known_hash_family(&self) -> bool {
         self.signing_hash != SigningHash::Unknown
@@ -150,7 +145,6 @@ impl Msp {
 
     /// Has a TLS authority another PEM label than `CERTIFICATE`? Fabric sets the MSP up with any, but then dials nobody
     /// with its authorities.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_mislabelled_tls_authority(&self) -> bool {
         self.has_mislabelled_tls_authority

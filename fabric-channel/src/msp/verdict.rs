@@ -7,7 +7,6 @@ use crate::msp::manager::{Msps, SignedData};
 
 /// The verdict on one signature.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
 pub struct SignatureVerdict {
     /// The claimed signer, if an MSP can read it.
     pub signer: Option<Identity>,

@@ -12,7 +12,6 @@ use crate::policy::principal::{Principal, Role};
 impl Policy {
     /// A lower bound on how many signers must join these distinct ones to satisfy the policy, if they may be any
     /// identities of the MSPs for which `is_among` holds. Zero exactly if it is satisfied, and none if no signers help.
-    #[doc(hidden)]
     #[must_use]
     pub fn signers_lacking(&self, signers: &[Identity], is_among: &dyn Fn(&str) -> bool) -> Option<usize> {
         if self.is_satisfied_by(signers) {
@@ -34,7 +33,6 @@ impl Policy {
     }
 
     /// Whether this identity satisfies any principal of the policy.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_use_for(&self, signer: &Identity) -> bool {
         match self {
@@ -44,7 +42,6 @@ impl Policy {
     }
 
     /// Whether a peer of this MSP may satisfy any principal of the policy.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_use_for_peers_of(&self, msp_id: &str) -> bool {
         let fits = |principal: &Principal| {

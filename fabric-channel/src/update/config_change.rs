@@ -142,7 +142,6 @@ impl ConfigChange {
     ///
     /// # Errors
     /// [`ChangeError`].
-    #[doc(hidden)]
     pub fn evaluate_effective(
         current: &Bundle,
         envelope: &Envelope,

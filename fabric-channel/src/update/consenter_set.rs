@@ -85,7 +85,6 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
 ///
 /// # Errors
 /// [`MoveError::TooFewKept`].
-#[doc(hidden)]
 pub fn check_quorum_stays(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
     check_kept(current, next, bft_quorum(current.consenters().len()))
 }

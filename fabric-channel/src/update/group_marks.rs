@@ -67,7 +67,6 @@ pub fn is_first(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 }
 
 /// Whether `next` is the first configuration of its channel with a mark that releases below level 5 do not see.
-#[doc(hidden)]
 #[must_use]
 pub fn is_first_portable(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     next.orderer_capabilities().has_portable_marks() && !current.orderer_capabilities().has_portable_marks()

@@ -66,7 +66,6 @@ impl ProposedConfig {
     }
 
     /// The serialised identities of the signers.
-    #[doc(hidden)]
     #[must_use]
     pub fn signers(&self) -> Vec<Vec<u8>> {
         self.signers.iter().map(|signer| signer.to_vec()).collect()

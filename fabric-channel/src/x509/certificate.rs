@@ -234,14 +234,12 @@ impl Certificate {
     }
 
     /// Do its extended key usages allow it on a TLS server?
-    #[doc(hidden)]
     #[must_use]
     pub fn may_authenticate_servers(&self) -> bool {
         self.extensions().may_authenticate_servers
     }
 
     /// The same for a TLS client.
-    #[doc(hidden)]
     #[must_use]
     pub fn may_authenticate_clients(&self) -> bool {
         self.extensions().may_authenticate_clients

@@ -122,7 +122,6 @@ impl BodySearch {
     }
 
     /// The body has come from this node. Returns the source if it was busy at its deadline, and has sent none after all.
-    #[doc(hidden)]
     pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) -> Option<ReplicaId> {
         // Only a body that came unasked tells of the link. Any other wait includes a timeout, which would feed on itself.
         if from == self.source && !self.asked.contains(from) {
@@ -140,7 +139,6 @@ impl BodySearch {
     /// Takes the nodes whose push of the block is here, and at a deadline those from which much has come since the last.
     /// A node that may be sending the body is not late yet. If a correct one is among them, the link is full, and a
     /// further copy would only make the next bodies late too.
-    #[doc(hidden)]
     pub fn on_traffic(&mut self, view: &View, pushed: Voters, now: Instant, busy: impl FnOnce() -> Voters) {
         if self.is_source_due && pushed.contains(self.source) {
             self.is_source_due = false;

@@ -74,7 +74,6 @@ pub trait Outlet<E> {
     fn acknowledge(&mut self, envelope: E);
 
     /// Tells its client that no acknowledgement came in time. The envelope may be ordered all the same.
-    #[doc(hidden)]
     fn give_up(&mut self, envelope: E) {
         self.submit(envelope);
     }
@@ -216,7 +215,6 @@ impl<E: Envelope> Dispatcher<E> {
     }
 
     /// Notes the last instance that our node has delivered, and the highest that a gateway's quorum of others has.
-    #[doc(hidden)]
     pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
         self.lag.on_progress((ours, theirs), now);
     }
@@ -403,7 +401,6 @@ impl<E: Envelope> Dispatcher<E> {
     }
 
     /// Our node has taken over a state instead of executing the decisions that led to it. `is_ordered` asks that state.
-    #[doc(hidden)]
     pub fn on_restored(
         &mut self,
         is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool,
@@ -416,7 +413,6 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// Asks the group's state for the envelopes that have begun to wait since the last call. It knows of more than we have
     /// seen: a client's copy may come after the state transfer that skipped its decision.
-    #[doc(hidden)]
     pub fn look_up(&mut self, is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool, outlet: &mut impl Outlet<E>) {
         let ordered = self.waiting.take_new(|digest, waiting| is_ordered(waiting.envelope.channel(), digest));
         ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
@@ -424,7 +420,6 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to
     /// the next.
-    #[doc(hidden)]
     pub fn on_base(&mut self, channel: &ChannelId, base: u64) {
         if self.bases.insert(channel.clone(), base).unwrap_or(0) != base {
             self.recent = Recent::new(RECENT_ENVELOPES);

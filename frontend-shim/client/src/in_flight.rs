@@ -11,7 +11,6 @@
 //!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
 
-#[doc(hidden)]
 pub mod lanes;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -213,7 +212,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// Numbers a request that the caller seals. It must [send](Self::send_sealed) such requests in this order, and before
     /// another session begins.
-    #[doc(hidden)]
     pub fn number(&mut self, now: Instant) -> RequestId {
         self.delay.on_sent(now);
         self.next_id()
@@ -226,7 +224,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     }
 
     /// Sends a numbered request, given with its [frame](Link::frame). `abridge` may give a shorter frame for a node.
-    #[doc(hidden)]
     pub fn send_sealed(
         &mut self,
         (frame, sealed): (Bytes, &Sealed<Request>),
@@ -358,7 +355,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
     /// A new session sends all other requests again, which a slow link cannot afford. So it waits until nobody waits
     /// for any request, unless the nodes hold a later one than the oldest, which shows that the link is not the cause.
     /// If those later ones have used up the session's window, the oldest needs a new number although it is awaited.
-    #[doc(hidden)]
     pub fn gives_up_at(&self, deadline: impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
         let oldest = self.unheld.first().filter(|_| !self.is_in_last_session())?;
         let is_overtaken = self.next.0 - self.sealing - oldest.0 > self.unheld.len() as u64;
@@ -375,7 +371,6 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// If that is due, drops the requests that are not held and no longer awaited, and
     /// [begins a session](Self::begin_session), because the nodes wait for their numbers. `None` if it was not due.
-    #[doc(hidden)]
     #[must_use]
     pub fn give_up(
         &mut self,
@@ -557,7 +552,6 @@ pub enum Answered<W> {
 }
 
 /// A request that the table has given up.
-#[doc(hidden)]
 #[derive(Debug)]
 pub struct Dropped<W> {
     /// All of them have timed out.

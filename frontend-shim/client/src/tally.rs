@@ -30,7 +30,6 @@ pub trait SignatureVerifier {
 
     /// Has the signature failed only because the block's configuration does not know its signer? A correct node signs old
     /// blocks with a renewed certificate, of an authority that may have come later.
-    #[doc(hidden)]
     fn is_of_unknown_signer(&self, _replica: ReplicaId, _push: &Push) -> bool {
         false
     }

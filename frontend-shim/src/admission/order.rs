@@ -41,7 +41,6 @@ pub trait Submit: Send + Sync {
     }
 
     /// Like [`Self::submit_from`], from a caller that may have the envelope's digest.
-    #[doc(hidden)]
     fn submit_digested(
         &self,
         (connection, _digest): (u64, Option<[u8; 32]>),
@@ -59,7 +58,6 @@ pub trait Submit: Send + Sync {
     }
 
     /// Like [`Self::check_move`], and has the new consenters show that their group can decide.
-    #[doc(hidden)]
     fn try_move(
         &self,
         channel: &ChannelId,

@@ -38,7 +38,6 @@ pub async fn serve_tls(
 }
 
 /// The same on a Unix socket, for a peer that demands TLS of every orderer.
-#[doc(hidden)]
 pub async fn serve_unix_tls(
     service: &Service,
     listener: UnixListener,

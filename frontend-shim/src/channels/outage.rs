@@ -9,7 +9,6 @@ use super::Channel;
 /// A reason to answer SERVICE_UNAVAILABLE. Several may hold at once. Readers that ask for the best effort are served
 /// during all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub enum Outage {
     /// No quorum of the channel's consenters answers: envelopes are refused.
     NoQuorum,
@@ -19,13 +18,10 @@ pub enum Outage {
     /// here.
     RejectedIdentity,
     /// The node has not served the channel for too long: readers get only the blocks that are here.
-    #[doc(hidden)]
     Stalled,
     /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.
-    #[doc(hidden)]
     Unserved,
     /// The nodes have another chain of this name: readers get no blocks, or a peer that was reset would commit the old one.
-    #[doc(hidden)]
     OtherChain,
 }
 

@@ -26,7 +26,6 @@ pub(super) struct Service {
     peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
 }
 
-#[doc(hidden)]
 impl Channel {
     /// The verdict of this process.
     #[must_use]

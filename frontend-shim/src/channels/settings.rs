@@ -8,7 +8,6 @@ use serde::{Deserialize, Serialize};
 
 /// One channel's entry in the section [`Self::SECTION`] of the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct ChannelSettings {
     /// The channel's name.
     pub channel: String,

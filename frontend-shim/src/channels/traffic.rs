@@ -119,7 +119,6 @@ impl ChannelTraffic {
     }
 
     /// The bytes of the longest block that a Deliver stream has ended at, because of the bound on messages.
-    #[doc(hidden)]
     #[must_use]
     pub fn longest_unsent_block(&self) -> Option<u64> {
         Some(load(&self.longest_unsent_block)).filter(|bytes| *bytes > 0)

@@ -14,7 +14,6 @@ use super::{Channels, raise};
 impl Channels {
     /// Sets the configuration that is trusted while this channel is not served. Its consenters must reach a follower
     /// before that becomes one of them.
-    #[doc(hidden)]
     pub fn trust_unserved(&self, id: &ChannelId, config: Option<Arc<ChannelConfig>>) {
         let mut unserved = self.registry.unserved.lock().unwrap_or_else(PoisonError::into_inner);
         match config {

@@ -163,13 +163,11 @@ impl LocalMsp {
     ///
     /// # Errors
     /// See [`KeyError`].
-    #[doc(hidden)]
     pub fn read_certificate(&self) -> Result<Certificate, KeyError> {
         valid_certificate(&self.dir, self.identity.msp_id()).map(|(_, certificate)| certificate)
     }
 
     /// The files on which [`Self::read_certificate`] depends.
-    #[doc(hidden)]
     #[must_use]
     pub fn certificate_files(&self) -> Vec<PathBuf> {
         let folders = ["signcerts", "cacerts", "intermediatecerts", "crls"];

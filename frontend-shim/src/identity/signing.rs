@@ -108,7 +108,6 @@ impl SigningKey {
     }
 
     /// Names the folder of the local MSP, which keeps the secrets that the key's token cannot.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_msp_dir(mut self, dir: &Path) -> Self {
         self.msp_dir = Some(dir.to_owned());
@@ -116,7 +115,6 @@ impl SigningKey {
     }
 
     /// What [`Self::with_msp_dir`] has named.
-    #[doc(hidden)]
     #[must_use]
     pub fn msp_dir(&self) -> Option<&Path> {
         self.msp_dir.as_deref()
@@ -262,14 +260,12 @@ impl SigningIdentity {
     }
 
     /// Makes another certificate for the same key the [current](Self::current) one of this identity and its clones.
-    #[doc(hidden)]
     pub fn renew(&self, certificate: Certificate) {
         let Self { certificate, serialised, .. } = Self::new(&self.msp_id, certificate, Arc::clone(&self.key));
         self.current.send_replace((certificate, serialised));
     }
 
     /// The identity as it was last renewed. A value never changes.
-    #[doc(hidden)]
     #[must_use]
     pub fn current(&self) -> Self {
         let (certificate, serialised) = self.current.borrow().clone();
@@ -277,7 +273,6 @@ impl SigningIdentity {
     }
 
     /// Changes at each renewal.
-    #[doc(hidden)]
     #[must_use]
     pub fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.current.subscribe()

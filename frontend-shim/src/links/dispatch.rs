@@ -84,7 +84,6 @@ impl Dispatch {
     }
 
     /// See [`Dispatcher::on_progress`]. Without this, our node is never taken to lag.
-    #[doc(hidden)]
     pub fn follow_progress(&self, progress: impl Fn() -> (InstanceId, InstanceId) + Send + Sync + 'static) {
         drop(self.progress.set(Box::new(progress)));
     }
@@ -103,7 +102,6 @@ impl Dispatch {
     }
 
     /// Where this frontend and its node keep the digests of requests' envelopes.
-    #[doc(hidden)]
     #[must_use]
     pub const fn digests(&self) -> &RequestDigests {
         self.queue.digests()
@@ -111,7 +109,6 @@ impl Dispatch {
 
     /// Like [`Self::on_request`], from a node that has decoded the body. `all` has the digests of its ordinary
     /// envelopes, or none if it is this frontend's own.
-    #[doc(hidden)]
     pub fn on_commands(&self, request: &Sealed<Request>, commands: &[Command], mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
@@ -138,13 +135,11 @@ impl Dispatch {
     }
 
     /// See [`Executed::tell`].
-    #[doc(hidden)]
     pub fn on_executed(&self, executed: Executed<'_>) {
         self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
     }
 
     /// See [`GroupState::tell_restored`].
-    #[doc(hidden)]
     pub fn on_restored(&self, state: &GroupState) {
         self.with(|dispatcher, _, outlet| state.tell_restored(dispatcher, outlet));
     }
@@ -179,7 +174,6 @@ impl Dispatch {
     }
 
     /// Completes a request of this member from the envelopes that wait here.
-    #[doc(hidden)]
     pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
         abridged.restore(|digest, named| {
             self.with_referred(member, digest, |waiting| {
@@ -190,7 +184,6 @@ impl Dispatch {
     }
 
     /// The request of this frontend that a reference in the session with its own node stands for.
-    #[doc(hidden)]
     #[must_use]
     pub fn take_own(&self, reference: &Abridged) -> Option<Arrived> {
         self.queue.hand_off().take(reference.digest()).map(Arrived::from)
@@ -217,7 +210,6 @@ impl Dispatch {
     }
 
     /// The group's state has this base for a name.
-    #[doc(hidden)]
     pub fn on_base(&self, channel: &ChannelId, base: u64) {
         self.with(|dispatcher, _, _| dispatcher.on_base(channel, base));
         self.queue.chains().raise_base(channel, base);

@@ -161,7 +161,6 @@ impl Frontend {
 }
 
 /// The frontend inside a member before it runs, so that the node can be given [`Self::dispatch`] when it starts.
-#[doc(hidden)]
 pub struct MemberFrontend {
     prepared: Prepared,
     dispatch: Arc<Dispatch>,
@@ -356,14 +355,12 @@ impl FrontendHandle {
     }
 
     /// The nodes with which it has a session.
-    #[doc(hidden)]
     #[must_use]
     pub fn sessions(&self) -> Voters {
         self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
     }
 
     /// What each node says of a channel, with its consenter id.
-    #[doc(hidden)]
     #[must_use]
     pub fn claims(&self, id: &ChannelId) -> Vec<(u32, Claim)> {
         let nodes = self.0.group.consenters().iter().zip(&self.0.nodes);
@@ -371,20 +368,17 @@ impl FrontendHandle {
     }
 
     /// Do the nodes keep ignoring its requests for this channel?
-    #[doc(hidden)]
     #[must_use]
     pub fn is_blocked(&self, id: &ChannelId) -> bool {
         self.0.relay.is_blocked(id)
     }
 
     /// Notes the TLS client key that a member has reported to the node in this process.
-    #[doc(hidden)]
     pub fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
     /// Tells a frontend inside a node how to reach that node for a trial. Only the first call counts.
-    #[doc(hidden)]
     pub fn reach_own_node(&self, connect: OwnNode) {
         drop(self.0.own_node.set(connect));
     }

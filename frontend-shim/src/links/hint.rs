@@ -42,7 +42,6 @@ pub struct Abridged {
 }
 
 /// A sealed request that is still to be verified, with what this process knows of its envelopes.
-#[doc(hidden)]
 #[derive(Clone, Debug)]
 pub struct Arrived {
     /// As its frontend has sealed it, if that is correct.
@@ -154,7 +153,6 @@ impl Abridged {
 
     /// The same, where `find` also tells whether this process has admitted the envelope for that channel and config
     /// sequence.
-    #[doc(hidden)]
     pub fn restore(
         &self,
         find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,

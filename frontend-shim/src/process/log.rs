@@ -68,7 +68,6 @@ pub fn released_target<'a>(tables: &[TargetTable], module: &'a str) -> Cow<'a, s
 
 /// The filter with which a program starts. A doubtful one gets the level `info` too, and comes with its flaw, for the
 /// caller to log.
-#[doc(hidden)]
 #[must_use]
 pub fn lenient_filter(spec: &str) -> (EnvFilter, Option<String>) {
     match parse_filter(if spec.is_empty() { "info" } else { spec }) {
@@ -82,7 +81,6 @@ pub fn lenient_filter(spec: &str) -> (EnvFilter, Option<String>) {
 ///
 /// # Errors
 /// What is wrong, with an example.
-#[doc(hidden)]
 pub fn parse_filter(spec: &str) -> Result<EnvFilter, String> {
     // The filter would take a misspelt level for a target, and log nothing else.
     let has_level =
@@ -102,7 +100,6 @@ where
 }
 
 /// The same, with a function that replaces the filter.
-#[doc(hidden)]
 pub fn adjustable_log<W>(
     filter: EnvFilter,
     tables: &'static [TargetTable],

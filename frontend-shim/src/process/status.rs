@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 pub use self::client::{FetchError, fetch, order, query};
-#[doc(hidden)]
 pub use self::reporter::{NoReport, Reporter};
 pub use self::server::{MakeReport, PeerUser, serve, serve_with};
 pub use self::token::TokenReport;

@@ -2,7 +2,6 @@
 
 use fastrand::Rng;
 
-#[doc(hidden)]
 pub use crate::blind::bytes;
 use crate::wire;
 

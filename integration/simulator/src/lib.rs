@@ -26,19 +26,15 @@
 pub mod actor;
 pub mod actors;
 pub mod campaign;
-#[doc(hidden)]
 pub mod channel;
 pub mod checkers;
 mod clients;
 mod clocks;
-#[doc(hidden)]
 pub mod command;
 pub mod counts;
-#[doc(hidden)]
 pub mod endurance;
 pub mod faults;
 pub mod keys;
-#[doc(hidden)]
 pub mod lives;
 pub mod mutants;
 pub mod network;
@@ -46,7 +42,6 @@ mod node;
 pub mod plan;
 mod queue;
 pub mod scenarios;
-#[doc(hidden)]
 pub mod series;
 pub mod service;
 mod settling;

@@ -21,7 +21,6 @@
 //! A mutant is a replacement and no patch, because a patch breaks whenever a line moves. A test reports a replacement
 //! whose lines are gone.
 
-#[doc(hidden)]
 pub mod command;
 mod mutant;
 mod tree;

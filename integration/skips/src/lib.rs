@@ -2,7 +2,6 @@
 //!
 //! This is the one crate that the tests of all others can share, so it also has [`deadline`] and [`mod@reference`].
 #![forbid(unsafe_code)]
-#![doc(hidden)]
 
 pub mod deadline;
 pub mod reference;

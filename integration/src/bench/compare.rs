@@ -16,12 +16,10 @@ use super::targets;
 use crate::loadgen::result_files::read_json;
 
 /// Growth of a cost by more than this share is a regression.
-#[doc(hidden)]
 pub const TOLERATED: f64 = 0.10;
 
 /// What has become of the processor time per envelope.
 #[derive(Clone, Debug, Default, PartialEq)]
-#[doc(hidden)]
 pub struct Comparison {
     /// Rows that both tables have.
     pub changes: Vec<Change>,
@@ -33,7 +31,6 @@ pub struct Comparison {
 
 /// One row in both tables.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct Change {
     /// Its name.
     pub name: String,
@@ -45,7 +42,6 @@ pub struct Change {
 
 /// Why two tables say nothing about each other.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[doc(hidden)]
 pub enum Refusal {
     /// A file of another version.
     #[error("schema {found}: this program compares schema {SCHEMA}")]
@@ -106,7 +102,6 @@ impl Comparison {
 ///
 /// # Errors
 /// [`Refusal`]: they say nothing about each other.
-#[doc(hidden)]
 pub fn compare(before: &TargetsTable, now: &TargetsTable) -> Result<Comparison, Refusal> {
     for table in [before, now] {
         if table.schema != SCHEMA {

@@ -26,7 +26,6 @@ use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
 /// Both figures.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LanReport {
     /// [`SCHEMA`].
     pub schema: u32,
@@ -44,7 +43,6 @@ pub struct LanReport {
 
 /// A point of figure 6.12.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SigningPoint {
     /// Threads that sign.
     pub threads: usize,
@@ -56,7 +54,6 @@ pub struct SigningPoint {
 
 /// A point of figure 6.13.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ThroughputPoint {
     /// Nodes.
     pub nodes: u16,

@@ -1,8 +1,7 @@
 //! The description of the machine that a measurement ran on.
 
-use std::fmt;
-use std::fs;
 use std::num::NonZeroUsize;
+use std::{fmt, fs};
 
 use serde::{Deserialize, Serialize};
 
@@ -36,7 +35,6 @@ impl MachineFacts {
     }
 
     /// Do figures of both mean the same? A kernel's release may change with an update of the system.
-    #[doc(hidden)]
     pub fn is_like(&self, other: &Self) -> bool {
         (self.processors, self.name()) == (other.processors, other.name())
     }

@@ -37,7 +37,6 @@ pub use args::{
     BenchArgs, Command, CompareArgs, LanArgs, LibraryArgs, LibraryClientsArgs, LibraryLoad, LibraryMemberArgs,
     PayloadKind, Place, PointArgs, PruningArgs, ScaleArgs, ScaleCurve, TargetsArgs, TokenArgs,
 };
-#[doc(hidden)]
 pub use compare::{Comparison, Refusal, compare};
 pub use machine::MachineFacts;
 pub use numbers::{Line, Spread};

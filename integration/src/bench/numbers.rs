@@ -40,7 +40,6 @@ pub struct Line {
 
 impl Line {
     /// Through these; none if they have less than two different x.
-    #[doc(hidden)]
     pub fn fit(points: &[(f64, f64)]) -> Option<Self> {
         let count = points.len() as f64;
         let (mean_x, mean_y) =

@@ -22,7 +22,6 @@ use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
 /// All curves.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ScaleReport {
     /// [`SCHEMA`].
     pub schema: u32,
@@ -38,7 +37,6 @@ pub struct ScaleReport {
 
 /// One of them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Curve {
     /// What x is.
     pub against: String,
@@ -52,7 +50,6 @@ pub struct Curve {
 
 /// One measurement.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct ScalePoint {
     /// How many.
     pub x: f64,

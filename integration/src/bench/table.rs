@@ -143,7 +143,6 @@ pub struct Circumstances {
 
 impl TargetsTable {
     /// Without rows, as of now.
-    #[doc(hidden)]
     pub fn empty() -> Self {
         Self {
             schema: SCHEMA,
@@ -179,7 +178,6 @@ impl Row {
 }
 
 impl Goal {
-    #[doc(hidden)]
     pub fn is_met_by(self, figure: f64) -> bool {
         match self {
             Self::AtMost(limit) => figure <= limit,

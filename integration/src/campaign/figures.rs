@@ -31,7 +31,6 @@ impl Figures {
         figures
     }
 
-    #[doc(hidden)]
     pub fn note_load(&mut self, load: LoadPlan, endpoints: usize) {
         let LoadPlan { rate_per_s, data_bytes } = load;
         self.note("load", format!("{rate_per_s} envelopes/s of {data_bytes} B to each of {endpoints} frontends"));
@@ -49,7 +48,6 @@ impl Figures {
     }
 
     /// Adds times: all of them while they are few, else the quantiles.
-    #[doc(hidden)]
     pub fn note_times(&mut self, name: &str, times: &[Duration]) {
         let mut sorted = times.to_vec();
         sorted.sort();

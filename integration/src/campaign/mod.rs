@@ -22,10 +22,6 @@ mod upgrade;
 mod watch;
 mod wiped;
 
-use replica_host::settings::WrittenSettings;
-
-use crate::material::Cutting;
-use crate::network::Network;
 pub use absent::{AbsentPlan, absent};
 pub use args::CampaignArgs;
 pub(crate) use audit::Audit;
@@ -36,9 +32,13 @@ pub use killings::{KillingsPlan, killings};
 pub use leader::{LeaderFault, LeaderPlan, leader};
 pub use pruning::{PruningPlan, pruning};
 pub use quiet::{QuietPlan, quiet};
+use replica_host::settings::WrittenSettings;
 pub use upgrade::{UpgradePlan, upgrade};
 pub(crate) use watch::Watch;
 pub use wiped::{WipedPlan, wiped};
+
+use crate::material::Cutting;
+use crate::network::Network;
 
 /// Runs a campaign on a network of its own, which says what it saw if something is not as it should be.
 async fn conduct(
@@ -50,7 +50,6 @@ async fn conduct(
 
 /// Runs a campaign with nodes that put up with decisions of this length. On a busy machine they would replace leaders
 /// as too slow. It holds for the campaigns that start their network with the default timeouts.
-#[doc(hidden)]
 pub async fn with_decision_time<T>(decision_time_ms: i64, campaign: impl Future<Output = T>) -> T {
     DECISION_TIME_MS.scope(decision_time_ms, campaign).await
 }

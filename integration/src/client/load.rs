@@ -89,7 +89,6 @@ impl Load {
     }
 
     /// Leaves out the envelopes that fall due during this work. The streams stay open.
-    #[doc(hidden)]
     pub async fn paused<T>(&self, work: impl Future<Output = T>) -> T {
         self.is_paused.store(true, Ordering::Relaxed);
         let result = work.await;
@@ -170,7 +169,6 @@ impl Outcome {
     ///
     /// # Errors
     /// What is wrong with the chain.
-    #[doc(hidden)]
     pub fn check_occurrences(&self, found: &BTreeMap<Key, usize>) -> anyhow::Result<()> {
         let lost = self.acknowledged.iter().filter(|key| !found.contains_key(*key)).count();
         ensure!(lost == 0, "{lost} of {} acknowledged envelopes are in no block", self.acknowledged.len());

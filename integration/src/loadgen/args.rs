@@ -30,7 +30,6 @@ pub struct Cli {
 // The released `Cli` can be written out, so it takes no further fields. Doc comments here would become help texts.
 #[derive(Clone, Debug, Parser)]
 #[command(name = "loadgen")]
-#[doc(hidden)]
 pub struct CommandLine {
     #[command(flatten)]
     pub(crate) cli: Cli,

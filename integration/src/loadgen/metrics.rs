@@ -6,5 +6,4 @@ pub(crate) mod process;
 pub(crate) mod sampler;
 pub(crate) mod stages;
 pub(crate) mod timeline;
-#[doc(hidden)]
 pub mod usage;

@@ -11,7 +11,6 @@ use super::mix::Mix;
 
 /// When an envelope is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Pace {
     /// When one of its stream has been delivered.
     ClosedLoop {
@@ -29,7 +28,6 @@ pub enum Pace {
 
 /// How much is measured.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Extent {
     /// So many envelopes.
     Count(u64),
@@ -41,7 +39,6 @@ pub enum Extent {
 
 /// How envelopes are signed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Signatures {
     /// Each by itself.
     Fresh,
@@ -51,7 +48,6 @@ pub enum Signatures {
 
 /// What is sent, and through what.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub enum Content {
     /// Envelopes of a client, through Broadcast.
     Transactions {
@@ -70,7 +66,6 @@ pub enum Content {
 
 /// Senders that open new streams for each envelope.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[doc(hidden)]
 pub struct Gateways {
     pub(crate) submit: Submit,
     pub(crate) peers: usize,
@@ -78,7 +73,6 @@ pub struct Gateways {
 
 /// What the arguments mean, apart from whom they are about.
 #[derive(Clone, Debug, PartialEq)]
-#[doc(hidden)]
 pub struct Plan {
     /// What is sent, and through what.
     pub content: Content,
@@ -111,7 +105,6 @@ pub struct Plan {
 
 /// Arguments that contradict each other, or what is there.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[doc(hidden)]
 pub enum ArgsError {
     #[error(
         "whom to load? give --network DATA/network.json, or --endpoint HOST:PORT or --unix PATH with --msp-dir, --msp-id and --channel"
@@ -140,7 +133,6 @@ impl LoadgenArgs {
     ///
     /// # Errors
     /// They contradict each other.
-    #[doc(hidden)]
     pub fn plan(&self) -> Result<Plan, ArgsError> {
         let content = match (self.opaque, &self.from) {
             (Some(envelope_bytes), _) => Content::Opaque { envelope_bytes },
@@ -194,7 +186,6 @@ impl Frontends {
     ///
     /// # Errors
     /// [`ArgsError::Frontends`].
-    #[doc(hidden)]
     pub fn of(self, known: usize) -> Result<usize, ArgsError> {
         match self {
             Self::All => Ok(known),
@@ -204,7 +195,6 @@ impl Frontends {
     }
 
     /// How many frontends of this process, in front of so many nodes: `all` is one for each.
-    #[doc(hidden)]
     pub const fn direct(self, nodes: usize) -> usize {
         match self {
             Self::All => nodes,

@@ -17,7 +17,6 @@ mod page;
 mod reigns;
 
 pub use args::{Command, FaultsArgs, LatencyArgs, SettingArgs, WanArgs};
-#[doc(hidden)]
 pub use outcome::{Fault, FaultsOutcome, LatencyOutcome, LeaderChange, SiteCourse, SiteLatency};
 
 /// Does what is asked for. Gives what should not be.

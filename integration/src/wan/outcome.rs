@@ -6,7 +6,6 @@ use crate::loadgen::{Percentiles, Tick};
 
 /// What clients of each site waited.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LatencyOutcome {
     /// How it was measured, in a line.
     pub conditions: String,
@@ -15,7 +14,6 @@ pub struct LatencyOutcome {
 
 /// What clients of one site waited.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SiteLatency {
     pub site: String,
     /// The site of the leader when it had been measured.
@@ -46,7 +44,6 @@ impl SiteLatency {
 
 /// What happened, and what clients saw of it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct FaultsOutcome {
     /// How it was run, in a line.
     pub conditions: String,
@@ -65,7 +62,6 @@ pub struct FaultsOutcome {
 
 /// One thing that was done to the network.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct Fault {
     /// Seconds after the first load began.
     pub at_s: f64,
@@ -83,7 +79,6 @@ pub struct Fault {
 
 /// Another node leads.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct LeaderChange {
     /// Seconds after the first load began.
     pub at_s: f64,
@@ -97,7 +92,6 @@ pub struct LeaderChange {
 
 /// What the clients of one site saw.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[doc(hidden)]
 pub struct SiteCourse {
     pub site: String,
     /// Seconds from the beginning of the first load to that of this one.

@@ -75,7 +75,6 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::connect`].
-    #[doc(hidden)]
     pub async fn connect_telling(config: ClientConfig, mut tell: impl FnMut(String)) -> Result<Self, Error> {
         let ClientConfig { membership, key, timeout } = config;
         let sealing = FrontendKey::generate().map_err(Error::config)?;
@@ -122,7 +121,6 @@ impl Client {
     ///
     /// # Errors
     /// As for [`Self::invoke`].
-    #[doc(hidden)]
     pub async fn query_in_order(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
         self.perform(Work::Invoke(Operation::Query(operation.into()))).await
     }

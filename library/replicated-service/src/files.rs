@@ -46,7 +46,6 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
 ///
 /// # Errors
 /// The folder cannot be read.
-#[doc(hidden)]
 pub fn is_empty_folder(folder: &Path) -> Result<bool, Error> {
     match std::fs::read_dir(folder) {
         Ok(mut entries) => Ok(entries.all(|entry| entry.is_ok_and(|it| presence::is_foreign(it.file_name())))),

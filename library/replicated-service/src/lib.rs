@@ -2,6 +2,7 @@
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 mod client;
 mod error;
@@ -13,14 +14,8 @@ mod node;
 
 pub use bytes::Bytes;
 pub use futures::future::BoxFuture;
-#[doc(hidden)]
-pub use input_files::console;
 pub use mod_smart::settings::{FaultModel, GroupSettings, WrittenSettings};
 pub use mod_smart::{ReplicaId, View, Voters};
-#[doc(hidden)]
-pub use replica_host::log::{output, pace::LogPace, panics, printable::bounded, stray_signals};
-#[doc(hidden)]
-pub use replica_host::net::unix::NamedSocket;
 pub use service_protocol::identity::{BadKey, Caller, PublicKey};
 pub use service_protocol::limits::OPERATION_BYTES_MAX;
 pub use service_protocol::membership::{BadMembership, Member, Membership, MembershipBuilder};
@@ -31,9 +26,7 @@ pub use service_protocol::testing;
 
 pub use self::client::{Client, ClientConfig};
 pub use self::error::Error;
-#[doc(hidden)]
-pub use self::files::is_empty_folder;
-pub use self::files::{read_membership, write_membership};
+pub use self::files::{is_empty_folder, read_membership, write_membership};
 pub use self::key::{SecretKey, switch_signature_tables_off};
 pub use self::local::LocalGroup;
 pub use self::node::{Direct, Node, NodeConfig, NodeStatus};

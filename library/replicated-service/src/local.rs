@@ -88,7 +88,6 @@ impl LocalGroup {
     ///
     /// # Errors
     /// As for [`Self::open`]; or a port is in use, or another group has it.
-    #[doc(hidden)]
     pub fn open_with_ports(dir: impl AsRef<Path>) -> Result<Self, Error> {
         let (group, mut claims) = (Self::open(dir)?, Vec::new());
         for address in group.membership.members().iter().map(|member| &member.address) {

@@ -103,7 +103,6 @@ impl NodeConfig {
     ///
     /// `stall` is named before a lag, which it would explain, and `trouble` only if the node itself is well. Neither
     /// may block.
-    #[doc(hidden)]
     pub fn service_troubles(
         mut self,
         stall: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
@@ -202,7 +201,6 @@ impl Node {
     }
 
     /// Whether it has [failed](Self::failed) because a quorum has signed another state than its own.
-    #[doc(hidden)]
     #[must_use]
     pub fn has_diverged(&self) -> bool {
         matches!(*self.ended.borrow(), Some(Err(Halt::Diverged)))

@@ -7,7 +7,6 @@
 //! [`supervisor`], [`folder`].
 #![forbid(unsafe_code)]
 
-#[doc(hidden)]
 pub mod checkpoints;
 pub mod client;
 pub mod command;

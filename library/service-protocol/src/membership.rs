@@ -16,7 +16,6 @@ use crate::limits::{KEYS_MAX, NAME_BYTES_MAX, OPEN_SESSIONS_MAX};
 /// One member of a service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[non_exhaustive]
 pub struct Member {
     /// The number by which people and settings name it.
     pub id: u32,

@@ -12,7 +12,6 @@ use crate::membership::Membership;
 
 /// A message of a client, or of a node that acts as one. A `membership` is the number that the sender goes by.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the variants explain their fields")]
 pub enum ToMember {
     /// Begins a connection.
     Hello { caller: Caller },
@@ -36,7 +35,6 @@ pub enum ToMember {
 
 /// A message of a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "the variants explain their fields")]
 pub enum ToClient {
     /// Answers a ping, and comes by itself when it changes.
     Status(Status),

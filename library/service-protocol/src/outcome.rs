@@ -17,7 +17,6 @@ pub enum Outcome {
 
 /// Why an operation has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Failure {
     /// It was not sent.
     #[error("an operation has at most {OPERATION_BYTES_MAX} bytes")]

@@ -99,21 +99,18 @@ impl<S: Service> Server<S> {
     }
 
     /// The last reading of this member's clock that it has executed, in microseconds since 1970.
-    #[doc(hidden)]
     #[must_use]
     pub fn reading_of(&self, member: PublicKey) -> Option<u64> {
         self.readings.get(&member).copied()
     }
 
     /// How many microseconds that reading is before or after the agreed time.
-    #[doc(hidden)]
     #[must_use]
     pub fn clock_offset_of(&self, member: PublicKey) -> Option<u64> {
         Some(self.reading_of(member)?.abs_diff(self.executor.micros()))
     }
 
     /// See [`Service::storage`].
-    #[doc(hidden)]
     pub fn storage(&mut self) -> Option<&mut dyn Storage> {
         self.executor.storage()
     }
@@ -125,7 +122,6 @@ impl<S: Service> Server<S> {
     }
 
     /// That of its state, if it has one.
-    #[doc(hidden)]
     #[must_use]
     pub fn footprint(&self) -> Option<Footprint> {
         (self.stage == Stage::Current).then(|| self.executor.footprint())
@@ -164,7 +160,6 @@ impl<S: Service> Server<S> {
     }
 
     /// Whether [`Self::restore`] would go on from this image.
-    #[doc(hidden)]
     #[must_use]
     pub fn needs(&self, image: &Image) -> bool {
         let (here, there) = (self.membership().number(), image.membership().number());
@@ -174,7 +169,6 @@ impl<S: Service> Server<S> {
 
     /// In place of [`Self::restore`], if the storage cannot be filled for the image. It then skips the decisions that
     /// follow, so that its replica goes on to a later state, and serves nobody until that is restored.
-    #[doc(hidden)]
     pub fn forgo(&mut self, image: Image, messages: &mut impl Extend<Message>) {
         if self.needs(&image) {
             let before = self.membership().number();
@@ -186,7 +180,6 @@ impl<S: Service> Server<S> {
     /// The last decision that it has skipped, if it could go on from the state after that.
     ///
     /// A replica saves no checkpoint while it recovers, and the storage must not be filled for an unsaved one.
-    #[doc(hidden)]
     #[must_use]
     pub fn lacks_state_after(&self, membership: u64) -> Option<InstanceId> {
         (self.is_stateless_in(membership) && self.accepted_before.is_some()).then(|| self.executor.delivered())

@@ -50,7 +50,6 @@ pub trait Service: Send + 'static {
 
     /// A few bytes that follow from the snapshot, and cost next to nothing. Members compare them between checkpoints,
     /// so all builds of a service must give the same.
-    #[doc(hidden)]
     fn state_stamp(&self) -> Bytes {
         Bytes::new()
     }

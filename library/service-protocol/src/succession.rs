@@ -209,7 +209,6 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
 ///
 /// `before` is the last result for this change. Once it has waited, only a quorum that serves ends the wait: a member
 /// that falls silent may just be restarting, and without it the change would be worse than the one that was held back.
-#[doc(hidden)]
 #[must_use]
 pub fn awaited(
     present: &Membership,
@@ -244,7 +243,6 @@ pub fn awaited(
 
 /// The ids of the members that stay and are not `running`, if only for that the next quorum needs one that joins. The
 /// service then pauses for its fill. That is no reason to refuse the change, since they may never come back.
-#[doc(hidden)]
 #[must_use]
 pub fn missed(present: &Membership, next: &Membership, running: &Folders) -> Vec<u32> {
     lacking(present, next, |key| running.contains_key(key))
@@ -262,5 +260,4 @@ fn lacking(present: &Membership, next: &Membership, is_fit: impl Fn(&PublicKey) 
 }
 
 /// How often a change that waits for the [`awaited`] members asks again.
-#[doc(hidden)]
 pub const SURVEY_PAUSE: Duration = Duration::from_secs(1);

@@ -15,9 +15,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use replicated_service::{
-    Client, ClientConfig, Error, LocalGroup, NamedSocket, Node, SecretKey, console, output, panics, stray_signals,
-};
+use input_files::console;
+use replica_host::log::{output, panics, stray_signals};
+use replica_host::net::unix::NamedSocket;
+use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey};
 use steeldb::{Masters, Proxy, Replica, Server};
 use tokio::net::{TcpListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};

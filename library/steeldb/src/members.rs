@@ -6,10 +6,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use input_files::console;
 use replica_host::disk::private;
-use replicated_service::{
-    Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, console, write_membership,
-};
+use replicated_service::{Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
 
 /// New replicas fetch the state and build their databases meanwhile.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(3600);

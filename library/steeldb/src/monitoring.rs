@@ -9,7 +9,8 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
-use replicated_service::{Node, NodeStatus, panics};
+use replica_host::log::panics;
+use replicated_service::{Node, NodeStatus};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 

@@ -137,7 +137,6 @@ impl Server {
 
     /// Starts the cluster that goes with the folder `member`. If that is empty, a new cluster starts, and an earlier one
     /// is set aside.
-    #[doc(hidden)]
     pub async fn start_for(folder: &Path, member: &Path, key: PublicKey) -> Result<Self> {
         Self::start_with(folder, Some((std::path::absolute(member)?, key))).await
     }
@@ -162,7 +161,6 @@ impl Server {
 
     /// Waits until it has stopped without being dropped, and probes it meanwhile. An idle replica would notice neither
     /// its end nor its [silence](Self::silence).
-    #[doc(hidden)]
     pub fn stopped(&self) -> impl Future<Output = anyhow::Error> + use<> {
         let (socket, log, is_dropped) = (self.socket(), self.folder.join("log"), Arc::clone(&self.is_dropped));
         let is_silent = Arc::clone(&self.is_silent);
@@ -190,7 +188,6 @@ impl Server {
     }
 
     /// Gives the trouble while it does not answer the probe of [`Self::stopped`].
-    #[doc(hidden)]
     pub fn silence(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let is_silent = Arc::clone(&self.is_silent);
         move || is_silent.load(Ordering::Relaxed).then_some(SILENT)
@@ -262,7 +259,6 @@ impl Server {
 
     /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that
     /// keeps up: its group then has no history yet, and the first operation will stop it.
-    #[doc(hidden)]
     pub fn missing_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let has_history = fs::metadata(self.folder.join(HISTORY_FILE)).is_ok_and(|file| file.len() > 0);
         let is_same = Arc::clone(&self.is_same_history);
@@ -270,7 +266,6 @@ impl Server {
     }
 
     /// Gives the cause and the remedy once the group has shown another history than that of these tables.
-    #[doc(hidden)]
     pub fn other_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let is_same = Arc::clone(&self.is_same_history);
         move || (is_same.get() == Some(&false)).then_some(BEGUN_ANEW)

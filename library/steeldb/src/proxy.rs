@@ -42,11 +42,9 @@ impl Proxy {
     }
 
     /// Long enough for a large dump, and too short for an ordinary load to fill the disks with dead rows.
-    #[doc(hidden)]
     pub const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
     /// The same with another limit for transactions.
-    #[doc(hidden)]
     pub async fn start_limited(
         client: Client,
         timeout: Duration,

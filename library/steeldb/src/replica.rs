@@ -91,14 +91,12 @@ impl Replica {
     }
 
     /// Tells, once its node has failed, whether only a copy of the others' tables mends the cause.
-    #[doc(hidden)]
     pub fn needs_copy(&self) -> impl Fn() -> bool + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.is_unfit()
     }
 
     /// Gives the trouble while its tables are ahead of the order.
-    #[doc(hidden)]
     pub fn unordered_commits(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.trouble()

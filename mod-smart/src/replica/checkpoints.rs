@@ -15,8 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::dropped::{DropReason, Handled, drop_if};
-use super::instance;
-use super::{Replica, report, send};
+use super::{Replica, instance, report, send};
 use crate::action::{Action, MisbehaviourKind, Recipients, Statement};
 use crate::checkpoint::{CheckpointVote, Manifest, SignedCheckpoint, StableCheckpoint};
 use crate::id::{Digest, Epoch, InstanceId, Regency, ReplicaId};
@@ -200,7 +199,6 @@ const STRIDE_MAX: u64 = 32;
 impl Replica {
     /// Takes ever fewer checkpoints while none becomes stable. The application must be able to restart from a state that
     /// is 32 intervals old.
-    #[doc(hidden)]
     pub const fn enable_checkpoint_backoff(&mut self) {
         self.checkpoints.backs_off = true;
     }

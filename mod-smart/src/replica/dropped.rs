@@ -10,7 +10,6 @@ use crate::id::ReplicaId;
 
 /// A message that a replica did not use, or a request of a peer that it did not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub struct Dropped {
     /// The replica that sent the message.
     pub sender: ReplicaId,
@@ -22,7 +21,6 @@ pub struct Dropped {
 
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
 pub enum DropReason {
     /// It is about an instance or a request that is already delivered here.
     Delivered,

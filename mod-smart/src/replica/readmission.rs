@@ -35,7 +35,6 @@ use crate::quorum::{View, Voters};
 use crate::record::{Record, Silence, Until};
 
 /// What a host knows about the beginning of a group, apart from its journal.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Founding {
     /// Nothing: the other members tell.
@@ -234,7 +233,6 @@ impl Replica {
     }
 
     /// Whether this replica has founded its group. After a restart it knows that only while its journal goes back so far.
-    #[doc(hidden)]
     #[must_use]
     pub const fn is_founder(&self) -> bool {
         self.readmission.is_founder

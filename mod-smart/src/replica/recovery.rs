@@ -141,14 +141,12 @@ impl Recovered {
     }
 
     /// Tells the replica what its host knows about the beginning of the group.
-    #[doc(hidden)]
     #[must_use]
     pub fn knowing(self, founding: Founding) -> Self {
         Self { founding, ..self }
     }
 
     /// See [`Replica::allow_large_batches`]. The journal may hold a proposal of one.
-    #[doc(hidden)]
     #[must_use]
     pub fn allowing(mut self, large_batches: LargeBatches) -> Self {
         self.replica.allow_large_batches(large_batches);

@@ -152,7 +152,6 @@ impl Endpoint {
     }
 
     /// Opens the bare byte stream, within five seconds.
-    #[doc(hidden)]
     pub async fn dial(&self) -> Result<Box<dyn ByteStream>, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
         let dialled = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().connect()).await;
@@ -161,7 +160,6 @@ impl Endpoint {
     }
 
     /// The scheme and authority of requests.
-    #[doc(hidden)]
     pub fn origin(&self) -> String {
         match &self.transport {
             Transport::Tls { address, .. } => format!("https://{address}"),
@@ -184,17 +182,14 @@ impl Connection {
         self.channel.clone()
     }
 
-    #[doc(hidden)]
     pub fn client(&self) -> AtomicBroadcastClient {
         AtomicBroadcastClient::new(self.channel.clone())
     }
 
-    #[doc(hidden)]
     pub fn closed(&self, why: impl Into<String>) -> ClientError {
         ClientError::Closed { endpoint: self.name.to_string(), why: why.into() }
     }
 
-    #[doc(hidden)]
     pub fn malformed(&self) -> ClientError {
         ClientError::Malformed { endpoint: self.name.to_string() }
     }
@@ -250,5 +245,4 @@ impl Service<Uri> for Connector {
 
 /// Large enough that a block of usual size arrives without waiting for flow-control credit.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
-#[doc(hidden)]
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;

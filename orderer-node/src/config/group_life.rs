@@ -7,7 +7,6 @@ use blockcutter::Level;
 
 /// One node's settings for the life cycle of its groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct GroupLife {
     /// The last level that this node consents to. It executes whichever its groups have reached.
     pub level: Level,
@@ -46,7 +45,6 @@ impl GroupLife {
     }
 
     /// The level that was written, or what is wrong with it.
-    #[doc(hidden)]
     pub fn level(written: Option<u16>) -> Result<Level, String> {
         let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
         let known = Some(level).filter(|level| (first..=highest).contains(level));

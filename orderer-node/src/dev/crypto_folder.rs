@@ -49,7 +49,6 @@ pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// The organisation's authority cannot be read.
-#[doc(hidden)]
 pub fn enrol(root: &Path, unit: &'static str, count: usize) -> anyhow::Result<Vec<(String, String)>> {
     let read = |name: &str| {
         let file = root.join("peerOrganizations").join(PEER_DOMAIN).join("ca").join(name);

@@ -87,7 +87,6 @@ pub trait Destinations: Send + Sync {
     ) -> impl Future<Output = Vec<Bytes>> + Send;
 
     /// Are blocks of the channel still to be fetched? The envelopes may be in those.
-    #[doc(hidden)]
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
         let _ = channel;
         false
@@ -95,7 +94,6 @@ pub trait Destinations: Send + Sync {
 
     /// Are the blocks after the channel's move from this group pruned? Pruning waits for the backlog, so a replay
     /// has nothing to add then, and could not be told from what is ordered.
-    #[doc(hidden)]
     fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {
         let _ = (channel, group);
         std::future::ready(false)

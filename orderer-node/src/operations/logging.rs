@@ -78,7 +78,6 @@ pub fn start(spec: &str, format: &str) -> Result<LogControl, LoggingError> {
 }
 
 /// Runs `write` with a log of errors in this format, whatever the levels are, and even if no log has been started.
-#[doc(hidden)]
 pub fn in_format(format: &str, write: impl FnOnce()) -> Result<(), LoggingError> {
     let (_control, subscriber) = subscriber("error", format, false, output::stderr)?;
     tracing::subscriber::with_default(subscriber, write);

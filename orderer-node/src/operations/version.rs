@@ -7,7 +7,6 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 pub const COMMIT: &str = env!("BUILT_COMMIT");
 
 /// Both, as `--version` shows them.
-#[doc(hidden)]
 pub const WITH_COMMIT: &str = env!("BUILT_VERSION");
 
 /// What `orderer version` prints, in the shape of Fabric's programs.

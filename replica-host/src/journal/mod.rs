@@ -35,7 +35,6 @@ mod error;
 mod frame;
 mod index;
 pub mod limits;
-#[doc(hidden)]
 pub mod owner;
 mod reader;
 mod replay;
@@ -50,27 +49,25 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use mod_smart::{GroupId, InstanceId, Record, ReplicaId};
-
-use crate::dictionary::Packer;
-use crate::disk::{Disk, DiskError, DiskFile};
 use bodies::Bodies;
+pub(crate) use correction::set_bits_back;
+pub use error::JournalError;
 use frame::{HEAD_BYTES, Position};
 use index::Index;
 use limits::{BUFFER_BYTES_MAX, RECORD_BYTES_MAX};
+use mod_smart::{GroupId, InstanceId, Record, ReplicaId};
 use reader::Shared;
-use segment::Segment;
-use survey::{End, Survey, make_durable};
-use watch::Watch;
-
-pub(crate) use correction::set_bits_back;
-pub use error::JournalError;
 pub use reader::{JournalReader, Truncator};
 pub use replay::Replay;
 pub use segment::Format;
-#[doc(hidden)]
+use segment::Segment;
 pub use segment_name::exists_in;
 pub use start::set_aside;
+use survey::{End, Survey, make_durable};
+use watch::Watch;
+
+use crate::dictionary::Packer;
+use crate::disk::{Disk, DiskError, DiskFile};
 
 /// The writer of a journal.
 #[derive(Debug)]

@@ -70,7 +70,6 @@ impl VoteKeys {
     }
 
     /// The same for members whose long-term keys are Ed25519 keys.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_ed25519(group: GroupId, keys: Vec<[u8; 32]>) -> Self {
         let pin = |key: [u8; 32]| {

@@ -22,7 +22,6 @@ struct State {
 
 /// Logs as the macro of `tracing` in it does, but at the pace of the given [`LogPace`], or else of one that all callers
 /// of this place share.
-#[doc(hidden)]
 #[macro_export]
 macro_rules! paced {
     ($level:ident!($($line:tt)+)) => {{
@@ -38,7 +37,6 @@ macro_rules! paced {
 
 impl LogPace {
     /// For a static.
-    #[doc(hidden)]
     #[must_use]
     pub const fn new() -> Self {
         Self { state: Mutex::new(State { last: None, held_back: 0, subjects: Vec::new() }) }
@@ -50,7 +48,6 @@ impl LogPace {
     }
 
     /// The same, but only a line about the same subject holds one back. Strangers must not be able to vary the subject.
-    #[doc(hidden)]
     pub fn due_about(&self, subject: impl Hash) -> Option<u64> {
         let (subject, now) = (BuildHasherDefault::<DefaultHasher>::default().hash_one(subject), Instant::now());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -68,7 +65,6 @@ impl LogPace {
 
     /// For a line about a state that holds while `lasting` runs. If the line is not due now, it is written later, so
     /// that the log does not end on the state before. It is left out only if `lasting` ends first.
-    #[doc(hidden)]
     pub async fn during<T>(&self, lasting: impl Future<Output = T>, write: impl FnOnce(u64)) -> T {
         let writing = async {
             let mut waits = 0;

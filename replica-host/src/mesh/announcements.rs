@@ -37,7 +37,6 @@ pub trait Announcements: Debug + Send + Sync + 'static {
     }
 
     /// Signals changes of [`Self::notices`] that must not wait for the next ping.
-    #[doc(hidden)]
     fn urgent_notices(&self) -> Option<watch::Receiver<u64>> {
         None
     }

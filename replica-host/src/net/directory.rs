@@ -44,7 +44,6 @@ pub trait Members: Clone + Send + Sync + 'static {
     fn contacts_in(&self, config: &Self::Config) -> Option<Vec<Contact>>;
 
     /// The keys that may vouch for other TLS keys of the members, in replica order; empty if there are none.
-    #[doc(hidden)]
     fn long_term_keys(&self) -> Vec<Spki> {
         Vec::new()
     }
@@ -97,7 +96,6 @@ impl Directory {
     }
 
     /// The log also names the members by these ids, which are in replica order.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_ids(self, ids: Vec<u32>) -> Self {
         Self { ids: MemberIds(ids), ..self }
@@ -172,14 +170,12 @@ impl Directory {
     }
 
     /// The key whose delegates count as this member.
-    #[doc(hidden)]
     #[must_use]
     pub fn long_term_key(&self, member: ReplicaId) -> Option<&Spki> {
         self.long_term_keys.get(member.index())
     }
 
     /// What the owner of `identity` shows when it dials: its delegate, if it is a member whose TLS key is not named.
-    #[doc(hidden)]
     #[must_use]
     pub fn shown<'a>(&self, identity: &'a TlsIdentity) -> &'a TlsIdentity {
         let Some(delegate) = identity.delegate() else { return identity };
@@ -239,7 +235,6 @@ impl Contact {
     ///
     /// # Errors
     /// That of [`Self::dial`].
-    #[doc(hidden)]
     pub async fn dial_member(
         &self,
         long_term_key: Option<&Spki>,

@@ -223,7 +223,6 @@ pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
 ///
 /// # Panics
 /// As for [`encode_frame`].
-#[doc(hidden)]
 #[must_use]
 pub fn frame_head(kind: u8, payload_bytes: usize) -> [u8; LENGTH_BYTES + 1] {
     let length = 1 + payload_bytes;

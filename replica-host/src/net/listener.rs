@@ -169,14 +169,12 @@ impl ListenerHandle {
     }
 
     /// How many handshakes have failed because the client showed no certificate, and one is required.
-    #[doc(hidden)]
     #[must_use]
     pub fn anonymous_handshakes(&self) -> u64 {
         self.shared.tally.anonymous_handshakes.load(Ordering::Relaxed)
     }
 
     /// Closes the socket, and waits until the address is free.
-    #[doc(hidden)]
     pub async fn close(self) {
         self.accepting.abort();
         drop(self.accepting.await);

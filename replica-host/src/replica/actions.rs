@@ -86,7 +86,6 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
 }
 
 /// Like [`split`], but clients' requests with their answers get batches of their own.
-#[doc(hidden)]
 #[must_use]
 pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
     let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
@@ -225,7 +224,6 @@ const UNACKNOWLEDGED_BYTES_MAX: usize = 1 << 20;
 
 /// Whether the action concerns the application's state or its checkpoints. These keep their order among themselves, and
 /// no other action waits for them.
-#[doc(hidden)]
 #[must_use]
 pub const fn is_execution(action: &Action) -> bool {
     match action {
@@ -277,10 +275,10 @@ pub fn name_open_sessions(lowest: impl Fn(Client) -> SessionId, actions: &mut Ve
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use mod_smart::MisbehaviourKind;
     use mod_smart::certificate::{Vote, VoteKind};
     use mod_smart::{
-        Digest, Epoch, GroupId, InstanceId, Limits, Misbehaviour, Replica, Request, Statement, Time, View,
+        Digest, Epoch, GroupId, InstanceId, Limits, Misbehaviour, MisbehaviourKind, Replica, Request, Statement, Time,
+        View,
     };
 
     use super::*;

@@ -80,7 +80,6 @@ impl Clock {
 
     /// The instant of a past `time`, assuming that the clock has run at full speed since.
     #[must_use]
-    #[doc(hidden)]
     pub fn past(&self, time: Time) -> Instant {
         let (reading, elapsed) = self.read();
         let ago = elapsed.saturating_sub(Duration::from_nanos(time.0));

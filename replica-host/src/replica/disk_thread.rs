@@ -8,7 +8,6 @@
 //! A failed write ends the thread. The batches of that commit and all later ones are never released;
 //! [`DiskThread::stopped`] returns the reason.
 
-#[doc(hidden)]
 pub mod commit_queue;
 pub(crate) mod queue;
 
@@ -152,7 +151,6 @@ impl DiskThread {
 }
 
 /// Lets the disk threads take their last look at their journals, before the process exits.
-#[doc(hidden)]
 pub fn wait_for_all(time_max: Duration) {
     let began = std::time::Instant::now();
     while Arc::strong_count(&*RUNNING) > 1 && began.elapsed() < time_max {

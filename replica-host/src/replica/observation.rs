@@ -51,28 +51,24 @@ impl ProtocolMetrics {
     }
 
     /// The highest instance that a correct replica is known to have delivered.
-    #[doc(hidden)]
     #[must_use]
     pub fn highest_believed(&self) -> InstanceId {
         InstanceId(self.highest_believed.load(Ordering::Relaxed))
     }
 
     /// See [`Replica::highest_claimed_by_most`].
-    #[doc(hidden)]
     #[must_use]
     pub fn highest_claimed_by_most(&self) -> InstanceId {
         InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
     }
 
     /// Whether the replica knows that it has founded its group.
-    #[doc(hidden)]
     #[must_use]
     pub fn is_founder(&self) -> bool {
         self.is_founder.load(Ordering::Relaxed)
     }
 
     /// Whether the replica needs one state transfer after another. A single one is usual after an absence.
-    #[doc(hidden)]
     #[must_use]
     pub fn repeats_transfers(&self) -> bool {
         self.transfers_in_a_row.load(Ordering::Relaxed) > 1

@@ -102,7 +102,6 @@ pub(super) fn replace<E>(
 }
 
 /// [`replace`], for the simulator.
-#[doc(hidden)]
 pub fn begin_anew(
     place: (&Arc<dyn Disk>, GroupId, JournalOptions),
     checkpoint: (&CheckpointStore, Option<&Found>),

@@ -14,7 +14,6 @@ use crate::replica::task::ReplicaStatus;
 
 /// Schedules the no-op requests.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Progress {
     status: watch::Receiver<ReplicaStatus>,
     /// The last delivered instance at the time of the previous no-op.

@@ -16,7 +16,6 @@ use crate::replica::clock::Clock;
 use crate::replica::decision_budget::DecisionBudget;
 
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Serving {
     mesh: MeshHandle,
     decisions: JournalReader,
@@ -55,7 +54,6 @@ impl DamageSeen {
     }
 
     /// What is missing or damaged in the running journal, so that the replica would lose its vote at a restart.
-    #[doc(hidden)]
     #[must_use]
     pub fn journal_flaw(&self) -> Option<String> {
         self.journal.get()?.flaw()
@@ -63,7 +61,6 @@ impl DamageSeen {
 
     /// The flaw of the journal. Otherwise the latest damage, until the replica votes again and has replaced the
     /// checkpoints that it kept then. `kept` are those that it keeps now, oldest first.
-    #[doc(hidden)]
     #[must_use]
     pub fn unrepaired(&self, is_silent: bool, kept: &[InstanceId]) -> Option<String> {
         let outdated_after = *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner);
@@ -73,7 +70,6 @@ impl DamageSeen {
     }
 
     /// Why a replica that has forgotten votes cannot note that, so that it neither votes nor restarts.
-    #[doc(hidden)]
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
         self.unwritten_marker.get().cloned()
@@ -81,7 +77,6 @@ impl DamageSeen {
 
     /// Reads one of the files that the next start needs, and notes its damage. A round counts `step` up from 0. Returns
     /// the bytes that were read, or `None` when the round is over. Blocks the thread.
-    #[doc(hidden)]
     pub fn scrub(&self, checkpoints: &CheckpointStore, step: u32) -> Option<u64> {
         // A disk that is only out of descriptors, for example, has lost nothing.
         let lost = |error: &DiskError| error.outlasts_a_restart().then(|| error.to_string());
@@ -117,7 +112,6 @@ impl DamageSeen {
     }
 
     /// Counts damage that needs no further repair. Returns the count.
-    #[doc(hidden)]
     pub fn count(&self, what: &str) -> u64 {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_owned());
         self.count.fetch_add(1, Ordering::Relaxed) + 1

@@ -105,7 +105,6 @@ pub struct RegencyChange {
 
 /// The two queues of events.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Inbox {
     /// Verified events from the network. Senders wait while it is full.
     pub outside: mpsc::Receiver<Event>,
@@ -320,7 +319,6 @@ impl StatusTracker {
 
 /// The part of the status that the replica itself knows.
 #[must_use]
-#[doc(hidden)]
 pub fn status_of(replica: &Replica) -> ReplicaStatus {
     let (pending_requests, pending_bytes) = replica.pending();
     ReplicaStatus {

@@ -42,7 +42,6 @@ pub struct VoteDelays {
 
 impl VoteArrivals {
     /// Records the arrival of a verified vote.
-    #[doc(hidden)]
     pub fn note(&self, voter: ReplicaId, vote: &Vote) {
         self.note_at(voter, vote, Instant::now());
     }

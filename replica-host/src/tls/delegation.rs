@@ -21,7 +21,6 @@ use super::{Spki, TlsError, provider};
 pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
 
 /// Why no delegate was made.
-#[doc(hidden)]
 #[derive(Debug, thiserror::Error)]
 pub enum DelegationError {
     /// The long-term key did not sign.

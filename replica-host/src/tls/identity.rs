@@ -60,7 +60,6 @@ impl TlsIdentity {
     }
 
     /// The files of its certificate and key, if it was read from files.
-    #[doc(hidden)]
     #[must_use]
     pub fn files(&self) -> Option<(&Path, &Path)> {
         self.renewable.as_deref().map(|it| (it.certificate.as_path(), it.key.as_path()))
@@ -68,7 +67,6 @@ impl TlsIdentity {
 
     /// Makes `next` the [current](Self::current) form of this identity and its clones. Listeners show it from their next
     /// handshake on.
-    #[doc(hidden)]
     pub fn renew(&self, next: &Self) {
         if let Some(renewable) = &self.renewable {
             *renewable.current.write().unwrap_or_else(PoisonError::into_inner) = next.certified_key();
@@ -76,7 +74,6 @@ impl TlsIdentity {
     }
 
     /// The identity as it was last renewed. A value never changes, so what is bound to its certificate stays valid.
-    #[doc(hidden)]
     #[must_use]
     pub fn current(&self) -> Self {
         let Some(renewable) = &self.renewable else { return self.clone() };
@@ -117,7 +114,6 @@ impl TlsIdentity {
     ///
     /// # Errors
     /// That of `sign`, or its signature is not one of `owner`.
-    #[doc(hidden)]
     pub fn acting_for<E: Error + Send + Sync + 'static>(
         &self,
         owner: Spki,
@@ -129,14 +125,12 @@ impl TlsIdentity {
     }
 
     /// The same identity with the delegate of another.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_delegate_of(self, other: &Self) -> Self {
         Self { delegate: other.delegate.clone(), ..self }
     }
 
     /// The identity of its delegate.
-    #[doc(hidden)]
     #[must_use]
     pub fn delegated(&self) -> Option<&Self> {
         self.delegate().map(|delegate| &delegate.identity)

@@ -38,7 +38,6 @@ impl Spki {
     ///
     /// # Errors
     /// The certificate does not parse.
-    #[doc(hidden)]
     pub fn of_owner(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         delegation::owner_of(certificate).map_or_else(|| Self::of_certificate(certificate), Ok)
     }

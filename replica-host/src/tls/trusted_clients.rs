@@ -63,7 +63,6 @@ pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
 }
 
 /// The members of groups, which may outlive the configurations that named them.
-#[doc(hidden)]
 pub trait MemberKeys: std::fmt::Debug + Send + Sync + 'static {
     /// Does a member dial with this key, or with a delegate of it?
     fn has_member(&self, key: &Spki) -> bool;
@@ -131,7 +130,6 @@ impl TrustedClients {
     }
 
     /// Adds this to the warning about a refused certificate.
-    #[doc(hidden)]
     #[must_use]
     pub const fn advising(mut self, advice: &'static str) -> Self {
         self.advice = advice;
@@ -140,7 +138,6 @@ impl TrustedClients {
 
     /// Lets these members pass the handshake too, which cannot tell their protocols from those of clients. So the
     /// server of clients must ask [`Self::is_client`].
-    #[doc(hidden)]
     #[must_use]
     pub fn admitting(mut self, members: impl MemberKeys) -> Self {
         self.members = Some(Box::new(members));
@@ -148,7 +145,6 @@ impl TrustedClients {
     }
 
     /// Is the chain of an accepted connection trusted apart from [`Self::admitting`]?
-    #[doc(hidden)]
     #[must_use]
     pub fn is_client(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };

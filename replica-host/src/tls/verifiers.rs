@@ -116,7 +116,6 @@ impl ServerCertVerifier for PinnedServer {
 
 impl TlsError {
     /// Has a server answered, but with another key than the pinned one?
-    #[doc(hidden)]
     #[must_use]
     pub fn is_other_key(&self) -> bool {
         let Self::Protocol(rustls::Error::InvalidCertificate(CertificateError::Other(why))) = self else {

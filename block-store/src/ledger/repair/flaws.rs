@@ -7,7 +7,6 @@ use std::path::Path;
 use replica_host::disk::{DiskError, DiskFile};
 
 /// What is damaged in a ledger, and what has been repaired since it was opened.
-#[doc(hidden)]
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DamageReport {
     /// The blocks and files that are damaged, and what keeps them so; `None` if nothing is known to be.

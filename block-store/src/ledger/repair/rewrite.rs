@@ -41,7 +41,6 @@ struct Rewritten {
     remains: Option<Range<u64>>,
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Replaces what is lost of these blocks. The caller has verified their certificates, and that their headers are
     /// those of this chain, as is the data of block 0. Appends and reads go on meanwhile.

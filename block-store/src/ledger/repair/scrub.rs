@@ -13,7 +13,6 @@ use crate::ledger::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES};
 use crate::ledger::{Ledger, LedgerError, summary};
 
 /// How far the reading of one ledger has come.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Scrub {
     /// Files are taken in a circle, from this one. The base follows the last segment.
@@ -70,7 +69,6 @@ impl Scrub {
     }
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Verifies about so many further bytes. Returns how many it has read, or `None` when the round is over. What it
     /// finds is in the [report](Ledger::damage_report).

@@ -14,7 +14,6 @@ enum Taking {
     Positions,
 }
 
-#[doc(hidden)]
 impl Ledger {
     /// Reads all `damaged-*` files, so that the [report](Ledger::damage_report) covers them. False if there is none.
     pub fn survey_set_aside(&self) -> Result<bool, LedgerError> {

@@ -42,7 +42,6 @@ pub fn set_group_mark(tree: &mut ConfigTree, prefix: &str, mark: Option<&str>) -
 }
 
 /// Gives all marks the form that Fabric's orderers accept. The channel stays in its group.
-#[doc(hidden)]
 pub fn make_marks_portable(tree: &mut ConfigTree) -> Result<(), EditError> {
     let orderer = group_mut(tree, &["Orderer"])?;
     for mark in replace_capabilities(orderer, MARK_PREFIX, None)? {

@@ -33,7 +33,6 @@ impl Witnesses {
     }
 
     /// Is a correct orderer behind one of these distinct addresses?
-    #[doc(hidden)]
     pub fn include_correct<'a>(&self, addresses: impl IntoIterator<Item = &'a str>) -> bool {
         let (mut counted, mut owners) = (Voters::NONE, BTreeSet::new());
         let consenters = || self.view.replicas().zip(&self.consenters);
@@ -61,7 +60,6 @@ impl Witnesses {
     ///
     /// They may all lead to one node. But if an organisation lists only frontends, or its nodes under other names, a
     /// follower has nobody else to learn from that it is behind, misled or locked out. Nothing may be stored on this.
-    #[doc(hidden)]
     #[must_use]
     pub fn seem_to_include_correct(&self, addresses: &[&str]) -> bool {
         let is_elsewhere = |host: &str| !self.consenters.iter().any(|(its, _)| its.eq_ignore_ascii_case(host));

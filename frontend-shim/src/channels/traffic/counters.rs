@@ -41,7 +41,6 @@ struct RefusedConnections {
 
 impl Counters {
     /// An envelope was answered with this status.
-    #[doc(hidden)]
     pub fn on_broadcast_answered(&self, status: Status) {
         if let Some(at) = BROADCAST_STATUSES.iter().position(|known| *known == status) {
             add_one(&self.broadcast[at]);
@@ -49,19 +48,16 @@ impl Counters {
     }
 
     /// A Deliver stream began.
-    #[doc(hidden)]
     pub fn on_deliver_opened(&self) {
         add_one(&self.deliver_streams_opened);
     }
 
     /// A Deliver stream ended, for any reason.
-    #[doc(hidden)]
     pub fn on_deliver_closed(&self) {
         add_one(&self.deliver_streams_closed);
     }
 
     /// A block, or its header with signatures, was given to a Deliver stream's connection.
-    #[doc(hidden)]
     pub fn on_block_sent(&self) {
         add_one(&self.blocks_sent);
     }
@@ -77,13 +73,11 @@ impl Counters {
     }
 
     /// A client connected.
-    #[doc(hidden)]
     pub fn on_connection_opened(&self) {
         add_one(&self.connections_opened);
     }
 
     /// A client's connection ended.
-    #[doc(hidden)]
     pub fn on_connection_closed(&self) {
         add_one(&self.connections_closed);
     }
@@ -96,14 +90,12 @@ impl Counters {
     }
 
     /// How many connections each limit has refused, if any: `all`, or that of one `address`.
-    #[doc(hidden)]
     #[must_use]
     pub fn refused_connections(&self) -> BTreeMap<&'static str, u64> {
         self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner).by_limit.clone()
     }
 
     /// Whose connection was refused last and why, unless that was longer ago.
-    #[doc(hidden)]
     #[must_use]
     pub fn connection_refused_within(&self, time: Duration) -> Option<String> {
         let refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
@@ -133,21 +125,18 @@ impl Counters {
     }
 
     /// Connections that began with TLS at a port without it, since a reader was last admitted.
-    #[doc(hidden)]
     #[must_use]
     pub fn tls_hellos(&self) -> u64 {
         load(&self.tls_hellos)
     }
 
     /// How many TLS handshakes one side has refused at a standalone frontend, and the reason for the last.
-    #[doc(hidden)]
     #[must_use]
     pub fn failed_handshakes(&self) -> (u64, String) {
         self.failed_handshakes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Has a peer asked for blocks that it may read?
-    #[doc(hidden)]
     #[must_use]
     pub fn has_admitted_peer(&self) -> bool {
         self.has_admitted_peer.load(Ordering::Relaxed)

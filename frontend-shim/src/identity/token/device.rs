@@ -34,7 +34,6 @@ pub trait Device: Send + Sync + 'static {
     ///
     /// # Errors
     /// The token fails or refuses.
-    #[doc(hidden)]
     fn probe_storage(&self) -> Result<(), Cause> {
         Ok(())
     }

@@ -14,7 +14,6 @@ pub struct TokenError {
 
 /// What is wrong with a token.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[non_exhaustive]
 pub enum Cause {
     /// The vendor's library cannot be loaded.
     #[error("the library cannot be loaded: {0}")]
@@ -55,7 +54,6 @@ pub enum Cause {
     #[error("{0}")]
     Failed(String),
     /// The token's rules forbid a private data object. [`Self::NotKept`] is any other failure to store one.
-    #[doc(hidden)]
     #[error("it stores no private data objects ({0})")]
     NoDataObjects(String),
 }

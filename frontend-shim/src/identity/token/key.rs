@@ -131,7 +131,6 @@ impl TokenKey {
     ///
     /// # Errors
     /// The token fails or refuses.
-    #[doc(hidden)]
     pub fn probe_storage(&self) -> Result<(), TokenError> {
         let probe = |device: &dyn Device| device.probe_storage();
         self.shared.call(probe).map_err(|cause| self.shared.named(cause))

@@ -16,7 +16,6 @@ pub struct TokenReport {
 
 impl TokenReport {
     /// The complaint of a process whose token only a restart can reach again.
-    #[doc(hidden)]
     pub const HANGS: &str = "calls to the PKCS#11 token have not returned for minutes: restart this process";
 
     /// Adds the section of this token to a report.

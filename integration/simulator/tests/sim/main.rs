@@ -1,6 +1,6 @@
 //! No property is violated in a sample of simulated worlds.
 //! The sample has to do enough work. A seed that runs twice has equal hashes.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::unwrap_used)]
 
 mod endurance;
 mod lives;

@@ -108,7 +108,6 @@ impl Replay {
 ///
 /// # Errors
 /// It cannot be written.
-#[doc(hidden)]
 pub fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
     let mut header = FileHeader { channel: channel.clone(), count: 0, record_bytes: 0 };
     let written = input_files::output::write_with(path, |file| {

@@ -42,7 +42,6 @@ impl Image {
     }
 
     /// The service's part of it.
-    #[doc(hidden)]
     #[must_use]
     pub const fn state(&self) -> &State {
         &self.state

@@ -5,7 +5,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use prost::Message;
-use replicated_service::{Client, LogPace};
+use replica_host::log::pace::LogPace;
+use replicated_service::Client;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use prost::Message;
-use replicated_service::bounded;
+use replica_host::log::printable::bounded;
 use tokio::time::timeout;
 
 use super::cancellation::Cancellation;

@@ -72,7 +72,6 @@ impl Replica {
 
     /// The highest instance that enough other running replicas claim to have delivered for a client that counts heads, as
     /// Fabric's gateway does. It is no lower than our own. Up to there, such a client can do without this replica.
-    #[doc(hidden)]
     #[must_use]
     pub fn highest_claimed_by_most(&self, now: Time) -> InstanceId {
         let (n, silence_max) = (self.view.n(), self.limits.status_interval * STATUSES_MISSED_WHILE_BUSY_MAX);
@@ -92,7 +91,6 @@ impl Replica {
 
     /// Whether the host shall submit an empty request now, which replaces a dead leader before a client has to wait for
     /// that. True once for each silence, so a bad link to a working leader costs one instance.
-    #[doc(hidden)]
     pub fn take_leader_test(&mut self, now: Time) -> bool {
         let (absence, leader) = (&self.leader_timeout.absence, self.leader());
         let since = absence.heard.get(&leader).map_or(absence.listens_since, |heard| heard.at);

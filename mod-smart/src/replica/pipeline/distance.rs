@@ -9,7 +9,6 @@ use crate::id::ReplicaId;
 use crate::replica::Replica;
 
 /// Whether a group has batches above [`crate::Limits::batch_bytes_max`].
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LargeBatches {
     /// They are invalid.
@@ -29,13 +28,11 @@ pub(in crate::replica) struct Distance {
 
 impl Replica {
     /// Takes the shortest recent round trips to the other members, as far as they are known.
-    #[doc(hidden)]
     pub fn set_round_trips(&mut self, measured: impl IntoIterator<Item = (ReplicaId, Duration)>) {
         self.distance.round_trip = self.view.highest_believable(measured).unwrap_or_default().min(ROUND_TRIP_MAX);
     }
 
     /// Allows more than before; it takes nothing back.
-    #[doc(hidden)]
     pub fn allow_large_batches(&mut self, allowed: LargeBatches) {
         self.distance.large_batches = self.distance.large_batches.max(allowed);
     }

@@ -9,7 +9,6 @@ use crate::channels::registrar::HostedGroup;
 
 /// Section [`Self::SECTION`] holds one for each running group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-#[non_exhaustive]
 pub struct RoundTripReport {
     /// Its id, hexadecimal.
     pub group: String,

@@ -54,7 +54,6 @@ impl Socket {
     ///
     /// Only a task that reads or writes sees the socket fail. One that can wait long for anything else must run under
     /// this, or each new connection of its peer leaves a task and a socket behind.
-    #[doc(hidden)]
     #[must_use]
     pub fn dismissal(&self) -> CancellationToken {
         self.place.presence.dismissal.child_token()
