@@ -1,11 +1,11 @@
-# An ordering node, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 is read too. This one shows
-# the keys that have an effect here. Values are the defaults, unless a comment names another default.
+# An ordering node or a standalone frontend, configured as a Fabric orderer is. An orderer.yaml of Fabric 2 or 3 is
+# read too. This one shows the keys that have an effect here. Values are the defaults, unless a comment names another.
 # docs/reference/settings.md is generated from these comments and values.
 #
-# `orderer` looks for the file in $FABRIC_CFG_PATH, then in the working directory, then in /etc/hyperledger/fabric.
+# The programs look for the file in $FABRIC_CFG_PATH, then in the working directory, then in /etc/hyperledger/fabric.
 # Relative paths start at the folder of this file. A variable overrides a key: ORDERER_GENERAL_TLS_ENABLED sets
 # General.TLS.Enabled. Lists are [a, b], durations 500ms, 20s or 1h2m, sizes 1048576, 10 KB or 1 MB.
-# FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT control the log.
+# FABRIC_LOGGING_SPEC and FABRIC_LOGGING_FORMAT control the log. `orderer config` prints the settings that result.
 
 General:
   # Where applications and peers connect, and the other nodes too unless Cluster has its own listener. The address is
@@ -223,9 +223,11 @@ BFT:
   # a genesis block out once its channel orders (docs/backup-and-recovery.md#a-volume-is-missing).
   Channels: []
 
-  # Dials a consenter at another address than its channels name, as in [orderer2.example.com:7050=10.0.0.2:7050]. The
-  # TOML files give the two as `name` and `address`.
+  # Dials a consenter at another address than its channels name, as in [orderer2.example.com:7050=10.0.0.2:7050].
   AddressOverrides: []
+
+  # Only for frontend-shim: its listeners for clients, in place of General.ListenAddress (docs/frontends.md#listeners).
+  Listeners: []
 
   Audit:
     # The folder of the audit log (docs/audit.md). Setting it turns the log on.
@@ -289,5 +291,5 @@ BFT:
     # A Unix socket that serves Broadcast and Deliver to programs on this machine.
     Broadcast:
     # The Unix socket for `orderer status` and the other commands for a running node (docs/monitoring.md#status).
-    # Default: status.sock in the data folder of a node, and none at a standalone frontend.
+    # Default: status.sock in the data folder.
     Status:

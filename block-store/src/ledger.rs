@@ -13,7 +13,7 @@
 //! A [pruned](Ledger::prune) ledger has every block from [`Ledger::first`] on, and a few earlier ones in its `base`.
 //! A damaged one that was opened for `repair` has all but those that the damage has hit.
 //!
-//! The disk space in docs/install.md follows from two runs of `orderer-node dev --load 300 --for 20`, with envelopes of
+//! The disk space in docs/install.md follows from two runs of `orderer dev --load 300 --for 20`, with envelopes of
 //! 1,292 bytes, and `du -sb` of one node's ledger. With `--max-message-count 100`, 6,003 envelopes took 7,872,423
 //! bytes. With 10, 5,999 took 8,166,934.
 

@@ -1,4 +1,4 @@
-//! The `channel` program. Its code is in the library, because the installer contains it too.
+//! The `channel` program.
 
 fn main() -> std::process::ExitCode {
     channel_tool::program::main()

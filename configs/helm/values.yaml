@@ -19,14 +19,12 @@ nodes: []
 #    # Optional: variables of this node alone.
 #    env: {}
 
-# Standalone frontends, with the same keys as a node but for `env`. The pods of an entry share its identity.
+# Standalone frontends, with the same keys as a node. The pods of an entry share its identity.
 frontends: []
 #  - name: org1-frontend
 #    replicas: 2
 #    mspId: Org1OrdererMSP
 #    mspSecret: org1-frontend-msp
-#    # Optional: further tables of frontend.toml, such as [ordering].
-#    tables: ""
 
 image:
   repository: bft-orderer
@@ -34,7 +32,7 @@ image:
   tag: ""
 imagePullSecrets: []
 
-# Variables of all nodes, over those of the chart. Quote the values. docs/reference/settings.md has them all.
+# Variables of all nodes and frontends, over those of the chart. Quote the values. docs/reference/settings.md has them all.
 env: {}
 
 # How long a start may take before the pod is killed. It grows with the chains, and a migration takes longer.

@@ -48,8 +48,8 @@ use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
-use crate::extras::{Extras, ExtrasGuard, Recorders};
 use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL, SIGNER_BYTES_MAX};
+use crate::recorders::Recorders;
 use crate::traces::{self, Tracer};
 
 /// All channels of this process. Clones share them.
@@ -184,16 +184,7 @@ impl Channels {
         Self::from_parts(Recorders::default(), Room::default())
     }
 
-    /// The same for a process with these extras, which it starts. Channels must be added inside a tokio runtime.
-    ///
-    /// # Errors
-    /// The system gives no thread, or the audit log cannot be opened.
-    pub fn with_extras(extras: &Extras) -> io::Result<(Self, ExtrasGuard)> {
-        let (recorders, guard) = extras.start()?;
-        Ok((Self::from_parts(recorders, Room::default())?, guard))
-    }
-
-    /// The same for a process that has its recorders and its watch of the disk, and gives them to whoever needs them.
+    /// A registry whose channels use these recorders and this watch of the disk. Add channels inside a tokio runtime.
     pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
         let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);

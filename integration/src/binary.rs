@@ -9,18 +9,10 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail, ensure};
 
-/// The `orderer-node` program.
-///
-/// # Errors
-/// It cannot be built; the text is cargo's.
-pub fn orderer_node() -> anyhow::Result<PathBuf> {
-    Ok(programs()?.join("orderer-node"))
-}
-
 /// The `orderer` program.
 ///
 /// # Errors
-/// See [`orderer_node()`].
+/// It cannot be built; the text is cargo's.
 pub fn orderer() -> anyhow::Result<PathBuf> {
     Ok(programs()?.join("orderer"))
 }
@@ -28,7 +20,7 @@ pub fn orderer() -> anyhow::Result<PathBuf> {
 /// The `frontend-shim` program.
 ///
 /// # Errors
-/// See [`orderer_node()`].
+/// See [`orderer()`].
 pub fn frontend_shim() -> anyhow::Result<PathBuf> {
     Ok(programs()?.join("frontend-shim"))
 }
@@ -42,7 +34,7 @@ pub fn workspace() -> &'static Path {
 /// The folder of the programs, which are built once for each test program.
 ///
 /// # Errors
-/// See [`orderer_node()`].
+/// See [`orderer()`].
 pub fn programs() -> anyhow::Result<&'static Path> {
     static BUILT: OnceLock<Result<PathBuf, String>> = OnceLock::new();
     let built = BUILT.get_or_init(|| build().map_err(|error| format!("{error:#}")));
@@ -55,7 +47,7 @@ fn build() -> anyhow::Result<PathBuf> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command
-        .args(["build", "--quiet", "--bin", "orderer-node", "--bin", "orderer", "--bin", "frontend-shim"])
+        .args(["build", "--quiet", "--bin", "orderer", "--bin", "frontend-shim"])
         .args(["--bin", "channel"])
         .current_dir(workspace());
     // The variable could be relative to where cargo was started.

@@ -1,4 +1,4 @@
-//! A test network that `orderer-node dev` runs.
+//! A test network that `orderer dev` runs.
 
 pub(crate) mod run;
 
@@ -13,7 +13,7 @@ use orderer_node::dev::NetworkFile;
 use tokio::sync::OwnedMutexGuard;
 
 use self::run::DevRun;
-use crate::binary::orderer_node;
+use crate::binary::orderer;
 use crate::crypto_folder::CryptoFolder;
 use crate::fabric::FabricNetwork;
 use crate::network::{alone, keep_for_inspection, temporary_folder};
@@ -37,12 +37,12 @@ impl Deref for DevNetwork {
 }
 
 impl DevNetwork {
-    /// Runs `orderer-node dev` with these arguments and a folder of its own, until every process takes envelopes.
+    /// Runs `orderer dev` with these arguments and a folder of its own, until every process takes envelopes.
     ///
     /// # Errors
     /// It ends, or takes too long.
     pub async fn start(arguments: &[&str]) -> anyhow::Result<Self> {
-        let program = tokio::task::spawn_blocking(orderer_node).await??;
+        let program = tokio::task::spawn_blocking(orderer).await??;
         Self::start_by(Command::new(program), arguments).await
     }
 
@@ -82,7 +82,7 @@ impl DevNetwork {
     pub async fn stop(mut self) -> anyhow::Result<String> {
         let (status, said) = tokio::task::spawn_blocking(move || (self.run.interrupt(), self.run.log())).await?;
         let status = status?;
-        ensure!(status.success(), "orderer-node dev: {status}\n{said}");
+        ensure!(status.success(), "orderer dev: {status}\n{said}");
         Ok(said)
     }
 }
@@ -91,7 +91,7 @@ impl Drop for DevNetwork {
     fn drop(&mut self) {
         self.site.assert_serving_is_true(&self.site.ids());
         self.run.stop();
-        let mut logs = vec![("orderer-node dev".to_owned(), self.run.log())];
+        let mut logs = vec![("orderer dev".to_owned(), self.run.log())];
         logs.extend(self.file().nodes.iter().map(|node| (node.name.clone(), read_log(&node.log))));
         logs.extend(self.file().frontends.iter().map(|frontend| (frontend.name.clone(), read_log(&frontend.log))));
         if std::thread::panicking() {

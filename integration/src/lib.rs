@@ -28,6 +28,7 @@ pub mod page;
 pub mod ports;
 pub mod process;
 pub mod processors;
+pub mod settings;
 pub mod site;
 pub mod skip;
 pub mod standalone;

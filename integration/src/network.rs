@@ -16,17 +16,19 @@ use std::{fs, slice};
 use anyhow::{Context as _, bail, ensure};
 use fabric_channel::GenesisProfile;
 use replica_host::settings::WrittenSettings;
+use serde::Serialize;
 use tempfile::TempDir;
 use tokio::sync::{Mutex, OwnedMutexGuard, Semaphore, SemaphorePermit};
 
 pub use self::long_chain::Filler;
 pub use self::pruning::{output_of, verify_archive};
-use crate::binary::orderer_node;
+use crate::binary::orderer;
 use crate::client::serving;
 use crate::crypto_folder::CryptoFolder;
-use crate::material::{self, Cutting, ORDERER_MSP_ID, ORDERERS};
+use crate::material::{self, Cutting, ORDERERS};
 use crate::ports::free_ports;
 use crate::process::{Process, Variables, assert_no_panic, read_log, tail, wait_until_ready};
+use crate::settings::{self, SETTINGS_FILE};
 use crate::site::{NodeAccess, NodeId, PATIENCE, Site};
 
 /// A network on loopback with one channel. What its clients see of it is its [`Site`].
@@ -74,13 +76,13 @@ impl Network {
     /// As [`Network::prepare`].
     pub async fn prepare_of(
         keys: &Path,
-        settings: &WrittenSettings,
+        shared: &WrittenSettings,
         profile: impl FnOnce(u16) -> anyhow::Result<GenesisProfile>,
     ) -> anyhow::Result<Self> {
         static AT_ONCE: Semaphore = Semaphore::const_new(2);
         let (turn, keys) = (AT_ONCE.acquire().await?, CryptoFolder::at(keys));
         // It may take as long as a build.
-        tokio::task::spawn_blocking(orderer_node).await??;
+        tokio::task::spawn_blocking(orderer).await??;
         let folder = temporary_folder()?;
         let port = free_ports(ORDERERS)?;
         let genesis = material::genesis_block(&profile(port)?)?;
@@ -95,7 +97,12 @@ impl Network {
                 broadcast_socket: of_node.join("broadcast.sock"),
                 status_socket: of_node.join("status.sock"),
             };
-            write_config(&of_node, &keys.orderer(id), &access, settings)?;
+            let mut file = settings::on_loopback(port + at, &keys.orderer(id));
+            file.set("BFT.Channels", ["../genesis.block"])
+                .set("BFT.Sockets.Broadcast", &access.broadcast_socket)
+                .set("BFT.Sockets.Status", &access.status_socket)
+                .set_shared(shared);
+            settings::write(&of_node.join(SETTINGS_FILE), &file)?;
             accesses.insert(id, access);
         }
         let site = Site { genesis, user: material::user(CHANNEL)?, access: accesses };
@@ -126,26 +133,13 @@ impl Network {
     ///
     /// # Errors
     /// A file cannot be read or written.
-    pub fn set(&self, key: &str, value: impl Into<toml::Value>) -> anyhow::Result<()> {
-        let value = value.into();
-        for id in self.ids() {
-            let file = self.file(id, "node.toml");
-            let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
-            config.insert(key.to_owned(), value.clone());
-            fs::write(&file, toml::to_string(&config)?)?;
-        }
-        Ok(())
+    pub fn set(&self, key: &str, value: impl Serialize) -> anyhow::Result<()> {
+        self.ids().into_iter().try_for_each(|id| self.set_at(id, key, &value))
     }
 
-    /// The same for one node, in the section `ordering`.
-    ///
-    /// # Errors
-    /// The file cannot be read or written.
-    pub fn set_ordering(&self, id: NodeId, key: &str, value: i64) -> anyhow::Result<()> {
-        let file = self.file(id, "node.toml");
-        let mut config: toml::Table = fs::read_to_string(&file)?.parse()?;
-        config["ordering"].as_table_mut().context("no section ordering")?.insert(key.to_owned(), value.into());
-        Ok(fs::write(&file, toml::to_string(&config)?)?)
+    /// Writes a setting into the configuration of one node.
+    pub fn set_at(&self, id: NodeId, key: &str, value: impl Serialize) -> anyhow::Result<()> {
+        settings::set(&self.file(id, SETTINGS_FILE), key, value)
     }
 
     /// From its next start on, a node has these variables too.
@@ -163,10 +157,10 @@ impl Network {
     /// # Errors
     /// It runs, or cannot be started.
     pub fn start_node(&mut self, id: NodeId) -> anyhow::Result<()> {
-        self.start_node_by(&orderer_node()?, id)
+        self.start_node_by(&orderer()?, id)
     }
 
-    /// The same with another `orderer-node`.
+    /// The same with another `orderer`.
     ///
     /// # Errors
     /// As [`Network::start_node`].
@@ -175,9 +169,12 @@ impl Network {
             bail!("node {id} runs");
         }
         self.before_step();
-        let (config, log) = (self.file(id, "node.toml"), self.file(id, "node.log"));
+        let (config, log) = (self.file(id, SETTINGS_FILE), self.file(id, "node.log"));
         let variables = self.variables.entry(id).or_default();
-        self.nodes.insert(id, Process::start_node(&format!("node {id}"), program, variables, &config, &log)?);
+        self.nodes.insert(
+            id,
+            Process::start_with_settings(&format!("node {id}"), variables.command(program), &config, &log)?,
+        );
         Ok(())
     }
 
@@ -308,7 +305,7 @@ impl Network {
         }
     }
 
-    /// A path in the folder of a node, which has its `node.toml`, and its data folder `data`.
+    /// A path in the folder of a node, which has its `orderer.yaml`, and its data folder `data`.
     #[must_use]
     pub fn file(&self, id: NodeId, name: &str) -> PathBuf {
         self.folder.path().join(format!("o{id}")).join(name)
@@ -353,36 +350,6 @@ pub async fn alone() -> OwnedMutexGuard<()> {
 /// It cannot be made.
 pub fn temporary_folder() -> anyhow::Result<TempDir> {
     Ok(tempfile::Builder::new().prefix("ordering-").tempdir()?)
-}
-
-fn write_config(folder: &Path, keys: &Path, access: &NodeAccess, settings: &WrittenSettings) -> anyhow::Result<()> {
-    let config = toml::Table::from_iter([
-        ("listen_address".to_owned(), access.address.clone().into()),
-        ("data_dir".to_owned(), DATA.into()),
-        ("channels".to_owned(), vec!["../genesis.block"].into()),
-        ("log".to_owned(), "info".into()),
-        ("msp".to_owned(), table([("dir", path(&keys.join("msp"))), ("id", ORDERER_MSP_ID.into())])),
-        (
-            "tls".to_owned(),
-            table([("certificate", path(&keys.join("tls/server.crt"))), ("key", path(&keys.join("tls/server.key")))]),
-        ),
-        (
-            "sockets".to_owned(),
-            table([("broadcast", path(&access.broadcast_socket)), ("status", path(&access.status_socket))]),
-        ),
-        ("ordering".to_owned(), toml::Value::try_from(settings)?),
-    ]);
-    fs::create_dir_all(folder)?;
-    fs::write(folder.join("node.toml"), toml::to_string(&config)?)?;
-    Ok(())
-}
-
-fn table(entries: [(&str, toml::Value); 2]) -> toml::Value {
-    toml::Value::Table(entries.into_iter().map(|(key, value)| (key.to_owned(), value)).collect())
-}
-
-fn path(path: &Path) -> toml::Value {
-    toml::Value::String(path.display().to_string())
 }
 
 /// The channel of every such network.

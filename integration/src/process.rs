@@ -24,6 +24,12 @@ pub struct Process {
 pub(crate) struct Variables(BTreeMap<String, String>);
 
 impl Variables {
+    pub(crate) fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command.envs(&self.0);
+        command
+    }
+
     pub(crate) fn set(&mut self, variables: &[(&str, &str)]) {
         self.0.extend(variables.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
     }
@@ -42,26 +48,9 @@ impl Process {
         Ok(Self { name: name.to_owned(), log: log.to_owned(), child })
     }
 
-    /// Starts `program` as `node --config FILE`.
-    pub(crate) fn start_node(
-        name: &str,
-        program: &Path,
-        variables: &Variables,
-        config: &Path,
-        log: &Path,
-    ) -> anyhow::Result<Self> {
-        Self::start(name, Command::new(program).envs(&variables.0).arg("node").arg("--config").arg(config), log)
-    }
-
-    /// Starts `program` as a standalone frontend.
-    pub(crate) fn start_frontend(
-        name: &str,
-        program: &Path,
-        variables: &Variables,
-        config: &Path,
-        log: &Path,
-    ) -> anyhow::Result<Self> {
-        Self::start(name, Command::new(program).envs(&variables.0).arg("--config").arg(config), log)
+    /// Starts a node or a standalone frontend with the settings file `config`.
+    pub fn start_with_settings(name: &str, mut program: Command, config: &Path, log: &Path) -> anyhow::Result<Self> {
+        Self::start(name, program.arg("start").env("FABRIC_CFG_PATH", config.with_file_name("")), log)
     }
 
     /// Its name in error messages.

@@ -8,7 +8,7 @@ use anyhow::{Context as _, bail};
 use block_store::ledger::Heights;
 use bytes::Bytes;
 use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::operations::status::OrderingReport;
 
@@ -101,7 +101,7 @@ impl Site {
     /// It does not answer in time.
     pub async fn status(&self, id: NodeId) -> anyhow::Result<StatusReport> {
         let socket = self.status_socket(id)?;
-        let answer = tokio::time::timeout(Duration::from_secs(15), frontend_shim::process::status::fetch(socket)).await;
+        let answer = tokio::time::timeout(Duration::from_secs(15), frontend_shim::status::fetch(socket)).await;
         Ok(answer.with_context(|| format!("node {id} does not answer on {}", socket.display()))??)
     }
 

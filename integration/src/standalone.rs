@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use orderer_node::client::Endpoint;
+use serde::Serialize;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::binary::frontend_shim;
@@ -14,6 +16,7 @@ use crate::material;
 use crate::network::temporary_folder;
 use crate::ports::free_ports;
 use crate::process::{Process, Variables, assert_no_panic};
+use crate::settings::{self, SETTINGS_FILE};
 use crate::site::{NodeAccess, Site};
 
 /// The frontend; it is killed when this is dropped.
@@ -21,6 +24,8 @@ use crate::site::{NodeAccess, Site};
 pub struct StandaloneFrontend {
     process: Option<Process>,
     folder: TempDir,
+    /// The folder of the orderer whose identities the frontend uses.
+    keys: PathBuf,
     port: u16,
     variables: Variables,
 }
@@ -53,10 +58,32 @@ impl StandaloneFrontend {
     pub fn start_with(program: &Path, orderer: &Path, genesis: &[u8]) -> anyhow::Result<Self> {
         let (folder, port) = (temporary_folder()?, free_ports(2)?);
         fs::write(folder.path().join("genesis.block"), genesis)?;
-        fs::write(folder.path().join("frontend.toml"), configuration(orderer, port))?;
-        let mut frontend = Self { process: None, folder, port, variables: Variables::default() };
+        let listeners = [
+            json!({"Address": format!("127.0.0.1:{port}")}),
+            json!({"Address": format!("127.0.0.1:{}", port + 1), "TLS": settings::tls_of(orderer)}),
+        ];
+        let mut file = settings::on_loopback(port, orderer);
+        file.set("BFT.Listeners", listeners)
+            .set("BFT.Sockets.Broadcast", "frontend.sock")
+            .set("BFT.Sockets.Status", "status.sock")
+            .set("BFT.Channels", ["genesis.block"]);
+        settings::write(&folder.path().join(SETTINGS_FILE), &file)?;
+        let mut frontend =
+            Self { process: None, folder, keys: orderer.to_owned(), port, variables: Variables::default() };
         frontend.restart_by(program)?;
         Ok(frontend)
+    }
+
+    /// Changes a key in the settings file, for the next start.
+    pub fn set(&self, key: &str, value: impl Serialize) -> anyhow::Result<()> {
+        settings::set(&self.file(SETTINGS_FILE), key, value)
+    }
+
+    /// Adds an entry to `BFT.Listeners`, for the next start.
+    pub fn add_listener(&self, listener: Value) -> anyhow::Result<()> {
+        let mut listeners = settings::read(&self.file(SETTINGS_FILE))?["BFT"]["Listeners"].take();
+        listeners.as_array_mut().context("the settings have no listeners")?.push(listener);
+        self.set("BFT.Listeners", listeners)
     }
 
     /// From its next start on, it has these variables too.
@@ -79,8 +106,13 @@ impl StandaloneFrontend {
 
     pub(crate) fn restart_by(&mut self, program: &Path) -> anyhow::Result<()> {
         self.kill()?;
-        let (config, log) = (self.file("frontend.toml"), self.file("frontend.log"));
-        self.process = Some(Process::start_frontend("frontend-shim", program, &self.variables, &config, &log)?);
+        let (mut command, log) = (self.variables.command(program), self.file("frontend.log"));
+        self.process = Some(if program == frontend_shim()? {
+            Process::start_with_settings("frontend-shim", command, &self.file(SETTINGS_FILE), &log)?
+        } else {
+            fs::write(self.file("frontend.toml"), settings_of_last_release(&self.keys, self.port))?;
+            Process::start("frontend-shim", command.arg("--config").arg(self.file("frontend.toml")), &log)?
+        });
         Ok(())
     }
 
@@ -118,7 +150,7 @@ impl StandaloneFrontend {
     /// # Errors
     /// It does not answer.
     pub async fn status(&self) -> anyhow::Result<StatusReport> {
-        Ok(frontend_shim::process::status::fetch(&self.file("status.sock")).await?)
+        Ok(frontend_shim::status::fetch(&self.file("status.sock")).await?)
     }
 
     /// Does it take envelopes, under a configuration of at least this sequence?
@@ -153,7 +185,7 @@ impl StandaloneFrontend {
         crate::process::read_log(&self.file("frontend.log"))
     }
 
-    /// A path in its folder, which has its `frontend.toml`.
+    /// A path in its folder, which has its `orderer.yaml`.
     #[must_use]
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
@@ -166,8 +198,8 @@ impl Drop for StandaloneFrontend {
     }
 }
 
-/// Its identities are those of one of the orderers: whose does not matter.
-fn configuration(orderer: &Path, port: u16) -> String {
+/// The same settings for a frontend of release 0.3.0, from which the upgrade is tested.
+fn settings_of_last_release(orderer: &Path, port: u16) -> String {
     let (tls, msp) = (orderer.join("tls"), orderer.join("msp"));
     let (tls, msp, msp_id) = (tls.display(), msp.display(), material::ORDERER_MSP_ID);
     let with_tls = port + 1;

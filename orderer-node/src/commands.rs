@@ -1,4 +1,4 @@
-//! The commands that both programs send to a running node, on its status socket.
+//! The commands that `orderer` sends to a running node or frontend, on its status socket.
 
 pub(crate) mod renew;
 
@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::{fetch, order};
+use frontend_shim::status::{fetch, order};
 use replica_host::log::printable::{in_json, in_lines};
 
 use crate::channels::registrar::Disposal;

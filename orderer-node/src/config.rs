@@ -1,53 +1,92 @@
-//! The configuration of a node, in two stages: what was written, then what it means ([`Resolved`]).
+//! The settings of a node or a standalone frontend, from Fabric's `orderer.yaml` and `ORDERER_*` variables
+//! (fabric-channel/CONTRACT.md#orderer-settings).
 //!
-//! [`Config`] reads the TOML form of the `orderer-node` program, and [`orderer_yaml`] reads Fabric's form.
+//! Reading has two stages: `collect` gathers what was written, and `resolve` turns that into a [`Config`]. Every
+//! mistake in the settings is reported before the first socket opens. Our own keys are in one added section, `BFT`.
 //!
-//! Every error in the file itself is reported before the first socket opens: an unknown key with its line and the
-//! nearest known key, an invalid value, settings that contradict each other. Relative paths are relative to the file.
-//! The modules that use the paths read what they point at.
+//! * Keys are found whatever their case; values are durations, sizes, booleans and lists as Go and Fabric write them.
+//! * A relative path is relative to the folder of the file. Where Fabric starts at the working directory, what exists
+//!   there is found too.
+//! * An unknown key or variable is logged once and ignored, an impossible value is an error that names where it was
+//!   written.
+//! * Known keys that mean nothing here are listed in one line for each reason.
+//!
+//! Where this differs from Fabric, the reasons are these. An unknown key is only a warning, because the files of Fabric
+//! 1.4 to 3.1 differ in just such keys. No port opens unless it is configured. `ChannelParticipation.Enabled: false` is
+//! ignored, because the sample file of 2.5 has it and the API is the way to join channels. Ambiguous values are
+//! refused, because Fabric's reading of them is rarely what was meant. A throttled client is its public key, because
+//! anybody can state another's key identifier, and `cryptogen` writes none.
 
-mod common;
+mod bccsp;
+mod cluster;
+mod collect;
+mod environment;
+mod error;
 mod group_life;
+mod journals;
+mod keys;
 mod listen_address;
+mod listeners;
+mod load;
 mod needed_files;
-pub mod orderer_yaml;
-pub mod sections;
+mod notice;
+mod ordering;
+mod paths;
+mod resolve;
 mod services;
-pub(crate) mod toml_file;
+mod settings;
+#[cfg(test)]
+mod tests;
+mod write;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use blockcutter::Verification;
+use frontend_shim::audit::AuditSettings;
+use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 use frontend_shim::identity::token::TokenSettings;
+use frontend_shim::traces::TraceSettings;
 use mod_smart::Limits;
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
+use replica_host::stages;
 
+pub use self::environment::Environment;
+pub use self::error::{ConfigError, SettingSource};
 pub use self::group_life::GroupLife;
+pub(crate) use self::journals::{
+    FabricFolders, JournalMove, RECORD as JOURNAL_RECORD, fabrics_logs, group_folders, holds_fabrics_log,
+    holds_fabrics_snapshots, holds_journals, is_group_name, is_same_folder, recorded as recorded_journal_dir,
+    two_places,
+};
 pub use self::listen_address::{ListenAddress, NotAnAddress, ResolveError};
+pub use self::listeners::{ClientListener, ListenOn};
+pub use self::load::{Loaded, Program, load, load_file, load_for, parse};
+pub use self::notice::{Notice, Weight};
 pub(crate) use self::services::CERTIFICATE_EXPIRY_WARNING;
 pub use self::services::{
     Authentication, GrpcLimits, HttpListener, Keepalive, MetricsProvider, Participation, Statsd, StatsdNetwork,
     Throttling,
 };
-pub use self::toml_file::{Config, ConfigError};
+pub use self::write::SettingsFile;
 
-/// What was configured: every path absolute or relative to the working directory, every address parsed.
+/// The settings in force. Every path is absolute or relative to the working directory, and every address is parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Resolved {
-    /// Where clients, peers and (without `[cluster]`) other nodes connect.
+pub struct Config {
+    /// Where clients, peers and (without `cluster`) other nodes connect.
     pub listen_address: ListenAddress,
     /// TLS of that listener; without it the listener speaks gRPC in the clear and nothing else.
     pub tls: Option<TlsFiles>,
     /// A listener of its own for other nodes and frontends.
     pub cluster: Option<ClusterListen>,
     /// The certificate and key shown to nodes that connect to this one: those of the listener for nodes.
-    pub mesh_identity: Option<CertificateFiles>,
-    /// The certificate and key shown when this node connects to another; there if and only if `mesh_identity` is, and
-    /// mostly the same.
-    pub mesh_client_identity: Option<CertificateFiles>,
+    pub mesh_identity: CertificateFiles,
+    /// The certificate and key with which this process dials nodes. By default they are `mesh_identity`.
+    pub mesh_client_identity: CertificateFiles,
+    /// Where a standalone frontend serves clients, in place of `listen_address`.
+    pub listeners: Vec<ClientListener>,
     /// The local MSP folder and its MSP ID.
     pub msp: LocalMspFiles,
     /// The PKCS#11 token that holds the signing key. With one, `msp.keystore` need not exist.
@@ -56,6 +95,7 @@ pub struct Resolved {
     pub data_dir: PathBuf,
     /// Where journals live instead; a faster disk, for example.
     pub journal_dir: Option<PathBuf>,
+    pub(crate) fabric_folders: FabricFolders,
     /// Whether the journal waits for the disk.
     pub durability: Durability,
     /// How far the node relies on frontends.
@@ -64,7 +104,7 @@ pub struct Resolved {
     pub channels: Vec<PathBuf>,
     /// Address overrides: the `host:port` in the channels' configurations, and the one to dial instead.
     pub addresses: BTreeMap<String, String>,
-    /// Limits of the protocol. [`Resolved::group_settings`] wins where both have a value.
+    /// Limits of the protocol. [`Config::group_settings`] wins where both have a value.
     pub limits: Limits,
     /// What the members of a group share besides the channels' configurations.
     pub group_settings: GroupSettings,
@@ -74,6 +114,8 @@ pub struct Resolved {
     pub sockets: Sockets,
     /// Whether this process also runs a frontend: Broadcast and Deliver on its own listener.
     pub embedded_frontend: bool,
+    /// Whether clients' signatures are verified with this project's own curve arithmetic, and not by AWS-LC.
+    pub signature_tables: bool,
     /// Whether the process reports the processor time of each stage.
     pub stage_times: bool,
     /// Whether every entry to a stage is timed, not one of many.
@@ -96,11 +138,41 @@ pub struct Resolved {
     pub throttling: Throttling,
     /// How long before a certificate of this node expires the warning begins.
     pub certificate_expiry_warning: Duration,
-    /// What to log: in the syntax of `tracing-subscriber`'s `EnvFilter` if it comes from TOML, in Fabric's
-    /// ([`crate::operations::logging`]) if it comes from `orderer.yaml`.
+    /// Where the audit log is kept, if there is one.
+    pub audit: Option<AuditSettings>,
+    /// The `OTEL_*` variables, which say where traces go.
+    pub traces: TraceSettings,
+    /// What to log, in the syntax of `FABRIC_LOGGING_SPEC`.
     pub log: String,
     /// How a line of the log looks, as [`crate::operations::logging`] says; empty for Fabric's own shape.
     pub log_format: String,
+}
+
+impl Config {
+    /// Switches the signature tables and the stage timers as configured. Both hold for the whole process.
+    pub fn apply_to_process(&self) {
+        if !self.signature_tables {
+            fabric_channel::switch_tables_off();
+            replica_host::keys::switch_tables_off();
+            tracing::info!("signature tables are off");
+        }
+        if !self.stage_times {
+            stages::switch_off();
+        }
+        if self.stage_times_exact {
+            stages::time_every_visit();
+        }
+    }
+
+    /// Loads the signing identity from the local MSP folder, with its key from the keystore or the token.
+    pub(crate) fn load_msp(&self) -> Result<LocalMsp, KeyError> {
+        LocalMsp::load_with_token(&self.msp.dir, &self.msp.keystore, self.token.as_ref(), &self.msp.id)
+    }
+
+    /// The journals' folder once a start has moved them out of `Consensus.WALDir`. `None` is the data folder.
+    pub(crate) fn journal_dir_after_start(&self) -> Option<&PathBuf> {
+        self.fabric_folders.journal_move.as_ref().map_or(self.journal_dir.as_ref(), |plan| plan.to.as_ref())
+    }
 }
 
 /// A certificate chain in PEM and its private key.
@@ -151,10 +223,3 @@ pub struct Sockets {
     /// HTTP with `/status` and `/healthz`.
     pub status: Option<PathBuf>,
 }
-
-/// Why a program that does not ask for the settings of the audit log refuses to start with them.
-const NO_AUDIT_LOG: &str = "is set, but this program keeps no audit log";
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests;

@@ -1,4 +1,4 @@
-//! `orderer-node dev`: a whole network on loopback, with one command.
+//! `orderer dev`: a whole network on loopback, with one command.
 //!
 //! It generates keys and a channel (or takes those of Fabric's tools), starts a process for each node, and prints their
 //! addresses and status. With `--load` it sends signed envelopes. With `--for` it finally checks that all nodes have
@@ -49,6 +49,7 @@ use scenario::Scenario;
 use wan::WanOptions;
 
 use crate::config::GroupLife;
+use crate::operations::logging::{Spec, SpecError};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// What network to run, and for how long.
@@ -87,15 +88,14 @@ pub struct DevArgs {
     /// End after so many seconds with a check that all nodes agree; without it, run until Ctrl-C
     #[arg(long = "for", value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..))]
     pub seconds: Option<u64>,
-    /// What the nodes log: a level, or a list such as info,crate::mesh=debug
-    #[arg(long, value_name = "FILTER", default_value = "info")]
+    /// What the nodes log: a level, or a FABRIC_LOGGING_SPEC such as info:orderer.common.cluster=debug
+    #[arg(long, value_name = "FILTER", default_value = "info", value_parser = parse_log)]
     pub log: String,
 }
 
 /// Runs a network until a stop signal arrives or the requested time is over.
 ///
-/// Each node is a process of the calling program, which must answer `node --config FILE` with
-/// [`crate::node::NodeBuilder::run`].
+/// Each node is a process of the calling program, which must be `orderer`.
 ///
 /// # Errors
 /// The network cannot start, or a final check fails.
@@ -119,7 +119,7 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     if let Some(description) = wan.description() {
         display.say(description);
     }
-    let mut fleet = Fleet::start(&nodes, &frontends)?;
+    let mut fleet = Fleet::start(&nodes, &frontends, &args.log)?;
     let mut description = describe(&network, &nodes, &material, &fleet)?;
     description.ordering = settings;
     description.frontends = describe_frontends(&frontends, &fleet);
@@ -143,6 +143,10 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn parse_log(text: &str) -> Result<String, SpecError> {
+    text.parse::<Spec>().map(|_| text.to_owned())
+}
+
 fn parse_level(text: &str) -> Result<Level, String> {
     GroupLife::level(Some(text.parse().map_err(|_| "not the number of a level")?))
 }
@@ -164,7 +168,7 @@ impl DevArgs {
     ) -> anyhow::Result<Vec<(NodePlan, NodeFiles)>> {
         let prepare = |node: &NodePlan| {
             let files = data.node_files(node)?;
-            node_config::write(node, &files, material, settings, self.verification, self.level, &self.log)?;
+            node_config::write(node, &files, material, settings, self.verification, self.level)?;
             Ok((node.clone(), files))
         };
         network.nodes.iter().map(prepare).collect()

@@ -21,6 +21,7 @@
 #![forbid(unsafe_code)]
 
 pub mod channels;
+pub mod cli;
 pub mod client;
 pub mod commands;
 pub mod config;
@@ -32,7 +33,6 @@ pub mod fault;
 pub mod keys;
 pub mod node;
 pub mod operations;
-pub mod programs;
 pub mod recover;
 pub mod runtime;
 pub mod sessions;

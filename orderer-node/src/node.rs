@@ -1,7 +1,7 @@
 //! Puts a node together from its configuration. Programs start one with [`NodeBuilder`].
 
 mod builder;
-mod connections;
+pub(crate) mod connections;
 pub(crate) mod folders;
 pub(crate) mod journal_folder;
 mod journal_move;
@@ -20,17 +20,16 @@ use frontend_shim::audit;
 use frontend_shim::audit::AuditLog;
 use frontend_shim::channels::room::Room;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
-use frontend_shim::extras::{Extras, ExtrasGuard};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::links::router::Router;
-use frontend_shim::process::status::Counters;
+use frontend_shim::recorders::{Recorders, RecordersGuard};
+use frontend_shim::status::Counters;
 use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
-use replica_host::stages;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
 use replica_host::tls::{self, ClientAuth, Spki};
@@ -43,8 +42,7 @@ use crate::channels::participation::JoinError;
 use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
 use crate::commands::renew;
-use crate::config::orderer_yaml::FabricFolders;
-use crate::config::{CertificateFiles, Resolved};
+use crate::config::{CertificateFiles, Config, FabricFolders};
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
 use crate::keys::VoteSecret;
@@ -66,7 +64,7 @@ struct Node {
     channels: Channels,
     audit: Option<AuditLog>,
     room: Room,
-    extras: ExtrasGuard,
+    recorders_guard: RecordersGuard,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
     /// Where Fabric's orderer kept its write-ahead logs.
@@ -76,18 +74,15 @@ struct Node {
 }
 
 impl Node {
-    fn prepare(config: &Resolved, extras: &Extras, fabric: FabricFolders) -> anyhow::Result<Self> {
-        let msp =
-            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
+    fn prepare(config: &Config) -> anyhow::Result<Self> {
+        config.apply_to_process();
+        let msp = config.load_msp()?;
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
-        let files = config.mesh_identity.as_ref().context(
-            "no certificate for connections with other nodes: the configuration needs a [tls] or a [cluster] section",
-        )?;
+        let files = &config.mesh_identity;
         let tls = config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?;
         let mesh_identity = with_delegate(load(files)?, msp.identity().key());
         let tls = tls.map(|tls| tls.with_delegate_of(&mesh_identity));
-        let mesh_client_identity =
-            load(config.mesh_client_identity.as_ref().unwrap_or(files))?.with_delegate_of(&mesh_identity);
+        let mesh_client_identity = load(&config.mesh_client_identity)?.with_delegate_of(&mesh_identity);
         let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
@@ -97,17 +92,17 @@ impl Node {
             .map_err(|error| error.source)
             .with_context(|| format!("cannot create data folder {}", config.data_dir.display()))?;
         permissions::tighten_data(&config.data_dir);
-        permissions::tighten_consensus(config.journal_dir.as_deref(), &fabric);
+        permissions::tighten_consensus(config.journal_dir.as_deref(), &config.fabric_folders);
         // A second process with other settings must not change what the running node has recorded.
         let alone = Registrar::lock_if_used(&config.data_dir)?;
-        let FabricFolders { wal: fabrics_wal, journal_move, .. } = fabric;
+        let FabricFolders { wal: fabrics_wal, journal_move, .. } = config.fabric_folders.clone();
         let journals_now = journal_move.as_ref().map(|plan| &plan.from).or(config.journal_dir.as_ref());
         folders::check(&config.data_dir, journals_now.map(PathBuf::as_path), fabrics_wal.as_deref())?;
         if let Some(plan) = &journal_move {
             journal_move::run(&config.data_dir, plan)?;
         }
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
-        let (recorders, extras) = extras.start()?;
+        let (recorders, recorders_guard) = Recorders::start(config.audit.as_ref(), &config.traces)?;
         let (audit, room) = (recorders.audit.clone(), Room::default());
         let channels = Channels::from_parts(recorders, room.clone())?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
@@ -124,7 +119,7 @@ impl Node {
             channels,
             audit,
             room,
-            extras,
+            recorders_guard,
             join_blocks,
             fabrics_wal,
             alone,
@@ -133,17 +128,11 @@ impl Node {
 
     async fn start(
         mut self,
-        config: &Resolved,
+        config: &Config,
         log: Arc<dyn LogSpec>,
         faults: Faults,
         shutdown: CancellationToken,
     ) -> anyhow::Result<Registrar> {
-        if !config.stage_times {
-            stages::switch_off();
-        }
-        if config.stage_times_exact {
-            stages::time_every_visit();
-        }
         let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
         log_verification_mode(config.verification);
         services::warn_of_ignored_settings(config);
@@ -165,10 +154,8 @@ impl Node {
 
         let counters = Arc::new(Counters::default());
         let limits = ServiceLimits::for_connections(config.connections_max);
-        let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits)
-            .signing_with(Arc::new(self.msp.identity().clone()))
-            .authenticating(config.authentication);
-        let service = services::bounded(service, config);
+        let service = Service::with_limits(self.channels.clone(), router, Arc::clone(&counters), limits);
+        let service = services::configured(service, config, &self.msp);
         // With a place to spare, it is the service that refuses a client, and that says why.
         let places = descriptors::connections(config.connections_max).max(limits.connections_max + 1);
         let (grpc, accepted_grpc) = acceptor(places);
@@ -204,7 +191,7 @@ impl Node {
             mesh_door: mesh_acceptor,
             listeners,
         };
-        let observer = services::Services::of(config).start((status, service), watched, log, &shutdown).await?;
+        let observer = services::start(config, status, service, watched, log, &shutdown).await?;
         if let Some((socket, short_path)) = bind_status(config)? {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
@@ -221,11 +208,11 @@ impl Node {
         spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
         spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // Listeners, frontends and extras live as long as the node.
-        let extras = self.extras;
+        // Listeners, frontends and recorders live as long as the node.
+        let recorders = self.recorders_guard;
         spawn(async move {
             shutdown.cancelled().await;
-            drop((observer, closing, extras));
+            drop((observer, closing, recorders));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)
@@ -234,7 +221,7 @@ impl Node {
     /// Takes up what was joined before, and joins what the configuration names besides.
     async fn registrar(
         &mut self,
-        config: &Resolved,
+        config: &Config,
         (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
         faults: Faults,
     ) -> anyhow::Result<Registrar> {
@@ -294,7 +281,7 @@ impl Node {
     }
 
     /// What is renewed from its files.
-    fn credentials(&self, config: &Resolved) -> Vec<Credential> {
+    fn credentials(&self, config: &Config) -> Vec<Credential> {
         let audience = if config.cluster.is_some() { Audience::Clients } else { Audience::Everybody };
         let mut all = vec![
             Credential::Enrolment(self.msp.clone()),
@@ -306,7 +293,7 @@ impl Node {
     }
 
     /// The certificates of this node whose expiry is monitored.
-    fn watched_certificates(&self, config: &Resolved) -> anyhow::Result<Vec<WatchedCertificate>> {
+    fn watched_certificates(&self, config: &Config) -> anyhow::Result<Vec<WatchedCertificate>> {
         let mut watched = vec![WatchedCertificate::new("signing", self.msp.identity().certificate().der())?];
         if let Some(tls) = &self.tls {
             watched.push(WatchedCertificate::new("tls", tls.certificate())?);
@@ -319,7 +306,7 @@ impl Node {
 
     /// Who may connect, if certificates are required: the clients of every organisation of every channel, those of the
     /// operator's authorities, and the consenters. A removed consenter may still be needed in its former group.
-    fn trusted_clients(&self, config: &Resolved, groups: &MeshAcceptor) -> anyhow::Result<Option<Arc<TrustedClients>>> {
+    fn trusted_clients(&self, config: &Config, groups: &MeshAcceptor) -> anyhow::Result<Option<Arc<TrustedClients>>> {
         let Some(files) = config.tls.as_ref().filter(|tls| tls.client_auth_required) else { return Ok(None) };
         let authorities = services::authorities(&files.client_root_cas)?;
         let trusted = TrustedClients::following(self.channels.clone(), authorities)?.admitting(groups.clone());

@@ -28,7 +28,7 @@ pub mod version;
 
 use std::sync::Arc;
 
-use frontend_shim::process::status::Reporter;
+use frontend_shim::status::Reporter;
 use tokio_util::sync::CancellationToken;
 
 pub use self::health::{FailedCheck, health};

@@ -1,17 +1,16 @@
-//! The command `recover` of both programs (docs/disaster-recovery.md).
+//! The command `recover` (docs/disaster-recovery.md).
 
 use anyhow::ensure;
 use fabric_proto::ChannelId;
 use frontend_shim::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
-use frontend_shim::extras::Extras;
-use frontend_shim::process::status::fetch;
 use frontend_shim::release::Stamp;
+use frontend_shim::status::fetch;
 use tokio::runtime::{Builder, Runtime};
 
 use crate::channels::registrar::recovery::{
     AsOwner, Done, Request, Step, StoppedNode, is_busy, note_finished, recovered_channels,
 };
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::error_text::describe;
 use crate::operations::socket::waiting::tell;
 use crate::operations::socket::{ShortPath, status_socket};
@@ -29,12 +28,11 @@ pub struct RecoverArgs {
 ///
 /// # Errors
 /// The node runs, or refuses a step. The text names the remedy.
-pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow::Result<()> {
+pub fn run(config: Config, arguments: RecoverArgs) -> anyhow::Result<()> {
     let _watch = watch_command();
-    extras.choose_arithmetic();
     let (request, runtime) = (arguments.request, Builder::new_current_thread().enable_all().build()?);
     Stamp::read(&config.data_dir)?;
-    let Some(step) = request.step else { return guide(&config, extras, &request, &runtime) };
+    let Some(step) = request.step else { return guide(&config, &request, &runtime) };
     ensure!(
         request.without.is_empty() || step == Step::Gather,
         "--without belongs to `gather`, which drafts the update"
@@ -45,17 +43,16 @@ pub fn run(config: Resolved, extras: &Extras, arguments: RecoverArgs) -> anyhow:
     );
     let _owner = AsOwner::of(&config.data_dir)?.announced();
     let node = StoppedNode::open(config.clone(), request)?;
-    work(node, (&config, extras), Some(step), |node, done| runtime.block_on(node.take_step(step, done)))
+    work(node, &config, Some(step), |node, done| runtime.block_on(node.take_step(step, done)))
 }
 
-fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtime) -> anyhow::Result<()> {
+fn guide(config: &Config, request: &Request, runtime: &Runtime) -> anyhow::Result<()> {
     let (admin, socket) = (request.guide.administrator(config)?, || status_socket(config));
     let owner = AsOwner::of(&config.data_dir)?.announced();
     let channels = match StoppedNode::open(config.clone(), request.clone()) {
         Err(error) if is_busy(&error) => runtime.block_on(recovered_channels(request, &socket()))?,
         node => {
-            let channels =
-                work(node?, (config, extras), None, |node, done| runtime.block_on(node.guide(admin.as_ref(), done)))?;
+            let channels = work(node?, config, None, |node, done| runtime.block_on(node.guide(admin.as_ref(), done)))?;
             drop(owner);
             if !request.guide.then.start()? {
                 return Ok(());
@@ -83,12 +80,12 @@ fn guide(config: &Resolved, extras: &Extras, request: &Request, runtime: &Runtim
 /// Audits what is done, and frees the data folder afterwards.
 fn work<T>(
     mut node: StoppedNode,
-    (config, extras): (&Resolved, &Extras),
+    config: &Config,
     step: Option<Step>,
     take: impl FnOnce(&mut StoppedNode, &mut dyn FnMut(Done)) -> anyhow::Result<T>,
 ) -> anyhow::Result<T> {
     let stamp = Stamp::read(&config.data_dir)?;
-    let audit = extras.audit.as_ref().map(AuditLog::open).transpose()?;
+    let audit = config.audit.as_ref().map(AuditLog::open).transpose()?;
     let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
     // At once, because the operator may interrupt a later wait.
     let taken = take(&mut node, &mut |Done { step, channel, block, hash }| {

@@ -1,14 +1,18 @@
 //! Panics that are counted: a process of its own, for the hook is that of the whole process.
 #![allow(clippy::unwrap_used)]
 
-use frontend_shim::process::status;
-use orderer_node::standalone::StandaloneBuilder;
+use std::sync::Arc;
+
+use frontend_shim::status;
+use orderer_node::config::load_file;
+use orderer_node::operations::FixedLogSpec;
+use orderer_node::standalone::Standalone;
 use replica_host::log::panics;
 use serde_json::json;
 
-const CONFIG: &str = "data_dir = 'data'\nstatus_socket = 'status.sock'\n\
-                      [identity]\ncertificate = 'tls.crt'\nprivate_key = 'tls.key'\n\
-                      [admin]\nlisten_address = '127.0.0.1:0'\n[[listen]]\nunix = 'clients.sock'\n";
+const CONFIG: &str = "FileLedger: {Location: data}\nAdmin: {ListenAddress: '127.0.0.1:0'}\n\
+                      BFT: {Listeners: [{Socket: clients.sock}], Sockets: {Status: status.sock}}\n\
+                      General:\n  Cluster: {ClientCertificate: tls.crt, ClientPrivateKey: tls.key}\n";
 
 const MSP: &str = concat!(
     env!("CARGO_MANIFEST_DIR"),
@@ -19,11 +23,11 @@ const MSP: &str = concat!(
 async fn a_panic_of_any_task_is_counted_and_the_status_names_its_place_but_not_its_message() {
     let (dir, made) =
         (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap());
-    let (file, socket) = (dir.path().join("frontend.toml"), dir.path().join("status.sock"));
+    let (file, socket) = (dir.path().join("orderer.yaml"), dir.path().join("status.sock"));
     std::fs::write(dir.path().join("tls.crt"), made.cert.pem()).unwrap();
     std::fs::write(dir.path().join("tls.key"), made.signing_key.serialize_pem()).unwrap();
-    std::fs::write(&file, format!("{CONFIG}[msp]\ndir = '{MSP}'\nid = 'OrdererMSP'\n")).unwrap();
-    let running = StandaloneBuilder::from_toml(&file).unwrap().start().await.unwrap();
+    std::fs::write(&file, format!("{CONFIG}  LocalMSPDir: '{MSP}'\n  LocalMSPID: OrdererMSP\n")).unwrap();
+    let running = Standalone::start(load_file(&file).unwrap(), Arc::new(FixedLogSpec(String::new()))).await.unwrap();
     assert!(!status::fetch(&socket).await.unwrap().sections.contains_key("panics"), "a library sets no hook");
 
     panics::count();

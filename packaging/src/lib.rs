@@ -16,7 +16,7 @@ use self::architecture::Architecture;
 pub use self::image::{has_image_tools, image};
 
 /// What every package installs.
-pub const PROGRAMS: [&str; 4] = ["orderer", "orderer-node", "frontend-shim", "channel"];
+pub const PROGRAMS: [&str; 3] = ["orderer", "frontend-shim", "channel"];
 
 /// Writes an archive with the programs of one folder and the manual into another. Gives its path.
 ///
@@ -77,7 +77,7 @@ pub fn has_dpkg() -> bool {
 /// It fails.
 pub fn try_out(programs: &Path, more: &[OsString]) -> anyhow::Result<String> {
     let elsewhere = tempfile::tempdir()?;
-    let mut dev = Command::new(programs.join("orderer-node"));
+    let mut dev = Command::new(programs.join("orderer"));
     run(dev.args(["dev", "--load", "50", "--for", "2"]).args(more).env_clear().current_dir(elsewhere.path()))
 }
 
@@ -107,7 +107,12 @@ fn stage_common(programs: &Path, bin: &Path, manual: &Path) -> anyhow::Result<()
         }
     }
     // The manual links to these.
-    let pages = ["fabric-channel/CONTRACT.md", "fuzz/README.md", "replicated-service/README.md", "steeldb/README.md"];
+    let pages = [
+        "fabric-channel/CONTRACT.md",
+        "integration/fuzz/README.md",
+        "library/replicated-service/README.md",
+        "library/steeldb/README.md",
+    ];
     pages.iter().try_for_each(|page| copy(&tree().join(page), &manual.join(page)))
 }
 

@@ -16,7 +16,7 @@ pub(crate) fn try_examples() -> anyhow::Result<()> {
     fs::write(project.join("Cargo.toml"), format!("{MANIFEST}replicated-service = {{ {source} }}\n"))?;
     fs::create_dir_all(project.join("src/bin"))?;
     for name in ["counter.rs", "map.rs"] {
-        let text = git(&["show", &format!("{commit}:replicated-service/examples/{name}")])?;
+        let text = git(&["show", &format!("{commit}:library/replicated-service/examples/{name}")])?;
         fs::write(project.join("src/bin").join(name), text)?;
     }
     run(cargo(&project.join("target"), "build").current_dir(project))?;

@@ -10,8 +10,7 @@ pub use mod_smart::settings::{
     Difference, FaultModel, GroupSettings, Misfit, PLAIN, SettingKey, SettingsFlaw, Settled, WrittenSettings,
 };
 
-/// Where and how these lines of [`GroupSettings::lines`] are written, in both kinds of file. The text may be read at another
-/// process, whose kind is not known here.
+/// Says where and how these lines of [`GroupSettings::lines`] are written in `orderer.yaml`.
 #[must_use]
 pub fn as_written(lines: &[String]) -> String {
     let in_yaml = |line: &String| {
@@ -21,9 +20,5 @@ pub fn as_written(lines: &[String]) -> String {
         format!("{key}: {value}")
     };
     let yaml: Vec<_> = lines.iter().map(in_yaml).collect();
-    format!(
-        "under BFT.Ordering in orderer.yaml: {}. In a TOML file, under [ordering]: {}",
-        yaml.join("; "),
-        lines.join("; ")
-    )
+    format!("under BFT.Ordering in orderer.yaml: {}", yaml.join("; "))
 }

@@ -179,9 +179,6 @@ spec:
             - {name: tls, mountPath: /var/hyperledger/orderer/tls, readOnly: true}
             - {name: admin-ca, mountPath: /var/hyperledger/orderer/admin-ca, readOnly: true}
             - {name: run, mountPath: /run/orderer}
-            {{- if eq .component "frontend" }}
-            - {name: settings, mountPath: /etc/hyperledger/frontend, readOnly: true}
-            {{- end }}
       volumes:
         - name: msp
           secret:
@@ -203,10 +200,6 @@ spec:
               - {key: ca.crt, path: ca.crt}
         - name: run
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
-        {{- if eq .component "frontend" }}
-        - name: settings
-          configMap: {name: {{ $name }}}
-        {{- end }}
   volumeClaimTemplates:
     - metadata:
         name: data

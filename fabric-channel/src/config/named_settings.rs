@@ -27,9 +27,7 @@ pub enum SettingsMarkError {
     #[error("the mark of the settings has {0} bytes, more than {MARK_BYTES_MAX}")]
     TooLong(usize),
     /// A word is missing or wrong.
-    #[error(
-        "the mark of the settings has {found} where {expected} belongs; `orderer-node settings --propose` writes one"
-    )]
+    #[error("the mark of the settings has {found} where {expected} belongs; `orderer settings --propose` writes one")]
     Word {
         /// What belongs there.
         expected: &'static str,

@@ -59,10 +59,10 @@ pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::audit::Caller;
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedCall, Counters, Method, Pool};
-use crate::extras::Recorders;
 use crate::limits::{
     CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
 };
+use crate::recorders::Recorders;
 
 /// The gRPC services of a process; clones share everything.
 #[derive(Clone)]

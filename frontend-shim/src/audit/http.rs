@@ -13,7 +13,7 @@ use axum::serve::IncomingStream;
 use tokio::net::UnixListener;
 
 use super::{Answer, AuditLog, Call, Caller, Entry, Standing, Text, Way};
-use crate::process::status::PeerUser;
+use crate::status::PeerUser;
 
 /// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.
 #[derive(Clone, Debug)]

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::net::UnixListener;
 
 use super::*;
-use crate::process::status::{PeerUser, order, serve_with};
+use crate::status::{PeerUser, order, serve_with};
 
 fn open(dir: &Path) -> (AuditLog, AuditGuard) {
     AuditLog::open(&AuditSettings { dir: dir.to_owned(), bytes_max: BYTES_MIN }).unwrap()

@@ -19,7 +19,7 @@ pub struct ChannelSettings {
     pub config_block: Option<u64>,
     /// Why the weights are not in force, if they are not.
     pub lapsed: Option<String>,
-    /// The lines of `[ordering]` that would make the file of this process say the same.
+    /// The settings, as `key = value`, that would make the file of this process say the same.
     pub file_lacks: Vec<String>,
 }
 
@@ -53,7 +53,7 @@ impl ChannelSettings {
         Self { channel, settings, checkpoint_interval, config_block, lapsed, file_lacks }
     }
 
-    /// Every setting as a line of `[ordering]`.
+    /// Every setting as `key = value`.
     #[must_use]
     pub fn lines(&self) -> Vec<String> {
         lines(&self.settings, self.checkpoint_interval)

@@ -69,14 +69,6 @@ impl TraceSettings {
         Self(ours.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect())
     }
 
-    /// The same from the environment of this process.
-    #[must_use]
-    pub fn from_environment() -> Self {
-        let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();
-        let all: Vec<_> = std::env::vars_os().map(|(name, value)| (text(name), text(value))).collect();
-        Self::from_variables(all.iter().map(|(name, value)| (name.as_str(), value.as_str())))
-    }
-
     /// `None` if no traces are wanted. An error names the variable, and quotes no value that may be a secret.
     pub(super) fn resolve(&self) -> Result<Option<Resolved>, String> {
         let is_disabled = self.variable("OTEL_SDK_DISABLED").is_some_and(|it| it.is("true"));

@@ -8,4 +8,6 @@ mod connections;
 #[path = "../../../fabric-channel/tests/suite/corpus/folder.rs"]
 mod folder;
 mod links;
+// The tests of a standalone frontend in `orderer-node` share this module, and use other parts of it.
+#[allow(dead_code)]
 mod support;

@@ -1,10 +1,10 @@
-//! A network of `orderer-node dev` that lives for one measurement.
+//! A network of `orderer dev` that lives for one measurement.
 
 use std::path::Path;
 
 use anyhow::Context as _;
 use blockcutter::Level;
-use frontend_shim::process::status;
+use frontend_shim::status;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::dev::{ProcessEntry, VerificationOption};
 use tempfile::NamedTempFile;

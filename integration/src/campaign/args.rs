@@ -57,7 +57,7 @@ enum Campaign {
 
 #[derive(Clone, Debug, Args)]
 struct UpgradeArgs {
-    /// Where orderer-node and frontend-shim of the earlier release are [default: this release is both]
+    /// Where orderer and frontend-shim of the earlier release are [default: this release is both]
     #[arg(long, value_name = "FOLDER")]
     from: Option<PathBuf>,
     /// Use long timeouts, for a machine so busy that it would replace leaders by itself

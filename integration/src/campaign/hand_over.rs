@@ -11,7 +11,7 @@ use super::conduct;
 use super::figures::Figures;
 use super::group::Reign;
 use super::watch::Watch;
-use crate::binary::orderer_node;
+use crate::binary::orderer;
 use crate::client::{Load, LoadPlan};
 use crate::material::Cutting;
 use crate::network::Network;
@@ -100,7 +100,7 @@ async fn refuses(network: &Network, id: NodeId, leader: NodeId) -> anyhow::Resul
 }
 
 async fn ask(socket: &Path, to: NodeId) -> anyhow::Result<Output> {
-    let mut command = Command::new(orderer_node()?);
+    let mut command = Command::new(orderer()?);
     command.arg("hand-over").arg("--to").arg(to.to_string()).arg("--socket").arg(socket);
     Ok(tokio::task::spawn_blocking(move || command.output()).await??)
 }

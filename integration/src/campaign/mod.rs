@@ -67,7 +67,7 @@ async fn conduct_with(
 ) -> anyhow::Result<Figures> {
     let mut network = Network::prepare_with(cutting, settings).await?;
     if let Ok(time) = DECISION_TIME_MS.try_with(|time| *time) {
-        network.ids().into_iter().try_for_each(|id| network.set_ordering(id, "decision_time_ms", time))?;
+        network.set("BFT.Ordering.DecisionTime", format!("{time}ms"))?;
     }
     network.start_all()?;
     network.wait_until_open().await?;

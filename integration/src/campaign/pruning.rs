@@ -90,7 +90,7 @@ async fn make_mistakes(network: &Network, id: NodeId, below: u64) -> anyhow::Res
         (network.prune_command(id, height - 1, None)?, "envelopes of certified blocks must stay"),
         (network.prune_command(id, first, None)?, "already"),
         (network.command(id, &["prune", "--channel", "other", "--below", "1"])?, "neither orders nor follows"),
-        (archive("node.toml/archive")?, "cannot create"),
+        (archive("orderer.yaml/archive")?, "cannot create"),
         (archive(&format!("data/ledger/{CHANNEL}"))?, "the archive must lie below"),
     ] {
         let line = format!("{command:?}");

@@ -31,7 +31,7 @@ use crate::standalone::StandaloneFrontend;
 /// What to do.
 #[derive(Clone, Debug)]
 pub struct UpgradePlan {
-    /// The folder with `orderer-node` and `frontend-shim` of the earlier release. Without one, this release is both.
+    /// The folder with `orderer` and `frontend-shim` of the earlier release. Without one, this release is both.
     pub from: Option<PathBuf>,
     /// To each node and frontend, and from one gateway to all nodes.
     pub load: LoadPlan,
@@ -58,7 +58,7 @@ async fn drive(network: &mut Network, plan: &UpgradePlan, figures: &mut Figures)
     figures.note("from", version(old)?);
     figures.note("to", version(new)?);
     // Without a setting, both releases would found the network at the highest level, and leave nothing to raise.
-    network.ids().into_iter().try_for_each(|id| network.set_ordering(id, "level", Level::FIRST.0.into()))?;
+    network.set("BFT.Ordering.Level", Level::FIRST.0)?;
     begin(network, plan, old).await?;
     let start = |programs: &Path| StandaloneFrontend::start_by(&programs.join(FRONTEND), network.genesis());
     let (mut frontends, mut site) = ([start(old)?, start(new)?], Site::clone(network));
@@ -136,7 +136,7 @@ impl Round<'_> {
         for id in network.ids() {
             if let Some(level) = self.level {
                 ensure!(is_at(network, Level::FIRST).await?, "the level rose without node {id}");
-                network.set_ordering(id, "level", level.0.into())?;
+                network.set_at(id, "BFT.Ordering.Level", level.0)?;
             }
             changes.push(restart(network, id, self.programs, plan).await.with_context(|| format!("node {id}"))?);
             if self.is_new {
@@ -156,10 +156,10 @@ impl Round<'_> {
 
 async fn begin(network: &mut Network, plan: &UpgradePlan, programs: &Path) -> anyhow::Result<()> {
     for id in network.ids() {
-        network.set_ordering(id, "checkpoint_interval", CHECKPOINT_INTERVAL)?;
+        network.set_at(id, "BFT.Ordering.CheckpointInterval", CHECKPOINT_INTERVAL)?;
         if plan.is_patient {
-            network.set_ordering(id, "request_timeout_ms", 2_000)?;
-            network.set_ordering(id, "decision_time_ms", 1_000)?;
+            network.set_at(id, "BFT.Ordering.RequestTimeout", "2s")?;
+            network.set_at(id, "BFT.Ordering.DecisionTime", "1s")?;
         }
         network.start_node_by(&programs.join(NODE), id)?;
     }
@@ -338,7 +338,7 @@ fn version(programs: &Path) -> anyhow::Result<String> {
     Ok(String::from_utf8_lossy(&said.stdout).trim().to_owned())
 }
 
-const NODE: &str = "orderer-node";
+const NODE: &str = "orderer";
 const FRONTEND: &str = "frontend-shim";
 const CHECKPOINT_INTERVAL: i64 = 20;
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use fabric_proto::common::Status;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use futures::future::join_all;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, EnvelopeFactory, Seek};
 use tokio::time::{Instant, timeout};

@@ -1,4 +1,4 @@
-//! One run of `orderer-node dev` as a child process: the network of a test, of `bench` or of `wan`.
+//! One run of `orderer dev` as a child process: the network of a test, of `bench` or of `wan`.
 
 use std::ffi::OsStr;
 use std::future::ready;
@@ -8,7 +8,7 @@ use std::slice;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use frontend_shim::process::status;
+use frontend_shim::status;
 use nix::sys::signal::Signal;
 use orderer_node::dev::{NetworkFile, NodeEntry};
 use tempfile::TempDir;
@@ -37,7 +37,7 @@ impl DevRun {
         arguments: &[impl AsRef<OsStr>],
     ) -> anyhow::Result<Self> {
         program.arg("dev").arg("--data").arg(folder.path().join("data")).args(arguments);
-        let mut dev = Process::start("orderer-node dev", &mut program, &folder.path().join(LOG))?;
+        let mut dev = Process::start("orderer dev", &mut program, &folder.path().join(LOG))?;
         let (path, deadline) = (folder.path().join(NETWORK_FILE), Instant::now() + OPEN_TIMEOUT);
         let exists = wait_until_ready(slice::from_mut(&mut dev), deadline, || ready(path.exists())).await?;
         ensure!(exists, "no {}\n{}", path.display(), dev.log_tail());
@@ -53,7 +53,7 @@ impl DevRun {
 
     /// The same for a measurement: with the program beside this one, in a [`measurement_folder`].
     pub(crate) async fn measured(prefix: &str, parent: Option<&Path>, arguments: &[String]) -> anyhow::Result<Self> {
-        Self::start(Command::new(binary::beside("orderer-node")?), measurement_folder(prefix, parent)?, arguments).await
+        Self::start(Command::new(binary::beside("orderer")?), measurement_folder(prefix, parent)?, arguments).await
     }
 
     /// Waits until the process at each of these status sockets has opened every channel.
@@ -101,7 +101,7 @@ impl Drop for DevRun {
 
 /// Starts a node of a measured network again, as `dev` had started it.
 pub(crate) fn restart_node(node: &NodeEntry) -> anyhow::Result<Process> {
-    Process::start_node(&node.name, &binary::beside("orderer-node")?, &Default::default(), &node.config, &node.log)
+    Process::start_with_settings(&node.name, Command::new(binary::beside("orderer")?), &node.config, &node.log)
 }
 
 /// A temporary folder for a measured network, in `parent` if `--dir` names one.

@@ -145,7 +145,7 @@ pub struct PlanArgs {
     /// Distances and clients.
     #[command(flatten)]
     pub place: PlaceArgs,
-    /// Plans for a live channel: the output of `orderer-node status --json` at each of its consenters. Sites are
+    /// Plans for a live channel: the output of `orderer status --json` at each of its consenters. Sites are
     /// called by consenter id, and those that --f does not need are the spare ones.
     #[arg(long, value_name = "FILE", num_args = 1.., requires = "channel", conflicts_with_all = ["rtt", "delta"])]
     pub status: Vec<PathBuf>,

@@ -1,10 +1,10 @@
-//! The round trips that the consenters of a live channel report in `orderer-node status --json`.
+//! The round trips that the consenters of a live channel report in `orderer status --json`.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use orderer_node::operations::status::RoundTripReport;
 
 use super::deployment::{Deployment, Pattern};
@@ -61,7 +61,7 @@ impl LiveChannel {
             if ids.is_empty() { "none".to_owned() } else { ids.join(",") }
         };
         format!(
-            "orderer-node settings --socket $socket --propose --channel {} --fault-model {} --delta {} --heavy {} --leaders {} \
+            "orderer settings --socket $socket --propose --channel {} --fault-model {} --delta {} --heavy {} --leaders {} \
              --window {window} --tentative {} --out update.pb",
             self.channel,
             if deployment.pattern == Pattern::Crash { "crash" } else { "byzantine" },

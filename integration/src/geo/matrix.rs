@@ -54,13 +54,6 @@ impl Matrix {
         Ok(matrix)
     }
 
-    /// What nodes at these sites should be told that a decision takes (`decision_time_ms`).
-    #[must_use]
-    pub fn decision_time_ms(&self, sites: &[Site]) -> u64 {
-        let delays = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to)));
-        (delays.fold(0.0, f64::max) * f64::from(wide_area::WAYS_PER_DECISION)).ceil() as u64
-    }
-
     /// The same with one more site, so far beyond another one that everything it hears passes that one.
     #[must_use]
     pub fn with_site_beyond(&self, name: &str, near: Site, beyond: RoundTrip) -> Self {
@@ -182,13 +175,6 @@ mod tests {
         let names: Vec<String> = (0..=SITES_MAX).map(|site| format!("s{site}")).collect();
         let rows: String = names.iter().map(|name| format!("{name}{}\n", ",1".repeat(names.len()))).collect();
         assert!(said(&format!("site,{}\n{rows}", names.join(","))).contains("17 sites"));
-    }
-
-    #[test]
-    fn what_a_decision_takes_follows_from_the_longest_delay() {
-        let matrix = Matrix::table_5_7();
-        let all: Vec<Site> = matrix.sites().collect();
-        assert_eq!((matrix.decision_time_ms(&all), matrix.decision_time_ms(&[2, 4])), (718, 141));
     }
 
     #[test]

@@ -39,17 +39,12 @@ pub fn plan(conditions: &Conditions, args: &PlanArgs) -> anyhow::Result<Finding>
     finding.tables.push(promises(&plan, &measured));
     finding.tables.push(failures(&search, &matrix, &plan));
     let (head, configuration) = match &live {
-        None => (
-            "Configuration of every node, and without decision_time_ms of every frontend",
-            configuration(&matrix, &plan.deployment, conditions.window),
-        ),
+        None => {
+            ("In orderer.yaml of every node and frontend", configuration(&matrix, &plan.deployment, conditions.window))
+        }
         Some(live) => (
             "The proposal for administrators to sign",
-            format!(
-                "{}\n{ONLY_EARLIER}\n# In the file of every node: decision_time_ms = {}\n",
-                live.proposal(&plan.deployment, conditions.window),
-                matrix.decision_time_ms(&plan.deployment.replicas)
-            ),
+            format!("{}\n", live.proposal(&plan.deployment, conditions.window)),
         ),
     };
     let mut table = Table::new(&[head]);
@@ -148,8 +143,7 @@ fn failures(search: &Search, matrix: &Matrix, plan: &Plan) -> Table {
     table
 }
 
-/// The section of a node's configuration (frontends have no `decision_time_ms`). Consenters are numbered in the order of the
-/// matrix, from 1 on.
+/// The shared settings in `orderer.yaml`. Consenters are numbered in the order of the matrix, from 1 on.
 #[must_use]
 pub fn configuration(matrix: &Matrix, deployment: &Deployment, window: u64) -> String {
     let mut sites = deployment.replicas.clone();
@@ -167,18 +161,15 @@ pub fn configuration(matrix: &Matrix, deployment: &Deployment, window: u64) -> S
     let is_crash = deployment.pattern == Pattern::Crash;
     // Writing to a String does not fail.
     let _ = writeln!(text, "# Consenter ids: {}", named.join(", "));
-    let _ = writeln!(text, "[ordering]");
-    let _ = writeln!(text, "fault_model = \"{}\"", if is_crash { "crash" } else { "byzantine" });
-    let _ = writeln!(text, "delta = {}", deployment.delta());
-    let _ = writeln!(text, "heavy = [{}]", list(&mut deployment.heavy.iter().copied()));
-    let _ = writeln!(text, "leaders = [{}]", list(&mut (0..deployment.n())));
-    let _ = writeln!(text, "{ONLY_EARLIER}\ndecision_time_ms = {}", matrix.decision_time_ms(&deployment.replicas));
-    let _ = writeln!(text, "window = {window}");
-    let _ = writeln!(text, "tentative = {}", deployment.pattern == Pattern::Tentative);
+    let _ = writeln!(text, "BFT:\n  Ordering:");
+    let _ = writeln!(text, "    FaultModel: {}", if is_crash { "crash" } else { "byzantine" });
+    let _ = writeln!(text, "    Delta: {}", deployment.delta());
+    let _ = writeln!(text, "    Heavy: [{}]", list(&mut deployment.heavy.iter().copied()));
+    let _ = writeln!(text, "    Leaders: [{}]", list(&mut (0..deployment.n())));
+    let _ = writeln!(text, "    Window: {window}");
+    let _ = writeln!(text, "    Tentative: {}", deployment.pattern == Pattern::Tentative);
     text
 }
-
-const ONLY_EARLIER: &str = "# Only nodes of 0.2.0 need the next line. Later ones measure their round trips.";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -192,17 +183,10 @@ mod tests {
         let replicas = ["Virginia", "Oregon", "Ireland", "Sao Paulo", "Sydney"].map(site).to_vec();
         let deployment = Deployment::weighted(replicas, vec![0, 1], 1, Pattern::Tentative);
         let text = configuration(&matrix, &deployment, 8);
-        assert!(
-            text.starts_with("# Consenter ids: 1 Ireland, 2 Sao Paulo, 3 Oregon, 4 Sydney, 5 Virginia\n[ordering]\n")
-        );
-        let table: toml::Table = text.parse().unwrap();
-        let section = table["ordering"].as_table().unwrap();
-        let ids = |key: &str| section[key].as_array().unwrap().iter().map(|id| id.as_integer().unwrap()).collect();
-        let (heavy, leaders): (Vec<i64>, Vec<i64>) = (ids("heavy"), ids("leaders"));
-        assert_eq!((heavy, leaders), (vec![5, 3], vec![5, 3, 1, 2, 4]));
-        assert_eq!(section["fault_model"].as_str(), Some("byzantine"));
-        assert_eq!((section["delta"].as_integer(), section["window"].as_integer()), (Some(1), Some(8)));
-        assert_eq!(section["tentative"].as_bool(), Some(true));
-        assert_eq!(section["decision_time_ms"].as_integer(), Some(718));
+        assert!(text.starts_with("# Consenter ids: 1 Ireland, 2 Sao Paulo, 3 Oregon, 4 Sydney, 5 Virginia\n"));
+        let file = format!("General: {{TLS: {{Enabled: true, Certificate: a, PrivateKey: b}}}}\n{text}");
+        let read = orderer_node::config::parse(&file, "orderer.yaml".as_ref(), &Default::default()).unwrap().config;
+        let expected = "window 8; delta 1, heavy 3, 5; led first by 5, 3, 1, 2, 4; tentative";
+        assert_eq!(read.group_settings.to_string(), expected);
     }
 }

@@ -62,7 +62,7 @@ pub struct ReportArgs {
 /// What to sign.
 #[derive(Args, Clone, Debug)]
 pub struct SignArgs {
-    /// The network.json of an `orderer-node dev`: its client and its channel
+    /// The network.json of an `orderer dev`: its client and its channel
     #[arg(long, value_name = "FILE", conflicts_with_all = ["msp", "mspid"], required_unless_present = "msp")]
     pub network: Option<PathBuf>,
     /// The client's MSP folder
@@ -93,7 +93,7 @@ pub struct SignArgs {
 #[derive(Clone, Debug, Parser)]
 #[command(name = "loadgen", version)]
 pub struct LoadgenArgs {
-    /// The network.json of a running `orderer-node dev`
+    /// The network.json of a running `orderer dev`
     #[arg(long, value_name = "FILE", conflicts_with_all = ["endpoints", "unix_sockets", "tls_ca", "msp", "mspid"])]
     pub network: Option<PathBuf>,
     /// Any orderer; may be repeated

@@ -11,7 +11,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningIdentity;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
-use orderer_node::config::Config;
+use orderer_node::config::load_file;
 use orderer_node::dev::{ChannelEntry, NetworkFile, NodeEntry, ProcessEntry};
 use replica_host::journal::Durability;
 use replica_host::settings::GroupSettings;
@@ -98,7 +98,7 @@ impl Target {
             factories: channels.iter().map(|channel| network.user(&channel.name)).collect::<Result<_, _>>()?,
             processes: network.processes().map(process).collect(),
             background: Background {
-                orderer: format!("orderer-node dev, {} nodes with {whose}", network.nodes.len()),
+                orderer: format!("orderer dev, {} nodes with {whose}", network.nodes.len()),
                 nodes: Some(network.nodes.len()),
                 verification: verification(&network.nodes)?,
                 durability: durability(&network.nodes)?,
@@ -143,14 +143,14 @@ impl Inside {
         let network = NetworkFile::read(file)?;
         let mut identity = None;
         for NodeEntry { name, config: path, .. } in &network.nodes {
-            let config = Config::load(path)?;
+            let config = load_file(path)?;
             ensure!(
                 config.verification == Verification::Frontends,
-                "{name} verifies every signature and would take no unsigned envelope: --opaque needs `verification = \"frontends\"` in {}",
+                "{name} verifies every signature and would take no unsigned envelope: --opaque needs `BFT.Verification: frontends` in {}",
                 path.display()
             );
-            let files = config.mesh_identity.or_else(|| config.tls.map(|tls| tls.server));
-            if let (None, Some(files)) = (&identity, files) {
+            let files = config.mesh_identity;
+            if identity.is_none() {
                 identity = Some(TlsIdentity::load(&files.certificate, &files.key)?);
             }
         }
@@ -183,7 +183,7 @@ fn channels(network: &NetworkFile, named: &[ChannelId]) -> anyhow::Result<Vec<Ch
 fn verification(nodes: &[NodeEntry]) -> anyhow::Result<String> {
     let mut found = BTreeSet::new();
     for node in nodes {
-        found.insert(match Config::load(&node.config)?.verification {
+        found.insert(match load_file(&node.config)?.verification {
             Verification::Full => "client signatures against Writers by the frontend and by every node",
             Verification::Frontends => "client signatures against Writers by the frontend alone",
         });
@@ -194,7 +194,7 @@ fn verification(nodes: &[NodeEntry]) -> anyhow::Result<String> {
 fn durability(nodes: &[NodeEntry]) -> anyhow::Result<String> {
     let mut found = BTreeSet::new();
     for node in nodes {
-        found.insert(match Config::load(&node.config)?.durability {
+        found.insert(match load_file(&node.config)?.durability {
             Durability::Full => "journal synced to disk before a node's word leaves it",
             Durability::None => "journal not synced",
         });
@@ -259,15 +259,8 @@ mod tests {
 
     fn network(more: &str) -> NetworkOnDisk {
         let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("node.toml");
-        let keys = material::orderer(1);
-        let text = format!(
-            "verification = \"full\"\nlisten_address = \"127.0.0.1:1\"\ndata_dir = \"d\"\nchannels = []\n\
-             [msp]\ndir = \"{keys}/msp\"\nid = \"OrdererMSP\"\n\
-             [tls]\ncertificate = \"{keys}/tls/server.crt\"\nkey = \"{keys}/tls/server.key\"\n",
-            keys = keys.display()
-        );
-        fs::write(&config, text).unwrap();
+        let config = folder.path().join("orderer.yaml");
+        crate::settings::write(&config, &crate::settings::on_loopback(1, &material::orderer(1))).unwrap();
         let node = NodeEntry {
             name: "o1".to_owned(),
             address: "127.0.0.1:1".to_owned(),
@@ -333,10 +326,9 @@ mod tests {
     fn nodes_that_verify_are_not_sent_unsigned_envelopes() {
         let network = network("");
         let error = Inside::from_network(&network.file(), &[]).err().map(|error| error.to_string()).unwrap_or_default();
-        assert!(error.starts_with("o1 verifies every signature") && error.ends_with("node.toml"), "{error}");
-        let config = network.0.path().join("node.toml");
-        let text = fs::read_to_string(&config).unwrap().replace("\"full\"", "\"frontends\"");
-        fs::write(&config, text).unwrap();
+        assert!(error.starts_with("o1 verifies every signature") && error.ends_with("orderer.yaml"), "{error}");
+        let config = network.0.path().join("orderer.yaml");
+        crate::settings::set(&config, "BFT.Verification", "frontends").unwrap();
         let inside = Inside::from_network(&network.file(), &[]).unwrap();
         assert_eq!(inside.genesis, [Bytes::from_static(b"block one")]);
     }

@@ -11,17 +11,17 @@ use orderer_node::client::{DeliverClient, Seek};
 
 use super::{CHANNEL, DATA, Network};
 use crate::administration::channel;
-use crate::binary::orderer_node;
+use crate::binary::orderer;
 use crate::client::{Key, Outcome, key_of};
 use crate::site::{NodeId, wait_until};
 
 impl Network {
-    /// `orderer-node` with these arguments, on the socket of a node.
+    /// `orderer` with these arguments, on the socket of a node.
     ///
     /// # Errors
     /// There is no such node.
     pub fn command(&self, id: NodeId, arguments: &[&str]) -> anyhow::Result<Command> {
-        let mut command = Command::new(orderer_node()?);
+        let mut command = Command::new(orderer()?);
         command.args(arguments).arg("--socket").arg(self.status_socket(id)?);
         Ok(command)
     }

@@ -58,7 +58,7 @@ pub struct SettingArgs {
     /// Who verifies the signatures of clients: full, or frontends
     #[arg(long, value_name = "WHO", default_value = "frontends")]
     pub verification: String,
-    /// A further argument of `orderer-node dev`, as --dev=--log=warn; may be repeated
+    /// A further argument of `orderer dev`, as --dev=--log=warn; may be repeated
     #[arg(long = "dev", value_name = "ARGUMENT", allow_hyphen_values = true)]
     pub dev: Vec<String>,
     /// Where the networks live for as long as they run [default: the system's folder for temporary files]

@@ -3,7 +3,7 @@
 //! `wan latency` measures the client latency at each site, beside the lower bound from message delays. `wan faults`
 //! kills the node at the leader's site and then another one under load, and plots what clients observed.
 //!
-//! `orderer-node dev --wan` emulates the links. Each site has its own `loadgen` process, which reaches the site's
+//! `orderer dev --wan` emulates the links. Each site has its own `loadgen` process, which reaches the site's
 //! frontend without delay.
 
 mod args;

@@ -1,4 +1,4 @@
-//! Controls a network of `orderer-node dev --wan` with a frontend at each site.
+//! Controls a network of `orderer dev --wan` with a frontend at each site.
 //! Its nodes can be killed and started again.
 
 use std::collections::BTreeMap;

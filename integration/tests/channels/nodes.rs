@@ -1,7 +1,6 @@
 //! Nodes that run inside the test's process.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
@@ -10,15 +9,16 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
 use integration::administration;
 use integration::client::{assert_same, blocks, broadcast};
-use integration::material::{self, Cutting, ORDERER_MSP_ID};
+use integration::material::{self, Cutting};
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
+use integration::settings::{self, SETTINGS_FILE};
 use integration::site::PATIENCE;
 use integration::verifier::{VerifiedBlock, Verifier};
 use orderer_node::channels::participation::{ChannelInfo, ChannelStatus};
 use orderer_node::channels::registrar::Registrar;
 use orderer_node::client::{BroadcastClient, Endpoint};
-use orderer_node::config::Config;
+use orderer_node::config::load_file;
 use orderer_node::fault::Faults;
 use orderer_node::node::NodeBuilder;
 use prost::Message as _;
@@ -40,14 +40,15 @@ impl Nodes {
         let stop = CancellationToken::new();
         let mut registrars = BTreeMap::new();
         for &id in ids {
-            let config = config(&folder.path().join(id.to_string()), id, port + id - 1);
+            let file = folder.path().join(id.to_string()).join(SETTINGS_FILE);
+            settings::write(&file, &settings::on_loopback(port + id - 1, &material::orderer(id.into()))).unwrap();
             let (faults, mut fault) = Faults::channel();
             tokio::spawn(async move {
                 if let Some(fault) = fault.recv().await {
                     panic!("node {id}: {fault}");
                 }
             });
-            let config = Config::parse(&config, &folder.path().join(id.to_string()).join("node.toml")).unwrap();
+            let config = load_file(&file).unwrap();
             registrars.insert(id, NodeBuilder::new(config).start(faults, stop.clone()).await.unwrap());
         }
         let genesis = std::sync::Mutex::default();
@@ -220,16 +221,6 @@ pub fn with_another_previous_hash(block: &[u8]) -> Bytes {
     let mut block = Block::decode(block).unwrap();
     block.header.as_mut().unwrap().previous_hash = Bytes::from_static(&[7; 32]);
     block.encode_to_vec().into()
-}
-
-fn config(folder: &Path, id: u16, port: u16) -> String {
-    std::fs::create_dir_all(folder).unwrap();
-    let keys = material::orderer(id.into());
-    let mut text = format!("listen_address = \"127.0.0.1:{port}\"\ndata_dir = \"data\"\n");
-    let path = |name: &str| keys.join(name).display().to_string();
-    write!(text, "[msp]\ndir = {:?}\nid = \"{ORDERER_MSP_ID}\"\n", path("msp")).unwrap();
-    write!(text, "[tls]\ncertificate = {:?}\nkey = {:?}\n", path("tls/server.crt"), path("tls/server.key")).unwrap();
-    text
 }
 
 const POLL: std::time::Duration = std::time::Duration::from_millis(50);

@@ -8,7 +8,7 @@ use std::path::Path;
 use bytes::Bytes;
 use fabric_proto::common::{ConfigUpdateEnvelope, HeaderType, Status};
 use fabric_proto::{ChannelId, Envelope};
-use frontend_shim::process::status::order;
+use frontend_shim::status::order;
 use integration::administration::ready;
 use integration::client::{Load, LoadPlan, answer};
 use integration::crypto_folder::Person;
@@ -39,13 +39,15 @@ async fn every_way_of_administration_leaves_its_entry_while_clients_send() {
     let admin = format!("127.0.0.1:{}", free_ports(1).unwrap());
     let (keys, authority) = (material::orderer(1).join("tls"), material::tls_authority());
     let (certificate, key) = (keys.join("server.crt"), keys.join("server.key"));
-    let listener = format!("listen_address = {admin:?}\ncertificate = {certificate:?}\nkey = {key:?}");
-    append(&network.file(1, "node.toml"), &format!("[admin]\n{listener}\nclient_root_cas = [{authority:?}]\n"));
-    network.ids().into_iter().for_each(|id| append(&network.file(id, "node.toml"), AUDIT));
+    let tls = json!({
+        "Enabled": true, "Certificate": certificate, "PrivateKey": key, "ClientAuthRequired": true, "ClientRootCAs": [authority],
+    });
+    network.set_at(1, "Admin", json!({"ListenAddress": admin, "TLS": tls})).unwrap();
+    network.set("BFT.Audit.Dir", "audit").unwrap();
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     let mut frontend = StandaloneFrontend::start(&network).unwrap();
-    append(&frontend.file("frontend.toml"), AUDIT);
+    frontend.set("BFT.Audit.Dir", "audit").unwrap();
     frontend.restart().unwrap();
     let load = Load::start(&network, &network.ids(), LoadPlan { rate_per_s: 40, data_bytes: 200 }).unwrap();
     load.wait_for_more(10).await.unwrap();
@@ -227,11 +229,7 @@ fn tls_identity() -> TlsIdentity {
 
 /// This process has made the node's configuration, so that file has its user.
 fn this_process(network: &Network) -> Value {
-    json!({"uid": fs::metadata(network.file(1, "node.toml")).unwrap().uid(), "pid": std::process::id()})
-}
-
-fn append(file: &Path, text: &str) {
-    write!(fs::OpenOptions::new().append(true).open(file).unwrap(), "\n{text}").unwrap();
+    json!({"uid": fs::metadata(network.file(1, "orderer.yaml")).unwrap().uid(), "pid": std::process::id()})
 }
 
 /// The whole lines of a log. Each must be JSON.
@@ -256,6 +254,5 @@ fn is_like(value: &Value, fields: &Value) -> bool {
     }
 }
 
-const AUDIT: &str = "[audit]\ndir = \"audit\"\n";
 const ADMINISTRATORS: &str = "audit/administrators.log";
 const OTHERS: &str = "audit/others.log";

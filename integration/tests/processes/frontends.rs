@@ -117,7 +117,7 @@ async fn start(keys: &OwnTls, more_roots: Vec<Bytes>) -> Network {
         Ok(profile)
     };
     let mut network = Network::prepare_of(keys.folder(), &WrittenSettings::default(), profile).await.unwrap();
-    network.ids().into_iter().for_each(|id| network.set_ordering(id, "decision_time_ms", 1_000).unwrap());
+    network.set("BFT.Ordering.DecisionTime", "1s").unwrap();
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     network

@@ -118,7 +118,7 @@ async fn hashed_bytes(site: &Site) -> Vec<u64> {
 async fn with_lasting_leader() -> Network {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     for id in ALL {
-        network.set_ordering(id, "decision_time_ms", 10_000).unwrap();
+        network.set_at(id, "BFT.Ordering.DecisionTime", "10s").unwrap();
     }
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();

@@ -134,7 +134,7 @@ async fn certificates_that_no_quorum_signs_again_come_from_one_member_that_has_t
 async fn an_older_copy_of_a_data_folder_is_noticed_and_its_node_comes_back_like_one_that_lost_its_disk() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
     // A state transfer could skip all proofs that hold the forgotten votes.
-    network.set("ordering", toml::toml! { checkpoint_interval = LONG_INTERVAL }).unwrap();
+    network.set("BFT.Ordering.CheckpointInterval", LONG_INTERVAL).unwrap();
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     let ids = network.ids();

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use fabric_channel::Certificate;
 use fabric_proto::common::Block;
 use integration::administration::{channel, ready};
-use integration::binary::orderer_node;
+use integration::binary::orderer;
 use integration::client::{Load, LoadPlan, broadcast};
 use integration::folder;
 use integration::material::{self, Cutting, ORDERER_MSP_ID, PEER_MSP_ID};
@@ -26,16 +26,14 @@ use crate::upgrades::earlier_release::earlier_programs;
 #[ignore = "long tier: slow"]
 async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_disk_begins_at_the_lowest_start() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    network.set("ordering", toml::toml! { checkpoint_interval = 20 }).unwrap();
-    let (config, height) = fill(&mut network, &orderer_node().unwrap()).await;
+    network.set("BFT.Ordering.CheckpointInterval", 20).unwrap();
+    let (config, height) = fill(&mut network, &orderer().unwrap()).await;
     let load = Load::start(&network, &[2, 3], LoadPlan { rate_per_s: 4, data_bytes: 100 }).unwrap();
 
     // Node 1 prunes by its bound, and then by command, so that a fast-forward has few large blocks to fetch.
     let before = network.ledger_bytes(1);
     network.kill(1).unwrap();
-    configure(&network, 1, |file| {
-        drop(file["ordering"].as_table_mut().unwrap().insert("ledger_mib_max".into(), 128.into()))
-    });
+    network.set_at(1, "BFT.Ordering.LedgerMiBMax", 128).unwrap();
     network.start_node(1).unwrap();
     wait_until("node 1 frees a block file", async || Ok(network.ledger_bytes(1) < before - (60 << 20))).await.unwrap();
     let lowest = height - STAYING.blocks - 1;
@@ -47,7 +45,7 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     assert!(refusal.contains("the last 65536 envelopes"), "{refusal}");
     let first = network.highest_first_block(2).unwrap();
     assert!(lowest < first && first < height, "{lowest}, {first}, {height}");
-    let refusal = network.prune(2, first, Some(&network.file(2, "node.toml/archive"))).unwrap_err().to_string();
+    let refusal = network.prune(2, first, Some(&network.file(2, "orderer.yaml/archive"))).unwrap_err().to_string();
     assert!(refusal.contains("nothing is pruned") && network.first_block(2).await.unwrap() == 0, "{refusal}");
     let archives = tempfile::tempdir().unwrap();
     for (below, name, blocks) in [(first - 3, "old%", first - 3), (first, "new", 4)] {
@@ -86,7 +84,7 @@ async fn nodes_are_pruned_while_clients_send_and_one_that_was_away_or_lost_its_d
     for join_block in ["../genesis.block", "config.block"] {
         network.kill(4).unwrap();
         network.wipe(4).unwrap();
-        configure(&network, 4, |file| file["channels"] = vec![join_block].into());
+        network.set_at(4, "BFT.Channels", [join_block]).unwrap();
         fast_forwards(&mut network, lowest).await;
     }
 
@@ -133,9 +131,10 @@ async fn a_pruning_archives_unless_it_is_told_to_discard_and_the_last_node_with_
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: upgrade"]
 async fn ledgers_that_the_last_release_has_pruned_open_fill_a_node_that_was_away_and_are_pruned_further() {
-    let Some(earlier) = earlier_programs().map(|programs| programs.join("orderer-node")) else { return };
+    let Some(earlier) = earlier_programs().map(|programs| programs.join("orderer")) else { return };
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    network.set("ordering", toml::toml! { checkpoint_interval = 20 level = 4 }).unwrap();
+    network.set("BFT.Ordering.CheckpointInterval", 20).unwrap();
+    network.set("BFT.Ordering.Level", 4).unwrap();
     let (config, height) = fill(&mut network, &earlier).await;
     let (first, archives) = (height - STAYING.blocks - 10, tempfile::tempdir().unwrap());
     for id in 1..=3 {
@@ -165,7 +164,7 @@ async fn a_follower_at_an_endpoint_does_not_wait_for_itself(network: &mut Networ
     fs::write(network.file(4, "config.block"), config.encode_to_vec()).unwrap();
     network.kill(4).unwrap();
     network.wipe(4).unwrap();
-    configure(network, 4, |file| file["channels"] = vec!["config.block"].into());
+    network.set_at(4, "BFT.Channels", ["config.block"]).unwrap();
     let count = |network: &Network, words| network.log(4).matches(words).count();
     let (begins, waits) = ("this node goes on at their first one", "it waits for");
     let before = (count(network, begins), count(network, waits));
@@ -186,7 +185,7 @@ async fn restore_into_a_dead_group(network: &mut Network, config: &Block, number
     network.kill_all().unwrap();
     folders.iter().for_each(|folder| fs::remove_dir_all(folder).unwrap());
     network.wipe(4).unwrap();
-    configure(network, 4, |file| file["channels"] = vec!["../genesis.block"].into());
+    network.set_at(4, "BFT.Channels", ["../genesis.block"]).unwrap();
     network.start_all().unwrap();
     wait_until("node 4 has the move", async || Ok(network.height(4).await.is_ok_and(|own| own > number)))
         .await
@@ -299,13 +298,6 @@ async fn deliver(network: &Network, id: NodeId, seek: Seek) -> (Vec<Block>, Stri
         }
     })
     .await
-}
-
-fn configure(network: &Network, id: NodeId, change: impl FnOnce(&mut toml::Table)) {
-    let path = network.file(id, "node.toml");
-    let mut config: toml::Table = fs::read_to_string(&path).unwrap().parse().unwrap();
-    change(&mut config);
-    fs::write(path, toml::to_string(&config).unwrap()).unwrap();
 }
 
 /// With the others, more than the lowest bound.

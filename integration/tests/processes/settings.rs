@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use bytes::Bytes;
-use integration::binary::orderer_node;
+use integration::binary::orderer;
 use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
 use integration::ports::free_ports;
@@ -36,11 +36,8 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
     // The same node with another window does not go on where it was.
     let fifth = &network.file().nodes[4];
     stop(fifth).await;
-    let other = fifth.config.with_file_name("other.toml");
-    let text = std::fs::read_to_string(&fifth.config).unwrap();
-    assert!(text.contains("window = 4"));
-    std::fs::write(&other, text.replace("window = 4", "window = 1")).unwrap();
-    let mut node = start(&other);
+    integration::settings::set(&fifth.config, "BFT.Ordering.Window", 1).unwrap();
+    let mut node = start(&fifth.config);
     let status = node.wait(PATIENCE).unwrap();
     assert!(!status.success());
     let said = node.log();
@@ -48,7 +45,7 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
 
     // As if it were new, it dials the others in vain, and both sides say why.
     std::fs::rename(&fifth.data_dir, fifth.data_dir.with_extension("before")).unwrap();
-    let node = start(&other);
+    let node = start(&fifth.config);
     let why = "`window` is 4 at the node that was dialled and 1 at the node that dials";
     wait_until("the new node says why", async || Ok(node.log().contains(why))).await.unwrap();
     let log_of_first = || std::fs::read_to_string(&network.file().nodes[0].log).unwrap();
@@ -61,9 +58,8 @@ async fn weighted_nodes_with_a_window_order_and_refuse_one_with_other_settings_b
 }
 
 fn start(config: &Path) -> Process {
-    let mut command = Command::new(orderer_node().unwrap());
-    command.arg("node").arg("--config").arg(config);
-    Process::start("node 5", &mut command, &config.with_extension("log")).unwrap()
+    Process::start_with_settings("node 5", Command::new(orderer().unwrap()), config, &config.with_extension("log"))
+        .unwrap()
 }
 
 /// Ends a node that somebody else has started.

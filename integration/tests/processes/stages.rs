@@ -40,7 +40,7 @@ async fn the_stages_explain_more_than_a_third_of_what_a_node_under_load_uses() {
 /// Each node's report before and after its frontend takes envelopes and it is asked for its blocks.
 async fn around_a_load() -> Vec<(NodeId, StageReport, StageReport)> {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    network.set("stage_times_exact", true).unwrap();
+    network.set("BFT.StageTimesExact", true).unwrap();
     network.start_all().unwrap();
     network.wait_until_open().await.unwrap();
     let ids = network.ids();

@@ -96,11 +96,9 @@ async fn it_goes_with_a_channel_to_its_new_consenters_and_knows_them_after_it_wa
 #[ignore = "long tier: slow"]
 async fn a_channel_moves_under_load_between_nodes_without_clients_and_nothing_is_lost() {
     let mut network = Network::prepare(&Cutting::default()).await.unwrap();
-    network.set("embedded_frontend", false).unwrap();
+    network.set("BFT.EmbeddedFrontend", false).unwrap();
     network.ids().into_iter().for_each(|id| network.expect_closed_door(id));
-    // Nodes are asked for their state on a socket: without clients of their own they have no other door for it.
-    let status = toml::Table::from_iter([("status".to_owned(), toml::Value::from("status.sock"))]);
-    network.set("sockets", status).unwrap();
+    network.set("BFT.Sockets.Broadcast", ()).unwrap();
     network.start_all().unwrap();
     let frontend = StandaloneFrontend::start(&network).unwrap();
     wait_until("the frontend is there", async || Ok(frontend.is_open(0).await)).await.unwrap();

@@ -2,7 +2,7 @@
 
 use std::process::{Command, Output};
 
-use integration::binary::orderer_node;
+use integration::binary::orderer;
 use integration::client::{blocks, broadcast, occurrences};
 use integration::material::Cutting;
 use integration::network::{CHANNEL, Network};
@@ -61,5 +61,5 @@ async fn the_status_command_says_so_when_nobody_is_there() {
 }
 
 fn status(socket: &std::path::Path) -> Output {
-    Command::new(orderer_node().unwrap()).args(["status", "--json", "--socket"]).arg(socket).output_in_time().unwrap()
+    Command::new(orderer().unwrap()).args(["status", "--json", "--socket"]).arg(socket).output_in_time().unwrap()
 }

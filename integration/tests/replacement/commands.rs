@@ -69,7 +69,7 @@ async fn the_lead_is_not_handed_to_a_node_that_is_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_shows_hidden_characters_and_its_json_decodes_to_them() {
-    use frontend_shim::process::status::{fetch, serve};
+    use frontend_shim::status::{fetch, serve};
 
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     orderers.start_again(1).await;

@@ -90,7 +90,7 @@ async fn a_tls_certificate_of_an_orderer_organisation_reads_nothing_without_the_
     let mut of_earlier_release = network.guest();
     of_earlier_release.enrolment = None;
     let answer = of_earlier_release.greet(of_earlier_release.credential(&new_name())).await.hear().await;
-    assert_matches!(answer, Some(ToFrontend::Refused(why)) if why.contains("give it an [msp]"));
+    assert_matches!(answer, Some(ToFrontend::Refused(why)) if why.contains("give it a local MSP"));
 
     // Its TLS certificate is the guests', and the channel knows neither its MSP nor the authority of that.
     let strangers = temporary_folder().unwrap();
@@ -106,9 +106,8 @@ async fn a_tls_certificate_of_an_orderer_organisation_reads_nothing_without_the_
     network.order_block(CHANNEL, 2).await;
     assert_eq!((frontend.height().await, frontend.seen_of(0).await.unwrap().sessions), (1, 0));
 
-    let file = frontend.file("frontend.toml");
-    let settings = std::fs::read_to_string(&file).unwrap().replace(own.to_str().unwrap(), guests.to_str().unwrap());
-    std::fs::write(&file, settings.replace(material::ORDERER_MSP_ID, GUESTS)).unwrap();
+    frontend.set("General.LocalMSPDir", guests.join("msp")).unwrap();
+    frontend.set("General.LocalMSPID", GUESTS).unwrap();
     frontend.restart().unwrap();
     let has_all = async || Ok(frontend.height().await >= 3 && frontend.seen_of(0).await?.sessions > 0);
     wait_until("as a reader it gets the blocks", has_all).await.unwrap();

@@ -8,12 +8,11 @@ use fabric_channel::{BlockVerifier, ChannelConfig, filters};
 use fabric_proto::Envelope;
 use fabric_proto::common::{Block, IdentifierHeader, MetadataSignature};
 use fabric_proto::metadata::{SignerHeader, signature_preimage};
-use frontend_shim::extras::Extras;
 use frontend_shim::identity::local_msp::LocalMsp;
 use integration::material::{self, Cutting, ORDERER_MSP_ID};
 use integration::network::CHANNEL;
 use mod_smart::{Client, GroupId, Keyring as _, ReplicaId, Signer as _};
-use orderer_node::config::Config;
+use orderer_node::config;
 use prost::Message as _;
 use replica_host::keys::frontend::FrontendKey;
 use replica_host::keys::{MemberKey, VoteBinding, VoteKey, VoteKeys};
@@ -22,7 +21,7 @@ use skips::deadline::InTime as _;
 #[test]
 fn clients_earn_tables() {
     alone(|| {
-        Extras::default().start().unwrap();
+        configure("");
         assert_eq!(tables_after_clients(), (1, 1));
     });
 }
@@ -64,18 +63,7 @@ fn block_signatures_earn_no_table() {
 #[test]
 fn with_the_setting_nobody_earns_a_table() {
     alone(|| {
-        let mut of_file = Extras::default();
-        of_file.no_signature_tables = true;
-        Extras::default().replacing(&of_file).start().unwrap();
-        assert_eq!(tables_after_clients(), (0, 0));
-    });
-}
-
-#[test]
-fn the_setting_holds_in_a_program_that_takes_no_extras() {
-    alone(|| {
-        let text = include_str!("../../../configs/node.toml").replace("tables = true", "tables = false");
-        Config::parse(&text, Path::new("node.toml")).unwrap();
+        configure("BFT: {SignatureTables: false}");
         assert_eq!(tables_after_clients(), (0, 0));
     });
 }
@@ -86,6 +74,12 @@ fn the_library_switches_the_tables_of_its_curve_off() {
         replicated_service::switch_signature_tables_off();
         assert_eq!(tables_after_clients().0, 0);
     });
+}
+
+/// Applies settings to this process, as the start of a node does.
+fn configure(section: &str) {
+    let text = format!("General: {{TLS: {{Enabled: true, Certificate: a, PrivateKey: b}}}}\n{section}");
+    config::parse(&text, Path::new("orderer.yaml"), &Default::default()).unwrap().config.apply_to_process();
 }
 
 /// Starts this program again for the calling test only.

@@ -66,4 +66,4 @@ fn code_of(source: &str) -> String {
 }
 
 /// Words that stand in no source, because a program makes them of several parts or has them from the test.
-const PUT_TOGETHER: [&str; 4] = [" ERROR ", "a:7050", "apart: WARNING: signing", "\\nforged"];
+const PUT_TOGETHER: [&str; 4] = [" ERRO ", "a:7050", "apart: WARNING: signing", "\\nforged"];

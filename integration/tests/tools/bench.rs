@@ -13,7 +13,7 @@ use skips::deadline::InTime as _;
 #[ignore = "long tier: slow"]
 fn one_row_is_measured_written_and_not_compared_with_what_it_says_nothing_about() {
     // The nodes' program is another package's, which cargo does not build for this test.
-    binary::orderer_node().unwrap();
+    binary::orderer().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("table.json");
     let since = Instant::now();

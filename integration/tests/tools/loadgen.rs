@@ -170,7 +170,7 @@ fn sign(file: &Path, count: u64) {
 
 /// The configuration file of a node, beside its sockets.
 fn config(network: &Network, id: u32) -> PathBuf {
-    network.status_socket(id).unwrap().with_file_name("node.toml")
+    network.status_socket(id).unwrap().with_file_name("orderer.yaml")
 }
 
 /// Gives the nodes a second channel and lets them leave client signatures to frontends.
@@ -179,12 +179,8 @@ fn serve_two_channels_without_verifying(network: &Network, cutting: &Cutting) {
     let (_, port) = address.rsplit_once(':').unwrap();
     let second = material::genesis(SECOND, port.parse().unwrap(), cutting).unwrap();
     fs::write(root(network).join("second.block"), second).unwrap();
-    for id in network.ids() {
-        let file = config(network, id);
-        let text = fs::read_to_string(&file).unwrap();
-        let text = text.replace("\"../genesis.block\"", "\"../genesis.block\", \"../second.block\"");
-        fs::write(&file, format!("verification = \"frontends\"\n{text}")).unwrap();
-    }
+    network.set("BFT.Channels", ["../genesis.block", "../second.block"]).unwrap();
+    network.set("BFT.Verification", "frontends").unwrap();
 }
 
 /// The folder of a network.
@@ -192,7 +188,7 @@ fn root(network: &Network) -> PathBuf {
     config(network, 1).parent().and_then(Path::parent).unwrap().to_owned()
 }
 
-/// Describes a network as `orderer-node dev` would.
+/// Describes a network as `orderer dev` would.
 fn network_file(network: &Network) -> PathBuf {
     let node = |id: u32| NodeEntry {
         name: format!("o{id}"),

@@ -30,11 +30,9 @@ async fn a_network_orders_over_emulated_distances() {
     assert_eq!(frontend.site.as_deref(), Some("far"));
 
     // The first node as the frontend reaches it, and as a client beside it does.
-    let written: toml::Table = std::fs::read_to_string(&frontend.config).unwrap().parse().unwrap();
-    let reached = written["node"].as_array().unwrap();
+    let reached = orderer_node::config::load_file(&frontend.config).unwrap().addresses;
     assert_eq!(reached.len(), 3, "the node at its own site is dialled at once");
-    let relay = reached.iter().find(|node| node["name"].as_str() == Some(&file.nodes[0].address)).unwrap();
-    let relay = relay["address"].as_str().unwrap();
+    let relay = &reached[&file.nodes[0].address];
     let slow = question(&network, relay, |answers, _| answers == 10).await;
     // A busy machine makes answers late but never early, so a single quick one shows that nothing delays this way.
     let fast = question(&network, &file.nodes[0].address, |_, quickest| quickest < FAR).await;

@@ -1,4 +1,4 @@
-//! The `frontend-shim` program. Its code is in the library, because the installer contains it too.
+//! The `frontend-shim` program.
 
 use mimalloc::MiMalloc;
 
@@ -7,5 +7,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    orderer_node::programs::frontend_shim::main()
+    orderer_node::cli::frontend_shim::main()
 }

@@ -1,4 +1,4 @@
-//! The `orderer` program. Its code is in the library, because the installer contains it too.
+//! The `orderer` program.
 
 use mimalloc::MiMalloc;
 
@@ -7,5 +7,5 @@ use mimalloc::MiMalloc;
 static ALLOCATOR: MiMalloc = MiMalloc;
 
 fn main() -> std::process::ExitCode {
-    orderer_node::programs::orderer::main()
+    orderer_node::cli::orderer::main()
 }

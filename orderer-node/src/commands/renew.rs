@@ -17,7 +17,7 @@ use fabric_channel::authoring::edit::{ConsenterEdit, ConsenterSelector, replace_
 use fabric_channel::authoring::{SignedUpdate, UpdateDraft};
 use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
-use frontend_shim::process::status::order;
+use frontend_shim::status::order;
 
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::renewal::InUse;

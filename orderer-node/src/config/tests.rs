@@ -1,204 +1,343 @@
-//! Tests of the validation of a configuration file.
+//! Whole files with whole environments.
+#![allow(clippy::unwrap_used)]
 
+mod deployers;
+mod listeners;
+mod on_disk;
+mod printed;
+mod reference;
+mod refusals;
+mod saved_forms;
+mod stream_limits;
+
+use std::assert_matches;
 use std::path::Path;
+use std::time::Duration;
+
+use blockcutter::Verification;
+use input_files::yaml;
+use mod_smart::Limits;
+use replica_host::journal::Durability;
 
 use super::*;
+use crate::config::{
+    Authentication, CertificateFiles, GrpcLimits, MetricsProvider, Participation, Sockets, StatsdNetwork, Throttling,
+};
 
-const MINIMAL: &str =
-    "listen_address = \"127.0.0.1:7050\"\ndata_dir = \"data\"\n[msp]\ndir = \"/etc/msp\"\nid = \"OrdererMSP\"\n";
+/// The least that a node needs.
+const MINIMAL: &str = "General:\n  TLS:\n    Enabled: true\n    Certificate: tls/server.crt\n    PrivateKey: tls/server.key\n\
+                       Admin:\n  ListenAddress: 127.0.0.1:9443\n";
 
-fn parse(text: &str) -> Result<Resolved, ConfigError> {
-    Config::parse(text, Path::new("/srv/node/node.toml"))
+fn environment(variables: &[(&str, &str)]) -> Environment {
+    variables.iter().copied().collect()
 }
 
-fn refusal(text: &str) -> String {
-    parse(text).unwrap_err().to_string()
+fn parse_with(text: &str, variables: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
+    parse(text, Path::new("/etc/fabric/orderer.yaml"), &environment(variables))
 }
 
-#[test]
-fn the_documented_sample_loads() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/node.toml");
-    let resolved = Config::load(&path).unwrap();
-    assert!(resolved.tls.is_some());
-    assert_eq!((resolved.durability, resolved.verification), (Durability::Full, Verification::Full));
-    assert!(resolved.embedded_frontend && resolved.stage_times);
-    assert!(!resolved.stage_times_exact);
-    assert_eq!(resolved.limits, Limits::default(), "the sample shows the defaults");
-    assert_eq!(resolved.group_settings, GroupSettings::default(), "the sample shows the defaults");
+/// The configuration of a text that gives no notices.
+fn config(text: &str) -> Config {
+    let loaded = parse_with(text, &[]).unwrap();
+    assert_eq!(loaded.notices, []);
+    loaded.config
 }
 
-#[test]
-fn defaults_are_filled_in_and_paths_are_relative_to_the_file() {
-    let resolved = parse(MINIMAL).unwrap();
-    assert_eq!(resolved.data_dir, Path::new("/srv/node/data"));
-    assert_eq!(resolved.msp.dir, Path::new("/etc/msp"), "an absolute path stays");
-    assert_eq!((resolved.durability, resolved.log.as_str()), (Durability::Full, "info"));
-    assert_eq!((resolved.tls, resolved.mesh_identity, resolved.cluster), (None, None, None));
-    assert_eq!(resolved.sockets, Sockets::default());
-    assert_eq!(resolved.limits, Limits::default());
+/// What is said about a text and an environment.
+fn notices(text: &str, variables: &[(&str, &str)]) -> Vec<String> {
+    parse_with(text, variables).unwrap().notices.into_iter().map(|notice| notice.text).collect()
+}
+
+fn pair(certificate: &str, key: &str) -> CertificateFiles {
+    CertificateFiles { certificate: certificate.into(), key: key.into() }
 }
 
 #[test]
-fn frontends_are_relied_on_only_if_the_configuration_says_so() {
-    assert_eq!(parse(MINIMAL).unwrap().verification, Verification::Full);
-    let text = format!("verification = \"frontends\"\n{MINIMAL}");
-    assert_eq!(parse(&text).unwrap().verification, Verification::Frontends);
+fn the_documented_sample_shows_the_defaults() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/orderer.yaml");
+    let text = std::fs::read_to_string(&path).unwrap();
+    let Loaded { config: mut sample, notices, .. } = parse_with(&text, &[]).unwrap();
+    assert_eq!(notices.len(), 1, "only that osnadmin needs a certificate: {notices:?}");
+    let operations = sample.operations.take().unwrap();
+    assert_eq!((operations.address.to_string(), operations.tls), ("127.0.0.1:8443".to_owned(), None));
+    assert_eq!(sample, Config { admin: None, ..config(MINIMAL) });
 }
 
 #[test]
-fn limits_of_the_protocol_are_set_one_by_one() {
-    let text = "[ordering]\nrequest_timeout_ms = 12000\ncheckpoint_interval = 7\nbatch_requests_max = 9\n";
-    let limits = parse(&format!("{MINIMAL}{text}")).unwrap().limits;
-    assert_eq!((limits.request_timeout.as_secs(), limits.request_timeout_max.as_secs()), (12, 12));
-    assert_eq!((limits.checkpoint_interval, limits.batch_requests_max), (7, 9));
-    assert_eq!(limits.status_interval, Limits::default().status_interval);
+fn the_sample_serves_osnadmin_without_tls_only_if_the_operator_turns_tls_off() {
+    let sample = include_str!("../../../configs/orderer.yaml");
+    let admin = |variables: &[(&str, &str)]| parse_with(sample, variables).unwrap().config.admin;
+    let everywhere = ("ORDERER_ADMIN_LISTENADDRESS", "0.0.0.0:9443");
+    assert_eq!((admin(&[]), admin(&[everywhere])), (None, None));
+    assert!(notices(sample, &[everywhere])[0].starts_with("Admin.TLS has no certificate"));
+    let keys = [("ORDERER_ADMIN_TLS_CERTIFICATE", "a.crt"), ("ORDERER_ADMIN_TLS_PRIVATEKEY", "a.key")];
+    assert!(admin(&keys).unwrap().tls.unwrap().client_auth_required);
+    assert_eq!(admin(&[("ORDERER_ADMIN_TLS_ENABLED", "false")]).unwrap().tls, None);
 }
 
 #[test]
-fn a_node_may_be_dialled_elsewhere_than_the_channel_says() {
-    let text = format!("{MINIMAL}[[node]]\nname = \"o2:7050\"\naddress = \"10.0.0.2:1\"\n");
-    assert_eq!(parse(&text).unwrap().addresses["o2:7050"], "10.0.0.2:1");
-    assert!(refusal(&format!("{MINIMAL}[[node]]\nname = \"o2:7050\"\n")).contains("address"));
+fn every_key_that_is_read_stands_in_the_sample() {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../configs/orderer.yaml");
+    let sample = yaml::read(&std::fs::read_to_string(path).unwrap()).unwrap();
+    let mut shown = Vec::new();
+    collect_keys("", &sample, &mut shown);
+    let mut missing: Vec<String> = keys::variables().filter(|variable| !shown.contains(variable)).collect();
+    // Other names of General.BootstrapMethod and of KeyStore.
+    missing.retain(|variable| !variable.ends_with("_GENESISMETHOD") && !variable.ends_with("_KEYSTOREPATH"));
+    assert_eq!(missing, [] as [String; 0]);
 }
 
-#[test]
-fn what_the_members_of_a_group_share_is_set_one_by_one() {
-    assert_eq!(parse(MINIMAL).unwrap().group_settings, GroupSettings::default());
-    let text = "[ordering]\ndelta = 1\nheavy = [2, 1]\nleaders = [3]\nwindow = 4\ntentative = true\n";
-    let settings = parse(&format!("{MINIMAL}{text}")).unwrap().group_settings;
-    assert_eq!(settings.to_string(), "window 4; delta 1, heavy 1, 2; led first by 3; tentative");
-    let crash = parse(&format!("{MINIMAL}[ordering]\nfault_model = \"crash\"\n")).unwrap().group_settings;
-    assert!(crash.to_string().ends_with("crash faults only"));
-}
-
-#[test]
-fn the_mesh_shows_the_certificate_of_the_cluster_section_if_there_is_one() {
-    let tls = format!("{MINIMAL}[tls]\ncertificate = \"a.crt\"\nkey = \"a.key\"\n");
-    assert_eq!(parse(&tls).unwrap().mesh_identity.unwrap().certificate, Path::new("/srv/node/a.crt"));
-    let both =
-        format!("{tls}[cluster]\nlisten_address = \"127.0.0.1:7060\"\ncertificate = \"b.crt\"\nkey = \"b.key\"\n");
-    let resolved = parse(&both).unwrap();
-    assert_eq!(resolved.mesh_identity.unwrap().key, Path::new("/srv/node/b.key"));
-    assert_eq!(resolved.tls.unwrap().server.key, Path::new("/srv/node/a.key"));
-    assert_eq!(resolved.cluster.unwrap().listen_address.port(), 7060);
-}
-
-#[test]
-fn the_listeners_for_administration_and_operations_are_read() {
-    assert_eq!((parse(MINIMAL).unwrap().admin, parse(MINIMAL).unwrap().operations), (None, None));
-    let text = format!(
-        "metrics = \"prometheus\"\n{MINIMAL}[admin]\nlisten_address = \"n.example.com:9443\"\ncertificate = \"a.crt\"\n\
-         key = \"a.key\"\nclient_root_cas = [\"ca.crt\"]\n[operations]\nlisten_address = \"127.0.0.1:8443\"\n"
-    );
-    let resolved = parse(&text).unwrap();
-    let admin = resolved.admin.unwrap();
-    assert_eq!(admin.address.to_string(), "n.example.com:9443");
-    let tls = admin.tls.unwrap();
-    assert!(tls.client_auth_required, "whoever administers shows a certificate");
-    assert_eq!(tls.client_root_cas, [Path::new("/srv/node/ca.crt")]);
-    let operations = resolved.operations.unwrap();
-    assert_eq!((operations.address.port(), operations.tls), (8443, None));
-    assert_eq!(resolved.metrics, MetricsProvider::Prometheus);
-}
-
-#[test]
-fn an_unknown_key_is_named_with_its_line_and_the_nearest_known_one() {
-    let error = refusal(&MINIMAL.replace("data_dir", "datadir"));
-    assert_eq!(error, "/srv/node/node.toml:2: unknown key `datadir`; did you mean `data_dir`?");
-    let error = refusal(&format!("{MINIMAL}[tls]\ncertificat = \"a\"\nkey = \"b\"\n"));
-    assert_eq!(error, "/srv/node/node.toml:7: unknown key `certificat`; did you mean `certificate`?");
-    let error = refusal(&format!("{MINIMAL}[sockets]\nstatsu = \"a\"\n"));
-    assert_eq!(error, "/srv/node/node.toml:7: unknown key `statsu`; did you mean `status`?");
-    let error = refusal(&format!("zzz = 1\n{MINIMAL}"));
-    assert_eq!(error, "/srv/node/node.toml:1: unknown key `zzz`");
-}
-
-#[test]
-fn wrong_values_and_contradictions_are_refused_with_their_key() {
-    let cases = [
-        (MINIMAL.replace("127.0.0.1:7050", "localhost"), "listen_address: \"localhost\" is not a host with a port"),
-        (MINIMAL.replace("OrdererMSP", ""), "msp.id: is empty"),
-        (
-            format!("{MINIMAL}[cluster]\nlisten_address = \"127.0.0.1:7060\"\n"),
-            "cluster: needs `certificate` and `key`",
-        ),
-        (format!("{MINIMAL}[cluster]\nkey = \"k\"\n"), "cluster.certificate: is missing"),
-        (format!("{MINIMAL}[cluster]\ncertificate = \"k\"\n"), "cluster.key: is missing"),
-        (format!("{MINIMAL}[cluster]\nlisten_address = \"127.0.0.1:7050\"\n"), "the same address as listen_address"),
-        (format!("{MINIMAL}[sockets]\nstatus = \"s\"\nbroadcast = \"s\"\n"), "sockets.status: is the same socket"),
-        (format!("embedded_frontend = false\n{MINIMAL}[sockets]\nbroadcast = \"s\"\n"), "switched off"),
-        (
-            format!("{MINIMAL}[ordering]\nrequest_timeout_ms = 0\n"),
-            "ordering.request_timeout_ms: must be at least a millisecond",
-        ),
-        (format!("{MINIMAL}[ordering]\nrequest_timeout_max_ms = 399\n"), "is less than the request timeout"),
-        (format!("{MINIMAL}[ordering]\nlevel = 6\n"), "ordering.level: this release has levels 1 to 5, not 6"),
-        (format!("{MINIMAL}[ordering]\nrest_time_ms = 5\n"), "ordering.rest_time_ms: must be at least 3 s"),
-        (format!("{MINIMAL}[ordering]\nledger_mib_max = 5\n"), "ordering.ledger_mib_max: must be 0 for no bound"),
-        (format!("{MINIMAL}[ordering]\ncheckpoint_interval = 0\n"), "ordering.checkpoint_interval: must be at least 1"),
-        (format!("{MINIMAL}[ordering]\nbatch_requests_max = 4097\n"), "must be from 1 to 4096"),
-        (format!("{MINIMAL}[ordering]\nwindow = 33\n"), "ordering.window: must be from 1 to 32"),
-        (format!("{MINIMAL}[ordering]\ndelta = 1\n"), "ordering.heavy: is empty, and delta is 1"),
-        (format!("{MINIMAL}[ordering]\nleaders = [1, 1]\n"), "ordering.leaders: names consenter 1 twice"),
-        (
-            format!("{MINIMAL}[ordering]\nfault_model = \"crash\"\ntentative = true\n"),
-            "ordering.tentative: is for members that may lie",
-        ),
-        (format!("{MINIMAL}[ordering]\nfault_model = \"none\"\n"), "unknown variant `none`"),
-        (
-            format!("{MINIMAL}[admin]\nlisten_address = \"127.0.0.1:1\"\nkey = \"k\"\n"),
-            "admin: `certificate` and `key` go together",
-        ),
-        (format!("durability = \"some\"\n{MINIMAL}"), "node.toml:1: unknown variant `some`"),
-        (format!("channels = \"a.block\"\n{MINIMAL}"), "node.toml:1: invalid type"),
-        (MINIMAL.replace("data_dir = \"data\"\n", ""), "missing field `data_dir`"),
-        (MINIMAL.replace("= \"data\"", ""), "node.toml:2:"),
-    ];
-    for (text, expected) in cases {
-        let error = refusal(&text);
-        assert!(error.contains(expected), "{error}");
+fn collect_keys(section: &str, node: &yaml::Node, shown: &mut Vec<String>) {
+    if let yaml::Content::Section(entries) = &node.content {
+        for entry in entries {
+            let path = keys::join(section, &entry.key);
+            collect_keys(&path, &entry.value, shown);
+            shown.push(keys::variable_of(&path));
+        }
     }
 }
 
 #[test]
-fn a_file_that_is_not_there_is_named() {
-    let error = Config::load(Path::new("/nowhere/node.toml")).unwrap_err().to_string();
-    assert!(error.starts_with("cannot read configuration /nowhere/node.toml: "), "{error}");
+fn what_is_not_set_has_fabrics_default() {
+    let config = config(MINIMAL);
+    assert_eq!(config.listen_address.to_string(), "127.0.0.1:7050");
+    assert_eq!(config.msp.dir, Path::new("/etc/fabric/msp"));
+    assert_eq!(config.msp.keystore, Path::new("/etc/fabric/msp/keystore"));
+    assert_eq!(config.msp.id, "SampleOrg");
+    assert_eq!(config.data_dir, Path::new("/var/hyperledger/production/orderer"));
+    assert_eq!((config.journal_dir, config.cluster, config.operations), (None, None, None));
+    assert_eq!(config.mesh_identity, pair("/etc/fabric/tls/server.crt", "/etc/fabric/tls/server.key"));
+    assert_eq!(config.mesh_client_identity, config.mesh_identity);
+    assert_eq!((config.durability, config.verification), (Durability::Full, Verification::Full));
+    assert_eq!((config.limits, config.sockets, config.channels), (Limits::default(), Sockets::default(), Vec::new()));
+    assert_eq!((config.metrics, config.participation), (MetricsProvider::Disabled, Participation::default()));
+    assert_eq!((config.authentication, config.grpc), (Authentication::default(), GrpcLimits::default()));
+    assert_eq!(config.throttling, Throttling::default());
+    assert_eq!(config.certificate_expiry_warning, Duration::from_secs(168 * 3600));
+    assert_eq!((config.log.as_str(), config.log_format.as_str()), ("info", ""));
+    assert!(config.embedded_frontend && config.stage_times);
 }
 
 #[test]
-fn a_file_from_windows_is_read_and_a_missing_file_is_named_with_its_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("node.toml");
-    let text = format!("{}[tls]\ncertificate = 'node.toml'\nkey = 'a.key'\n", MINIMAL.replace("/etc/msp", "."));
-    let wide: Vec<u8> = text.replace('\n', "\r\n").encode_utf16().flat_map(u16::to_le_bytes).collect();
-    std::fs::write(&path, wide).unwrap();
-    assert_eq!(Config::load(&path).unwrap(), Config::parse(&text, &path).unwrap());
-    #[allow(deprecated)]
-    let error = Config::load_and_check(&path).unwrap_err().to_string();
-    assert!(error.contains("node.toml: tls.key: cannot read ") && error.contains("a.key: No such file"), "{error}");
+fn every_value_can_be_set_in_the_file() {
+    let text = "
+general:
+  listenaddress: orderer.example.com
+  LISTENPORT: '7051'
+  TLS: {Enabled: T, Certificate: /a.crt, PrivateKey: a.key, ClientAuthRequired: 1, ClientRootCAs: [ca.crt, /b.crt], TLSHandshakeTimeShift: 48h}
+  Keepalive: {ServerInterval: 1h2m, ServerTimeout: 1.5s}
+  ConnectionTimeout: 9s
+  MaxRecvMsgSize: 10 MB
+  MaxSendMsgSize: 20971520
+  Throttling: {Rate: 500, InactivityTimeout: 7s}
+  Cluster:
+    ListenAddress: 0.0.0.0
+    ListenPort: 7060
+    ServerCertificate: c.crt
+    ServerPrivateKey: c.key
+    ClientCertificate: d.crt
+    ClientPrivateKey: d.key
+    CertExpirationWarningThreshold: 24h
+  BootstrapMethod: none
+  LocalMSPDir: /msp
+  LocalMSPID: OrdererMSP
+  BCCSP: {Default: SW, SW: {Hash: SHA2, Security: 256, FileKeyStore: {KeyStore: keys}}}
+  Authentication: {TimeWindow: 5m, NoExpirationChecks: true}
+FileLedger: {Location: data}
+Operations: {ListenAddress: ':8443', TLS: {Enabled: true, Certificate: o.crt, PrivateKey: o.key}}
+Metrics: {Provider: statsd, Statsd: {Network: tcp, Address: 's.example.com:8125', WriteInterval: 10s, Prefix: o1}}
+Admin:
+  ListenAddress: 0.0.0.0:9443
+  TLS: {Enabled: true, Certificate: m.crt, PrivateKey: m.key, ClientAuthRequired: true, ClientRootCAs: mca.crt}
+ChannelParticipation: {Enabled: true, MaxRequestBodySize: 10 KB}
+Consensus: {WALDir: /fabric}
+BFT:
+  JournalDir: /wal
+  Durability: none
+  Verification: frontends
+  EmbeddedFrontend: true
+  StageTimes: false
+  StageTimesExact: true
+  Channels: [c1.block]
+  AddressOverrides: [o2:7050=10.0.0.2:1, 'o3:7050 = [::1]:2']
+  Audit: {Dir: audit, MaxSize: 20 MB}
+  Ordering:
+    {RequestTimeout: 1s, RequestTimeoutMax: 1m, CheckpointInterval: 7, BatchRequestsMax: 9, FaultModel: byzantine, Delta: 1,
+     Heavy: [2, 1], Leaders: '[3, 1]', Window: 4, Tentative: true}
+  Sockets: {Broadcast: run/b.sock, Status: run/s.sock}
+";
+    let config = config(text);
+    assert_eq!(config.listen_address.to_string(), "orderer.example.com:7051");
+    assert!(!config.stage_times && config.stage_times_exact);
+    assert_eq!([&config.addresses["o2:7050"], &config.addresses["o3:7050"]], ["10.0.0.2:1", "[::1]:2"]);
+    let (settings, _) = super::collect(text, Path::new("/etc/fabric/orderer.yaml"), &environment(&[])).unwrap();
+    let audit = super::resolve::audit(&settings).unwrap().unwrap();
+    assert_eq!((audit.dir.as_path(), audit.bytes_max), (Path::new("/etc/fabric/audit"), 20 << 20));
+    let tls = config.tls.unwrap();
+    assert_eq!((tls.server, tls.client_auth_required), (pair("/a.crt", "/etc/fabric/a.key"), true));
+    assert_eq!(tls.client_root_cas, [Path::new("/etc/fabric/ca.crt"), Path::new("/b.crt")]);
+    let seconds = Duration::from_secs;
+    assert_eq!(tls.time_shift, seconds(48 * 3600));
+    let keepalive = config.grpc.keepalive;
+    assert_eq!(keepalive.server_interval, seconds(3720));
+    assert_eq!((keepalive.server_timeout, config.grpc.connection_timeout), (Duration::from_millis(1500), seconds(9)));
+    assert_eq!((config.grpc.max_recv_message_size, config.grpc.max_send_message_size), (10 << 20, 20 << 20));
+    assert_eq!(config.throttling, Throttling { rate: 500, inactivity_timeout: seconds(7) });
+    assert_eq!(config.cluster.unwrap().listen_address.to_string(), "0.0.0.0:7060");
+    assert_eq!(config.mesh_identity, pair("/etc/fabric/c.crt", "/etc/fabric/c.key"));
+    assert_eq!(config.mesh_client_identity, pair("/etc/fabric/d.crt", "/etc/fabric/d.key"));
+    assert_eq!(config.certificate_expiry_warning, seconds(24 * 3600));
+    assert_eq!((config.msp.dir.as_path(), config.msp.id.as_str()), (Path::new("/msp"), "OrdererMSP"));
+    assert_eq!(config.msp.keystore, Path::new("/etc/fabric/keys"));
+    assert_eq!(config.authentication, Authentication { time_window: seconds(300), no_expiration_checks: true });
+    assert_eq!(config.data_dir, Path::new("/etc/fabric/data"));
+    assert_eq!(config.journal_dir.as_deref(), Some(Path::new("/wal")));
+    let operations = config.operations.unwrap();
+    assert_eq!(operations.address.to_string(), "0.0.0.0:8443");
+    let tls = operations.tls.unwrap();
+    assert_eq!((tls.server, tls.client_auth_required), (pair("/etc/fabric/o.crt", "/etc/fabric/o.key"), false));
+    let MetricsProvider::Statsd(statsd) = config.metrics else { unreachable!() };
+    assert_eq!((statsd.network, statsd.address.to_string()), (StatsdNetwork::Tcp, "s.example.com:8125".to_owned()));
+    assert_eq!((statsd.write_interval, statsd.prefix.as_str()), (seconds(10), "o1"));
+    let admin = config.admin.unwrap().tls.unwrap();
+    assert!(admin.client_auth_required);
+    assert_eq!(admin.client_root_cas, [Path::new("/etc/fabric/mca.crt")]);
+    assert_eq!(config.participation, Participation { enabled: true, max_request_body_size: 10 << 10 });
+    assert_eq!((config.durability, config.verification), (Durability::None, Verification::Frontends));
+    assert_eq!(config.channels, [Path::new("/etc/fabric/c1.block")]);
+    let limits = config.limits;
+    assert_eq!((limits.request_timeout, limits.request_timeout_max), (seconds(1), seconds(60)));
+    assert_eq!((limits.checkpoint_interval, limits.batch_requests_max), (7, 9));
+    let shared = "window 4; delta 1, heavy 1, 2; led first by 3, 1; tentative";
+    assert_eq!(config.group_settings.to_string(), shared);
+    assert_eq!(config.sockets.broadcast.as_deref(), Some(Path::new("/etc/fabric/run/b.sock")));
 }
 
 #[test]
-fn a_program_without_an_audit_log_does_not_start_with_its_settings() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("node.toml");
-    std::fs::write(&path, format!("{}[audit]\ndir = 'audit'\n", MINIMAL.replace("/etc/msp", "."))).unwrap();
-    assert_eq!(Config::load_to_start(&path).unwrap().1.audit.unwrap().dir, folder.path().join("audit"));
-    #[allow(deprecated)]
-    let error = Config::load_and_check(&path).unwrap_err().to_string();
-    assert!(error.ends_with("audit.dir: is set, but this program keeps no audit log"), "{error}");
-}
-
-#[test]
-fn a_token_and_a_bound_on_connections_are_read() {
-    let with = |library: &str| {
-        let text =
-            format!("connections_max = 9\n{MINIMAL}[msp.pkcs11]\nlibrary = '{library}'\nlabel = 'a'\npin = '01'");
-        parse(&text).unwrap()
+fn an_address_of_ipv6_may_stand_in_brackets_as_fabric_needs_it() {
+    let listening = |host| {
+        let loaded = parse_with(MINIMAL, &[("ORDERER_GENERAL_LISTENADDRESS", host)]).ok()?;
+        Some(loaded.config.listen_address.to_string())
     };
-    let token = with("p11.so").token.unwrap();
-    assert_eq!((token.library.to_str(), token.label.as_str(), token.pin.expose()), (Some("p11.so"), "a", "01"));
-    assert_eq!(with("lib/p11.so").token.unwrap().library, Path::new("/srv/node/lib/p11.so"));
-    assert_eq!((with("a").connections_max, parse(MINIMAL).unwrap().connections_max), (9, 8192));
+    assert_eq!(["[::]", "::"].map(listening), [(); 2].map(|()| Some("[::]:7050".to_owned())));
+    assert_eq!(["[name]", "[::"].map(listening), [None, None]);
+}
+
+#[test]
+fn variables_override_the_file_and_empty_ones_do_not() {
+    let variables = [
+        ("ORDERER_GENERAL_LISTENPORT", "7777"),
+        ("ORDERER_GENERAL_LISTENADDRESS", ""),
+        ("ORDERER_GENERAL_TLS_CLIENTROOTCAS", "[a.crt, /b.crt]"),
+        ("ORDERER_BFT_ORDERING_REQUESTTIMEOUT", "20s"),
+        ("ORDERER_CHANNELPARTICIPATION_MAXREQUESTBODYSIZE", "2 MB"),
+        ("FABRIC_LOGGING_SPEC", "debug"),
+        ("FABRIC_LOGGING_FORMAT", "json"),
+        ("PATH", "/usr/bin"),
+    ];
+    let Loaded { config, notices, .. } = parse_with(MINIMAL, &variables).unwrap();
+    assert_eq!(config.listen_address.to_string(), "127.0.0.1:7777");
+    assert_eq!(config.tls.unwrap().client_root_cas, [Path::new("/etc/fabric/a.crt"), Path::new("/b.crt")]);
+    assert_eq!((config.limits.request_timeout.as_secs(), config.limits.request_timeout_max.as_secs()), (20, 20));
+    assert_eq!(config.participation.max_request_body_size, 2 << 20);
+    assert_eq!((config.log.as_str(), config.log_format.as_str()), ("debug", "json"));
+    assert_eq!(notices, []);
+}
+
+#[test]
+fn unknown_keys_are_said_once_with_the_nearest_known_one() {
+    let text = format!("{MINIMAL}Generell:\n  a: 1\nbft:\n  Durabilty: full\n  sockets:\n    Zzzzzz: a\n");
+    assert_eq!(
+        notices(&text, &[]),
+        [
+            "/etc/fabric/orderer.yaml:8: unknown key `Generell`, which is ignored; did you mean `General`?",
+            "/etc/fabric/orderer.yaml:11: unknown key `BFT.Durabilty`, which is ignored; did you mean `Durability`?",
+            "/etc/fabric/orderer.yaml:13: unknown key `BFT.Sockets.Zzzzzz`, which is ignored",
+        ]
+    );
+}
+
+#[test]
+fn unknown_variables_are_said_in_one_line() {
+    let variables = [
+        ("ORDERER_GENERAL_MAXWINDOWSIZE", "1000"),
+        ("ORDERER_GENERAL_LISTENPROT", "1"),
+        ("ORDERER_GENERAL_TLS", "x"),
+        ("ORDERER_PORT_7050_TCP", "tcp://10.0.0.1:7050"),
+    ];
+    assert_eq!(
+        notices(MINIMAL, &variables),
+        ["these environment variables mean nothing to this node: ORDERER_GENERAL_LISTENPROT (did you mean \
+          ORDERER_GENERAL_LISTENPORT?), ORDERER_GENERAL_MAXWINDOWSIZE, ORDERER_GENERAL_TLS, ORDERER_PORT_7050_TCP"]
+    );
+}
+
+#[test]
+fn what_older_versions_and_raft_left_over_is_ignored_in_one_line_for_each_reason() {
+    let text = format!(
+        "{MINIMAL}Kafka:\n  Retry:\n    ShortInterval: 5s\n  Version:\nRAMLedger:\n  HistorySize:\n\
+         FileLedger:\n  Prefix: hyperledger\nConsensus:\n  SnapDir: /snap\n  EvictionSuspicion: 10m\n  WhatEver:\n    a: 1\n"
+    );
+    let variables = [("ORDERER_GENERAL_GENESISPROFILE", "initial"), ("ORDERER_KAFKA_VERBOSE", "true")];
+    assert_eq!(
+        notices(&text, &variables),
+        [
+            "Consensus.EvictionSuspicion, Consensus.WhatEver: not needed: they belong to Raft",
+            "Kafka, FileLedger.Prefix, ORDERER_GENERAL_GENESISPROFILE, ORDERER_KAFKA_VERBOSE: left over from older \
+             versions of Fabric",
+        ]
+    );
+}
+
+#[test]
+fn what_weakens_the_node_is_warned_of() {
+    let text = MINIMAL.replace("Admin:\n  ListenAddress: 127.0.0.1:9443\n", "");
+    assert!(notices(&text, &[])[0].starts_with("Admin.ListenAddress is not set: "));
+    let variables = [("ORDERER_CHANNELPARTICIPATION_ENABLED", "false"), ("ORDERER_METRICS_PROVIDER", "promtheus")];
+    let loaded = parse_with(MINIMAL, &variables).unwrap();
+    assert!(loaded.config.participation.enabled, "as in Fabric v3");
+    assert_eq!(loaded.config.metrics, MetricsProvider::Disabled);
+    assert!(loaded.notices.iter().all(|notice| notice.weight == Weight::Warning));
+    assert!(
+        loaded.notices[0].text.starts_with("ORDERER_METRICS_PROVIDER: Metrics.Provider = \"promtheus\" is unknown")
+    );
+    assert!(loaded.notices[1].text.starts_with("ChannelParticipation.Enabled is false"));
+}
+
+#[test]
+fn journals_follow_the_ledger_unless_our_own_key_names_a_folder() {
+    let journal_dir = |variable| parse_with(MINIMAL, &[(variable, "/disk")]).unwrap().config.journal_dir;
+    assert_eq!(journal_dir("ORDERER_CONSENSUS_WALDIR"), None);
+    assert_eq!(journal_dir("ORDERER_BFT_JOURNALDIR"), Some("/disk".into()));
+}
+
+#[test]
+fn the_file_is_looked_for_where_fabric_looks() {
+    let (named, here) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let path = |dir: &tempfile::TempDir, name: &str| dir.path().join(name);
+    let of = environment(&[("FABRIC_CFG_PATH", named.path().to_str().unwrap())]);
+    let error = load(&of, here.path()).unwrap_err().to_string();
+    for folder in [named.path(), here.path(), Path::new("/etc/hyperledger/fabric")] {
+        assert!(error.contains(&format!("{}, ", folder.join("orderer.yaml").display())), "{error}");
+    }
+    std::fs::write(path(&here, "orderer.yml"), MINIMAL).unwrap();
+    assert_eq!(load(&of, here.path()).unwrap().path, path(&here, "orderer.yml"));
+    std::fs::write(path(&named, "orderer.yaml"), MINIMAL).unwrap();
+    let loaded = load(&of, here.path()).unwrap();
+    assert_eq!(loaded.path, path(&named, "orderer.yaml"));
+    assert_eq!(loaded.config.msp.dir, path(&named, "msp"));
+    assert_eq!(load(&environment(&[]), here.path()).unwrap().path, path(&here, "orderer.yml"));
+    std::fs::remove_file(path(&named, "orderer.yaml")).unwrap();
+    std::fs::create_dir(path(&named, "orderer.yaml")).unwrap();
+    assert_matches!(load(&of, here.path()), Err(ConfigError::Read { .. }));
+}
+
+proptest::proptest! {
+    #[test]
+    fn no_text_makes_the_reader_panic(text in "[aA01:.,~<>|&*!?#%@'\"\\[\\]{}\\\\ \n\t-]{0,120}", value in ".{0,40}") {
+        let in_a_section = format!("General:\n  TLS:\n    Enabled: {text}\n");
+        for text in [text, in_a_section] {
+            let _ = parse_with(&text, &[("ORDERER_GENERAL_LISTENADDRESS", &value), ("ORDERER_GENERAL_CONNECTIONTIMEOUT", &value)]);
+        }
+    }
 }

@@ -1,15 +1,15 @@
 //! The layout of a network's data folder.
 //!
 //! ```text
-//! DATA/lock                held while a network runs on this folder
-//! DATA/crypto/             keys and certificates, unless they were given
-//! DATA/genesis.block       of the channel; the one that was given, or made here
-//! DATA/genesis2.block      of a second channel, and so on
-//! DATA/network.json        what runs, for programs
-//! DATA/nodes/oN/node.toml  configuration of a node, written at every start
-//! DATA/nodes/oN/node.log   its log
-//! DATA/nodes/oN/data/      its journal and ledgers
-//! DATA/frontends/fN/       the same for a standalone frontend
+//! DATA/lock                   held while a network runs on this folder
+//! DATA/crypto/                keys and certificates, unless they were given
+//! DATA/genesis.block          of the channel; the one that was given, or made here
+//! DATA/genesis2.block         of a second channel, and so on
+//! DATA/network.json           what runs, for programs
+//! DATA/nodes/oN/orderer.yaml  settings of a node, written at every start
+//! DATA/nodes/oN/node.log      its log
+//! DATA/nodes/oN/data/         its journal and ledgers
+//! DATA/frontends/fN/          the same files for a standalone frontend
 //! ```
 //!
 //! Keys, genesis block and ledgers are created once and never overwritten. The options of a later start must agree with
@@ -157,7 +157,7 @@ impl DataFolder {
     pub(super) fn node_files(&self, node: &NodePlan) -> anyhow::Result<NodeFiles> {
         let (folder, sockets) = self.process_folders("nodes", &node.name)?;
         Ok(NodeFiles {
-            config: folder.join("node.toml"),
+            config: folder.join("orderer.yaml"),
             log: folder.join("node.log"),
             data: folder.join("data"),
             status_socket: sockets.join("status.sock"),
@@ -172,7 +172,7 @@ impl DataFolder {
     pub(super) fn frontend_files(&self, name: &str) -> anyhow::Result<FrontendFiles> {
         let (folder, sockets) = self.process_folders("frontends", name)?;
         Ok(FrontendFiles {
-            config: folder.join("frontend.toml"),
+            config: folder.join("orderer.yaml"),
             log: folder.join("frontend.log"),
             data: folder.join("data"),
             status_socket: sockets.join("status.sock"),

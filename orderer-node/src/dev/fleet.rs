@@ -7,8 +7,8 @@ use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail};
-use frontend_shim::process::status;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status;
+use frontend_shim::status::StatusReport;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 use replica_host::disk::private;
@@ -77,20 +77,22 @@ pub(super) fn check_ports(nodes: &[NodePlan], frontends: &[FrontendPlan]) -> any
 }
 
 impl Fleet {
-    /// Starts this program as `node --config FILE` for each node, and the `frontend-shim` beside it for each frontend.
+    /// Starts this program for each node, and the `frontend-shim` beside it for each frontend.
     ///
     /// # Errors
     /// A process cannot be started; those already started are killed.
     pub(super) fn start(
         nodes: &[(NodePlan, NodeFiles)],
         frontends: &[(FrontendPlan, FrontendFiles)],
+        log_spec: &str,
     ) -> anyhow::Result<Self> {
         let program = std::env::current_exe().context("cannot find this program's own file")?;
         let frontend_program = program.with_file_name("frontend-shim");
-        let members = nodes.iter().map(|(plan, files)| Member::start_node(&program, plan, files));
+        let members = nodes.iter().map(|(plan, files)| Member::start_node(&program, plan, files, log_spec));
         let started =
             Self { members: members.collect::<Result<_, _>>()?, frontends: Vec::with_capacity(frontends.len()) };
-        let frontends = frontends.iter().map(|(plan, files)| Member::start_frontend(&frontend_program, plan, files));
+        let frontends =
+            frontends.iter().map(|(plan, files)| Member::start_frontend(&frontend_program, plan, files, log_spec));
         Ok(Self { frontends: frontends.collect::<Result<_, _>>()?, ..started })
     }
 
@@ -192,15 +194,18 @@ impl Fleet {
 }
 
 impl Member {
-    fn start_node(program: &Path, plan: &NodePlan, files: &NodeFiles) -> anyhow::Result<Self> {
-        let mut command = Command::new(program);
-        command.arg("node").arg("--config").arg(&files.config);
+    fn start_node(program: &Path, plan: &NodePlan, files: &NodeFiles, log_spec: &str) -> anyhow::Result<Self> {
+        let command = start_command(program, &files.config, log_spec);
         Self::start("node", &plan.name, command, &files.log, &files.status_socket)
     }
 
-    fn start_frontend(program: &Path, plan: &FrontendPlan, files: &FrontendFiles) -> anyhow::Result<Self> {
-        let mut command = Command::new(program);
-        command.arg("--config").arg(&files.config);
+    fn start_frontend(
+        program: &Path,
+        plan: &FrontendPlan,
+        files: &FrontendFiles,
+        log_spec: &str,
+    ) -> anyhow::Result<Self> {
+        let command = start_command(program, &files.config, log_spec);
         Self::start("frontend", &plan.name, command, &files.log, &files.status_socket)
             .with_context(|| format!("--frontends needs the program {}", program.display()))
     }
@@ -255,6 +260,17 @@ impl Member {
             leader: leader(&report),
         })
     }
+}
+
+/// Starts a program with this settings file alone. The shell may have `ORDERER_*` variables that are meant for a real
+/// node, such as its data folder.
+fn start_command(program: &Path, config: &Path, log_spec: &str) -> Command {
+    let mut command = Command::new(program);
+    for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ORDERER_")) {
+        command.env_remove(name);
+    }
+    command.arg("start").env("FABRIC_CFG_PATH", config.with_file_name("")).env("FABRIC_LOGGING_SPEC", log_spec);
+    command
 }
 
 /// The channel's status at each running process that answers within a second.

@@ -4,17 +4,15 @@
 //! orderer organisation, and identify frontends by keys that the frontends generate.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::Context as _;
 use replica_host::settings::GroupSettings;
-use serde::Serialize;
 
 use super::data_folder::{FrontendFiles, Material};
 use super::network::NodePlan;
-use super::node_config::{MspToml, NodeAddressToml, write_toml};
+use super::node_config::{common_settings, write_checked};
 use super::placement::Placement;
-use crate::standalone::config::Settings;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrontendPlan {
@@ -55,60 +53,15 @@ pub(super) fn plan(count: u16, nodes: &[NodePlan]) -> anyhow::Result<Vec<Fronten
     (1..=count).zip(nodes.iter().cycle()).map(frontend).collect()
 }
 
-/// The content of `frontend.toml`.
-#[derive(Serialize)]
-struct FrontendToml<'a> {
-    data_dir: &'a Path,
-    status_socket: &'a Path,
-    identity: CertificateToml,
-    msp: MspToml<'a>,
-    ordering: &'a GroupSettings,
-    listen: [ListenToml; 1],
-    channel: Vec<ChannelToml<'a>>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    node: Vec<NodeAddressToml<'a>>,
-}
-
-#[derive(Clone, Serialize)]
-struct CertificateToml {
-    certificate: PathBuf,
-    private_key: PathBuf,
-}
-
-#[derive(Serialize)]
-struct ListenToml {
-    tcp: SocketAddr,
-    tls: CertificateToml,
-}
-
-#[derive(Serialize)]
-struct ChannelToml<'a> {
-    genesis: &'a Path,
-}
-
-/// Writes the configuration file, and reads it back as the frontend will.
-///
-/// # Errors
-/// It cannot be written, or a path in it is not text.
+/// Writes the settings of a frontend.
 pub(super) fn write(
     frontend: &FrontendPlan,
     files: &FrontendFiles,
     material: &Material,
     settings: &GroupSettings,
 ) -> anyhow::Result<()> {
-    let tls = frontend.folder.join("tls");
-    let identity = CertificateToml { certificate: tls.join("server.crt"), private_key: tls.join("server.key") };
-    let content = FrontendToml {
-        data_dir: &files.data,
-        status_socket: &files.status_socket,
-        identity: identity.clone(),
-        msp: MspToml { dir: frontend.folder.join("msp"), id: &frontend.msp_id },
-        ordering: settings,
-        listen: [ListenToml { tcp: frontend.listen, tls: identity }],
-        channel: material.all_genesis().map(|genesis| ChannelToml { genesis }).collect(),
-        node: NodeAddressToml::of(&frontend.placement),
-    };
-    write_toml(&files.config, &content)?;
-    Settings::load(&files.config)?;
-    Ok(())
+    let FrontendPlan { listen, folder, msp_id, placement, .. } = frontend;
+    let mut file = common_settings(*listen, folder, msp_id, placement, material, settings);
+    file.set("FileLedger.Location", &files.data).set("BFT.Sockets.Status", &files.status_socket);
+    write_checked(&files.config, &file)
 }

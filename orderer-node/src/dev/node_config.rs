@@ -1,79 +1,18 @@
-//! The configuration file of one node, written as [`crate::config`] reads it.
+//! Writes the `orderer.yaml` of each process of a development network.
 
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use anyhow::Context as _;
 use blockcutter::Level;
 use replica_host::settings::GroupSettings;
-use serde::Serialize;
 
 use super::data_folder::{Material, NodeFiles, write_whole};
 use super::network::NodePlan;
 use super::placement::Placement;
 use super::plan::VerificationOption;
-use crate::config::Config;
+use crate::config::{self, Environment, SettingsFile};
 
-/// The content of `node.toml`.
-#[derive(Serialize)]
-struct NodeToml<'a> {
-    listen_address: SocketAddr,
-    data_dir: &'a Path,
-    verification: VerificationOption,
-    channels: Vec<&'a Path>,
-    log: &'a str,
-    msp: MspToml<'a>,
-    tls: TlsToml,
-    ordering: OrderingToml<'a>,
-    sockets: SocketsToml<'a>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    node: Vec<NodeAddressToml<'a>>,
-}
-
-#[derive(Serialize)]
-struct OrderingToml<'a> {
-    #[serde(skip_serializing_if = "Option::is_none")]
-    level: Option<u16>,
-    #[serde(flatten)]
-    settings: &'a GroupSettings,
-}
-
-#[derive(Serialize)]
-pub(super) struct MspToml<'a> {
-    pub(super) dir: PathBuf,
-    pub(super) id: &'a str,
-}
-
-#[derive(Serialize)]
-struct TlsToml {
-    certificate: PathBuf,
-    key: PathBuf,
-}
-
-#[derive(Serialize)]
-struct SocketsToml<'a> {
-    broadcast: &'a Path,
-    status: &'a Path,
-}
-
-/// The address to dial for a node instead of the one in the channel configuration.
-#[derive(Serialize)]
-pub(super) struct NodeAddressToml<'a> {
-    name: &'a str,
-    address: &'a str,
-}
-
-impl<'a> NodeAddressToml<'a> {
-    /// All overrides of one process.
-    pub(super) fn of(placement: &'a Placement) -> Vec<Self> {
-        placement.addresses.iter().map(|(name, address)| Self { name, address }).collect()
-    }
-}
-
-/// Writes the file, and reads it back as the node will.
-///
-/// # Errors
-/// It cannot be written, or a path in it is not text.
+/// Writes the settings of a node.
 pub(super) fn write(
     node: &NodePlan,
     files: &NodeFiles,
@@ -81,30 +20,44 @@ pub(super) fn write(
     settings: &GroupSettings,
     verification: VerificationOption,
     level: Option<Level>,
-    log: &str,
 ) -> anyhow::Result<()> {
-    let tls = node.folder.join("tls");
-    let content = NodeToml {
-        listen_address: node.listen,
-        data_dir: &files.data,
-        verification,
-        channels: material.all_genesis().collect(),
-        log,
-        msp: MspToml { dir: node.folder.join("msp"), id: &node.msp_id },
-        tls: TlsToml { certificate: tls.join("server.crt"), key: tls.join("server.key") },
-        ordering: OrderingToml { level: level.map(|level| level.0), settings },
-        sockets: SocketsToml { broadcast: &files.broadcast_socket, status: &files.status_socket },
-        node: NodeAddressToml::of(&node.placement),
-    };
-    write_toml(&files.config, &content)?;
-    Config::load(&files.config)?;
-    Ok(())
+    let mut file = common_settings(node.listen, &node.folder, &node.msp_id, &node.placement, material, settings);
+    file.set("FileLedger.Location", &files.data)
+        .set("BFT.Verification", verification)
+        .set("BFT.Ordering.Level", level.map(|level| level.0))
+        .set("BFT.Sockets.Broadcast", &files.broadcast_socket)
+        .set("BFT.Sockets.Status", &files.status_socket);
+    write_checked(&files.config, &file)
 }
 
-/// Writes the configuration file of a node or frontend, under a header that says it is generated.
-pub(super) fn write_toml(path: &Path, content: &impl Serialize) -> anyhow::Result<()> {
-    let text = toml::to_string(content).with_context(|| format!("cannot write {}", path.display()))?;
-    write_whole(path, format!("{HEADER}{text}").as_bytes())
+/// The settings that a node and a frontend both need. `keys` is a folder with `msp` and `tls`.
+pub(super) fn common_settings(
+    listen: SocketAddr,
+    keys: &Path,
+    msp_id: &str,
+    placement: &Placement,
+    material: &Material,
+    settings: &GroupSettings,
+) -> SettingsFile {
+    let mut file = SettingsFile::default();
+    file.set("General.ListenAddress", listen.ip())
+        .set("General.ListenPort", listen.port())
+        .set("General.LocalMSPDir", keys.join("msp"))
+        .set("General.LocalMSPID", msp_id)
+        .set("General.TLS.Enabled", true)
+        .set("General.TLS.Certificate", keys.join("tls/server.crt"))
+        .set("General.TLS.PrivateKey", keys.join("tls/server.key"))
+        .set("BFT.Channels", material.all_genesis().collect::<Vec<_>>())
+        .set_address_overrides(&placement.addresses)
+        .set_shared(&settings.clone().into());
+    file
 }
 
-const HEADER: &str = "# Written by `orderer-node dev` at every start: changes here are lost.\n\n";
+/// Writes the file, after checking that a process can read it.
+pub(super) fn write_checked(path: &Path, file: &SettingsFile) -> anyhow::Result<()> {
+    let text = format!("{HEADER}{}", file.text()?);
+    config::parse(&text, path, &Environment::default())?;
+    write_whole(path, text.as_bytes())
+}
+
+const HEADER: &str = "# Written by `orderer dev` at every start: changes here are lost.\n\n";

@@ -21,7 +21,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use crate::channels::registrar::Registrar;
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::error_text::describe;
 use crate::operations::socket::{ShortPath, default_socket, socket_note};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
@@ -108,7 +108,7 @@ pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, regi
 
 /// The status socket. The default one is for the node's user alone, and the node goes on without it: not every file
 /// system has sockets. The path must last as long as the socket, which may be bound again.
-pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<(NamedSocket, Option<ShortPath>)>> {
+pub(crate) fn bind_status(config: &Config) -> anyhow::Result<Option<(NamedSocket, Option<ShortPath>)>> {
     let (path, note) = (default_socket(config), socket_note(config));
     drop(fs::remove_file(&note));
     if let Some(named) = &config.sockets.status {
@@ -124,7 +124,7 @@ pub(super) fn bind_status(config: &Resolved) -> anyhow::Result<Option<(NamedSock
 }
 
 /// A Unix socket at this path. One that a dead process left behind is replaced; a living one is not.
-pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> anyhow::Result<NamedSocket> {
+pub(crate) fn bind_unix(path: &Path, mode: Option<u32>) -> anyhow::Result<NamedSocket> {
     if let Some(parent) = path.parent() {
         private::create_folder(parent).with_context(|| format!("cannot create {}", parent.display()))?;
     }

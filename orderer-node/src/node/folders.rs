@@ -12,7 +12,7 @@ use replica_host::disk::presence;
 use super::journal_folder;
 use crate::channels::registrar::JOINED;
 use crate::channels::registrar::store::JoinStore;
-use crate::config::orderer_yaml::{JOURNAL_RECORD, fabrics_logs, group_folders, holds_journals, recorded_journal_dir};
+use crate::config::{JOURNAL_RECORD, fabrics_logs, group_folders, holds_journals, recorded_journal_dir};
 
 /// `fabrics_wal` is `Consensus.WALDir`, where Fabric's orderer may have left write-ahead logs.
 ///

@@ -11,9 +11,7 @@ use std::path::Path;
 use anyhow::{Context as _, bail, ensure};
 use replica_host::disk::{DirDisk, private};
 
-use crate::config::orderer_yaml::{
-    JOURNAL_RECORD as RECORD, group_folders, holds_journals, recorded_journal_dir as recorded,
-};
+use crate::config::{JOURNAL_RECORD as RECORD, group_folders, holds_journals, recorded_journal_dir as recorded};
 use crate::error_text::describe;
 
 /// Checks that the journals are those of the last start, and records their folder for the next.

@@ -13,7 +13,7 @@ use replica_host::disk::{DirDisk, Disk as _, presence, private};
 use replica_host::journal::exists_in;
 
 use super::journal_folder;
-use crate::config::orderer_yaml::{JournalMove, group_folders, is_same_folder, two_places};
+use crate::config::{JournalMove, group_folders, is_same_folder, two_places};
 
 /// The caller holds the lock of the data folder.
 ///
@@ -136,7 +136,8 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::config::orderer_yaml::{self, Environment, holds_journals};
+    use crate::config as orderer_yaml;
+    use crate::config::{Environment, holds_journals};
     use crate::node::folders;
 
     const FILES: [&str; 3] = ["journal-000001.log", "journal-000002.log", "start"];

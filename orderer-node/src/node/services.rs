@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use frontend_shim::api::service::{Service, Throttling, TransportLimits};
+use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::limits::{CONNECTIONS_MAX, MESSAGE_BYTES_MAX};
 use mod_smart::Limits;
 use replica_host::net::descriptors;
@@ -18,7 +19,7 @@ use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
 use crate::channels::registrar::Registrar;
 use crate::channels::registrar::renewal::{Audience, Credential};
-use crate::config::{GrpcLimits, HttpListener, MetricsProvider, Participation, Resolved};
+use crate::config::{Config, GrpcLimits, HttpListener, MetricsProvider};
 use crate::operations::http_server::HttpTls;
 use crate::operations::status::NodeStatus;
 use crate::operations::{
@@ -27,7 +28,7 @@ use crate::operations::{
 use crate::tasks::spawn;
 
 /// Warns of settings that cannot be honoured.
-pub(super) fn warn_of_ignored_settings(config: &Resolved) {
+pub(super) fn warn_of_ignored_settings(config: &Config) {
     if config.grpc.max_recv_message_size > MESSAGE_BYTES_MAX {
         tracing::warn!(
             setting = "General.MaxRecvMsgSize",
@@ -37,12 +38,15 @@ pub(super) fn warn_of_ignored_settings(config: &Resolved) {
     let (wanted, possible) = (config.connections_max, descriptors::connections(config.connections_max));
     if possible < wanted && wanted != CONNECTIONS_MAX {
         tracing::warn!(
-            "BFT.ConnectionsMax (connections_max) is {wanted}, but clients get only {possible} connections: raise the \
+            "BFT.ConnectionsMax is {wanted}, but clients get only {possible} connections: raise the \
              limit of open files to twice the setting"
         );
     }
     if config.group_life.serves_followed && !config.embedded_frontend {
         tracing::warn!("BFT.Ordering.ServeFollowed has no effect without the embedded frontend");
+    }
+    if !config.listeners.is_empty() {
+        tracing::warn!("BFT.Listeners has no effect at a node: only frontend-shim reads it");
     }
     match &config.tls {
         _ if config.throttling.rate == 0 => {}
@@ -84,8 +88,9 @@ pub(super) fn warn_of_long_waits(limits: &Limits) {
 
 const LONG_WAIT: Duration = Duration::from_secs(120);
 
-/// Bounds what clients may send and receive, and how fast, as the configuration says.
-pub(super) fn bounded(service: Service, config: &Resolved) -> Service {
+/// Gives the client service its signing identity, and the configured bounds on what clients may send and receive.
+pub(crate) fn configured(service: Service, config: &Config, msp: &LocalMsp) -> Service {
+    let service = service.signing_with(Arc::new(msp.identity().clone())).authenticating(config.authentication);
     let GrpcLimits { max_recv_message_size, max_send_message_size, connection_timeout, keepalive, streams } =
         config.grpc;
     let service = service.with_stream_limits(streams).with_transport(TransportLimits {
@@ -101,52 +106,26 @@ pub(super) fn bounded(service: Service, config: &Resolved) -> Service {
     }
 }
 
-/// The settings of what a process offers its operator.
-pub(crate) struct Services {
-    pub admin: Option<HttpListener>,
-    pub participation: Participation,
-    pub operations: Option<HttpListener>,
-    pub metrics: MetricsProvider,
-    pub certificate_expiry_warning: Duration,
-    pub data_dir: PathBuf,
-    pub journal_dir: Option<PathBuf>,
-}
-
-impl Services {
-    pub(super) fn of(config: &Resolved) -> Self {
-        let Resolved {
-            admin,
-            participation,
-            operations,
-            metrics,
-            certificate_expiry_warning,
-            data_dir,
-            journal_dir,
-            ..
-        } = config.clone();
-        Self { admin, participation, operations, metrics, certificate_expiry_warning, data_dir, journal_dir }
-    }
-
-    /// Starts those that are configured. Returns the source of their reports.
-    pub(crate) async fn start(
-        &self,
-        (status, service): (NodeStatus, Service),
-        certificates: Vec<WatchedCertificate>,
-        log: Arc<dyn LogSpec>,
-        shutdown: &CancellationToken,
-    ) -> anyhow::Result<Arc<NodeObserver>> {
-        let (registrar, channels) = (status.registrar.clone(), status.channels.clone());
-        let administration = Arc::new(Administration { registrar: registrar.clone(), service, channels });
-        administer(self, Arc::clone(&administration), shutdown.clone()).await?;
-        let observer = observer(self, status, administration, certificates)?;
-        operate(self, (Arc::clone(&observer), &registrar), log, shutdown.clone()).await?;
-        Ok(observer)
-    }
+/// Starts the HTTP services that are configured. Returns the source of their reports.
+pub(crate) async fn start(
+    config: &Config,
+    status: NodeStatus,
+    service: Service,
+    certificates: Vec<WatchedCertificate>,
+    log: Arc<dyn LogSpec>,
+    shutdown: &CancellationToken,
+) -> anyhow::Result<Arc<NodeObserver>> {
+    let (registrar, channels) = (status.registrar.clone(), status.channels.clone());
+    let administration = Arc::new(Administration { registrar: registrar.clone(), service, channels });
+    administer(config, Arc::clone(&administration), shutdown.clone()).await?;
+    let observer = observer(config, status, administration, certificates)?;
+    operate(config, Arc::clone(&observer), &registrar, log, shutdown.clone()).await?;
+    Ok(observer)
 }
 
 /// Serves the channel participation API, if it is configured.
 async fn administer(
-    config: &Services,
+    config: &Config,
     administration: Arc<Administration>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -155,10 +134,9 @@ async fn administer(
         is_enabled: config.participation.enabled,
         body_bytes_max: config.participation.max_request_body_size,
     };
-    let (address, tls) = (admin.address.to_string(), http_tls(("admin", admin), &administration.registrar)?);
+    let (address, tls) = (admin.address.to_string(), http_tls("admin", admin, &administration.registrar)?);
     let handle = participation::serve(&address, tls.as_ref(), settings, administration, shutdown).await?;
     tracing::info!(address = %handle.address(), is_enabled = settings.is_enabled, "serving the channel participation API");
-    // Released configurations have this, and must keep starting.
     if settings.is_enabled && is_open_to_network(handle.address(), tls.as_ref()) {
         tracing::warn!(address = %handle.address(), "{OPEN_ADMIN}");
     }
@@ -170,12 +148,11 @@ fn is_open_to_network(address: SocketAddr, tls: Option<&HttpTls>) -> bool {
 }
 
 const OPEN_ADMIN: &str = "the listener for osnadmin has no TLS, so whoever reaches it can remove channels: bind it to \
-                          loopback, or set Admin.TLS (TOML: certificate, key and client_root_cas in [admin], where \
-                          client_root_cas alone has no effect)";
+                          loopback, or set Admin.TLS";
 
 /// The source of this node's status snapshots.
 fn observer(
-    config: &Services,
+    config: &Config,
     status: NodeStatus,
     administration: Arc<Administration>,
     mut certificates: Vec<WatchedCertificate>,
@@ -211,8 +188,9 @@ fn warn_of_ends(certificates: &[WatchedCertificate], threshold: Duration) {
 
 /// Watches the certificates. Serves the operations endpoint, and sends metrics, if that is configured.
 async fn operate(
-    config: &Services,
-    (observed, registrar): (Arc<NodeObserver>, &Registrar),
+    config: &Config,
+    observed: Arc<NodeObserver>,
+    registrar: &Registrar,
     log_spec: Arc<dyn LogSpec>,
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
@@ -230,20 +208,20 @@ async fn operate(
         spawn(operations::push(statsd.clone(), operations.clone(), shutdown.clone()));
     }
     let Some(listener) = &config.operations else { return Ok(()) };
-    let tls = http_tls(("operations", listener), registrar)?;
+    let tls = http_tls("operations", listener, registrar)?;
     let handle = operations::serve(&listener.address.to_string(), tls.as_ref(), operations, shutdown).await?;
     tracing::info!(address = %handle.address(), "serving the operations endpoint");
     Ok(())
 }
 
-fn http_tls((name, listener): (&'static str, &HttpListener), registrar: &Registrar) -> anyhow::Result<Option<HttpTls>> {
+fn http_tls(name: &'static str, listener: &HttpListener, registrar: &Registrar) -> anyhow::Result<Option<HttpTls>> {
     let Some(files) = &listener.tls else { return Ok(None) };
     let tls = HttpTls::of(files)?;
     registrar.keep_current(Credential::Tls(Audience::Http(name), tls.identity.clone()));
     Ok(Some(tls))
 }
 
-pub(super) fn authorities(files: &[PathBuf]) -> anyhow::Result<Vec<CertificateDer<'static>>> {
+pub(crate) fn authorities(files: &[PathBuf]) -> anyhow::Result<Vec<CertificateDer<'static>>> {
     let mut authorities = Vec::new();
     for file in files {
         authorities.extend(load_certificates(file)?);

@@ -24,7 +24,7 @@ use tokio_util::sync::CancellationToken;
 use super::http_server::{HttpLimits, HttpServer, HttpTls};
 use super::routes;
 use super::snapshot::capacity::{says_full, try_to_take, unnamed_file};
-use crate::config::{HttpListener, Resolved};
+use crate::config::{Config, HttpListener};
 use crate::fault::Fault;
 use crate::operations::DiskSpace;
 use crate::runtime::begin_start_step;
@@ -36,7 +36,7 @@ pub struct Disks(pub(crate) Vec<PathBuf>);
 impl Disks {
     /// Those of this configuration.
     #[must_use]
-    pub fn of(config: &Resolved) -> Self {
+    pub fn of(config: &Config) -> Self {
         Self([Some(config.data_dir.clone()), config.journal_dir.clone()].into_iter().flatten().collect())
     }
 

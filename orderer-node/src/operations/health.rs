@@ -3,7 +3,7 @@
 //! An orchestrator restarts an unhealthy node, so only what a restart may cure makes it unhealthy. A quorum that is
 //! missing, or a disk that is full, does not get better by that, and makes the node [unready](super::readiness).
 
-use frontend_shim::process::status::TokenReport;
+use frontend_shim::status::TokenReport;
 use serde::Serialize;
 
 use super::Snapshot;

@@ -1,6 +1,6 @@
 //! The content of the status page.
 
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use serde::Serialize;
 
 use super::readiness::Question;

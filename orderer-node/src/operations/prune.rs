@@ -19,7 +19,7 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{MethodRouter, post};
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::PeerUser;
+use frontend_shim::status::PeerUser;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -127,7 +127,7 @@ mod tests {
     use axum::Extension;
     use axum::extract::ConnectInfo;
     use frontend_shim::audit::Caller;
-    use frontend_shim::process::status::{order, serve_with};
+    use frontend_shim::status::{order, serve_with};
     use tokio::net::UnixListener;
 
     use super::*;

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use frontend_shim::process::status::TokenReport;
+use frontend_shim::status::TokenReport;
 use serde::{Deserialize, Serialize};
 
 use super::Snapshot;

@@ -7,8 +7,8 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::{StatusCode, Uri};
 use axum::routing::get;
-use frontend_shim::process::status;
-use frontend_shim::process::status::{Reporter, StatusReport};
+use frontend_shim::status;
+use frontend_shim::status::{Reporter, StatusReport};
 use serde::{Deserialize, Serialize};
 use tokio::net::UnixListener;
 

@@ -9,7 +9,7 @@ use axum::http::{Method, Request, StatusCode, Uri};
 use axum::response::{Html, IntoResponse, Response};
 use axum::routing::{any, get};
 use axum::{Extension, Json, Router, middleware};
-use frontend_shim::process::status::{NoReport, Reporter};
+use frontend_shim::status::{NoReport, Reporter};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 

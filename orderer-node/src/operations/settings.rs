@@ -18,7 +18,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::Channels;
 use frontend_shim::channels::settings::ChannelSettings;
-use frontend_shim::process::status::{PeerUser, fetch, query};
+use frontend_shim::status::{PeerUser, fetch, query};
 use replica_host::log::printable::in_one_line;
 
 use self::proposal::{Changes, InForce};

@@ -10,30 +10,30 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 
-use crate::config::Resolved;
+use crate::config::Config;
 
 /// The flag that names a status socket.
 #[derive(Debug, Args)]
 pub struct Socket {
-    /// The Unix socket on which the node serves its status. `orderer` finds it in its settings.
+    /// The Unix socket on which the node or frontend serves its status. By default, the one in the settings.
     #[arg(long)]
     pub(crate) socket: Option<PathBuf>,
 }
 
 /// Where the node of this configuration serves its status.
 #[must_use]
-pub fn status_socket(config: &Resolved) -> PathBuf {
+pub fn status_socket(config: &Config) -> PathBuf {
     let noted = || Some(OsString::from_vec(std::fs::read(socket_note(config)).ok()?).into());
     config.sockets.status.clone().or_else(noted).unwrap_or_else(|| default_socket(config))
 }
 
 /// A node that serves its status elsewhere writes the path here, since only its supervisor may know the setting. A link
 /// would break backups that follow links.
-pub(crate) fn socket_note(config: &Resolved) -> PathBuf {
+pub(crate) fn socket_note(config: &Config) -> PathBuf {
     config.data_dir.join("status.path")
 }
 
-pub(crate) fn default_socket(config: &Resolved) -> PathBuf {
+pub(crate) fn default_socket(config: &Config) -> PathBuf {
     config.data_dir.join("status.sock")
 }
 

@@ -49,7 +49,7 @@ use std::sync::Arc;
 
 use fabric_channel::Consenter;
 use frontend_shim::channels::Channels;
-use frontend_shim::process::status::{Counters, StatusReport};
+use frontend_shim::status::{Counters, StatusReport};
 use replica_host::log::panics;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::listener::ListenerHandle;
@@ -96,7 +96,7 @@ impl NodeStatus {
         let levels: Vec<_> = working.iter().map(|group| LevelReport::of(group)).collect();
         let mut client_side = StatusReport::of(&self.channels, &self.counters);
         if let Some(key) = self.registrar.token() {
-            frontend_shim::process::status::TokenReport::add_to(&mut client_side, key);
+            frontend_shim::status::TokenReport::add_to(&mut client_side, key);
         }
         let judged = self.registrar.services();
         let services: Vec<_> = judged.iter().map(ServiceReport::of).collect();

@@ -67,7 +67,9 @@ pub(super) enum Refusal {
     NoChannel,
     #[error("its TLS certificate is neither a consenter's nor from the TLS authority of an orderer organisation")]
     Stranger,
-    #[error("it has proved no enrolment identity; upgrade the frontend, and give it an [msp] that satisfies Readers")]
+    #[error(
+        "it has proved no enrolment identity; upgrade the frontend, and give it a local MSP that satisfies Readers"
+    )]
     NoProof,
     #[error("its enrolment identity may not read ({0}); it needs a valid one that satisfies Readers")]
     NoReader(#[from] ReadDenied),

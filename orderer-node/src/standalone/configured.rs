@@ -12,43 +12,40 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 use replica_host::disk::{DirDisk, Disk as _, DiskError};
 
-use super::config::Settings;
-use super::error::{StandaloneError, other};
 use super::repair::repair;
+use super::setup::Setup;
 use crate::channels::registrar::Registrar;
+use crate::config::Config;
 
 /// Where the ledgers are.
-pub(super) fn ledgers_dir(settings: &Settings) -> PathBuf {
-    settings.data_dir.join("channels")
+pub(super) fn ledgers_dir(config: &Config) -> PathBuf {
+    config.data_dir.join("channels")
 }
 
-/// Where all else is. No name in the data folder is one that a node uses.
-pub(super) fn own_dir(settings: &Settings) -> PathBuf {
-    settings.data_dir.join("frontend")
+/// The folder for all else. A node uses neither this folder nor that of the ledgers.
+pub(super) fn own_dir(config: &Config) -> PathBuf {
+    config.data_dir.join("frontend")
 }
 
 /// Returns the block to join with, and the height of the blocks that must lead to it, if there are any.
-pub(super) async fn prepare(
-    settings: &Settings,
-    id: &ChannelId,
-    block: &Bytes,
-) -> Result<(Bytes, Option<u64>), StandaloneError> {
-    let _lock = lock(settings, id)?;
-    let dir = ledgers_dir(settings).join(id.as_str());
+pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> anyhow::Result<(Bytes, Option<u64>)> {
+    let config = &setup.config;
+    let _lock = lock(config, id)?;
+    let dir = ledgers_dir(config).join(id.as_str());
     let failed = |source| {
         if matches!(source, LedgerError::Fork { .. }) {
             tracing::error!(
-                "channel {id}: the block in [[channel]] is not of the chain in {}. Name the right block; if the channel \
+                "channel {id}: the block in BFT.Channels is not of the chain in {}. Name the right block; if the channel \
                  was made anew, move that folder away",
                 dir.display()
             );
         }
-        StandaloneError::Ledger { channel: id.clone(), source }
+        anyhow::Error::new(source).context(format!("channel {id}"))
     };
-    let number = Block::decode(block.clone()).map_err(other)?.header.unwrap_or_default().number;
+    let number = Block::decode(block.clone())?.header.unwrap_or_default().number;
     let ledger = Ledger::open_mending(&dir).map_err(failed)?;
-    let noted = note_onboarding(&own_dir(settings).join("onboarding"), id, number, ledger.height());
-    let own_height = noted.map_err(|error| other(error.context(format!("channel {id}: {}", dir.display()))))?;
+    let noted = note_onboarding(&own_dir(config).join("onboarding"), id, number, ledger.height());
+    let own_height = noted.with_context(|| format!("channel {id}: {}", dir.display()))?;
     if number == 0 || number < ledger.height() {
         // Accepted again if it is the same block; a fork otherwise.
         ledger.append(number, block.clone()).map_err(failed)?;
@@ -56,21 +53,24 @@ pub(super) async fn prepare(
     if number == 0 && ledger.lost().first().is_some_and(|run| run.start == 0) {
         ledger.mend(std::slice::from_ref(block)).map_err(failed)?;
     }
-    repair(id, &ledger, settings).await;
+    repair(id, &ledger, setup).await;
     // Copies of one block may differ in their metadata.
     Ok((ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()), own_height))
 }
 
 /// The ledger's own lock does not show a frontend that runs in this data folder with other channels.
-fn lock(settings: &Settings, id: &ChannelId) -> Result<Option<DirDisk>, StandaloneError> {
-    Registrar::lock_if_used(&own_dir(settings)).map_err(|error| {
+fn lock(config: &Config, id: &ChannelId) -> anyhow::Result<Option<DirDisk>> {
+    Registrar::lock_if_used(&own_dir(config)).map_err(|error| {
         let kind = error.downcast_ref::<DiskError>().map(|error| error.source.kind());
         if kind != Some(std::io::ErrorKind::ResourceBusy) {
-            return other(error);
+            return error;
         }
-        let dir = settings.data_dir.clone();
-        tracing::error!("another process uses {}: let it end, or give each frontend its own data_dir", dir.display());
-        StandaloneError::Ledger { channel: id.clone(), source: LedgerError::InUse { dir } }
+        let dir = config.data_dir.clone();
+        tracing::error!(
+            "another process uses {}: let it end, or give each frontend its own FileLedger.Location",
+            dir.display()
+        );
+        anyhow::Error::new(LedgerError::InUse { dir }).context(format!("channel {id}"))
     })
 }
 

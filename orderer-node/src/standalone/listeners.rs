@@ -1,22 +1,40 @@
 //! The sockets on which a standalone frontend serves clients.
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use anyhow::Context as _;
 use frontend_shim::api::service::Service;
 use frontend_shim::api::tls_clients::{CertificateBinding, serve_tls, serve_unix_tls};
 use frontend_shim::channels::Channels;
 use frontend_shim::identity::client_chains;
 use replica_host::net::tcp;
 use replica_host::net::unix::NamedSocket;
+use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{ALPN_GRPC, ClientAuth, TlsError, TrustedClients, server_config};
+use rustls_pki_types::CertificateDer;
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
-use super::config::{ListenerSettings, ServerTls, SocketOptions};
-use super::error::StandaloneError;
+use crate::config::{ClientListener, ListenOn};
+use crate::node::connections::bind_unix;
+use crate::node::services::authorities;
+
+/// A listener whose certificates are loaded, and which is not bound yet.
+pub(super) struct PlannedListener {
+    pub(super) on: ListenOn,
+    tls: Option<ServerTls>,
+}
+
+struct ServerTls {
+    identity: TlsIdentity,
+    /// Set if client certificates are required: the authorities besides those of the channels.
+    client_authorities: Option<Vec<CertificateDer<'static>>>,
+    /// A client certificate that was valid this long ago is accepted too.
+    time_shift: Duration,
+}
 
 /// A bound listener.
 pub(super) struct Listener {
@@ -29,25 +47,39 @@ pub(super) enum Socket {
     Tcp(SocketAddr, TcpListener),
 }
 
-impl Listener {
-    pub(super) async fn bind(
-        settings: ListenerSettings,
-        options: &mut BTreeMap<PathBuf, SocketOptions>,
-        channels: &Channels,
-    ) -> Result<Self, StandaloneError> {
-        let (socket, tls) = match settings {
-            ListenerSettings::Unix(path) => {
-                let SocketOptions { mode, tls } = options.remove(&path).unwrap_or_default();
-                (Socket::Unix(path.clone(), bind_unix(&path, mode)?), tls)
-            }
-            ListenerSettings::Plain(address) => (bind_tcp(address).await?, None),
-            ListenerSettings::Tls { address, identity, client_authorities } => {
-                (bind_tcp(address).await?, Some(ServerTls { identity, client_authorities }))
-            }
-        };
-        Ok(Self { socket, tls: tls.map(|tls| security(tls, channels)).transpose()? })
+impl PlannedListener {
+    pub(super) fn load(listener: ClientListener) -> anyhow::Result<Self> {
+        let tls = listener.tls.map(|files| {
+            anyhow::Ok(ServerTls {
+                identity: TlsIdentity::load(&files.server.certificate, &files.server.key)?,
+                client_authorities: files
+                    .client_auth_required
+                    .then(|| authorities(&files.client_root_cas))
+                    .transpose()?,
+                time_shift: files.time_shift,
+            })
+        });
+        Ok(Self { on: listener.on, tls: tls.transpose()? })
     }
 
+    pub(super) fn identity(&self) -> Option<&TlsIdentity> {
+        self.tls.as_ref().map(|tls| &tls.identity)
+    }
+
+    pub(super) async fn bind(self, channels: &Channels) -> anyhow::Result<Listener> {
+        let socket = match self.on {
+            ListenOn::Unix { path, mode } => Socket::Unix(path.clone(), bind_unix(&path, mode)?.removed_at_end()),
+            ListenOn::Tcp(address) => {
+                let bound = tcp::listen(address.resolve().await?).await;
+                let (listener, bound) = bound.with_context(|| format!("cannot listen on {address}"))?;
+                Socket::Tcp(bound, listener)
+            }
+        };
+        Ok(Listener { socket, tls: self.tls.map(|tls| security(tls, channels)).transpose()? })
+    }
+}
+
+impl Listener {
     pub(super) async fn serve(self, service: Service, stop: CancellationToken) {
         match (self.socket, self.tls) {
             (Socket::Unix(path, socket), None) => {
@@ -77,19 +109,11 @@ fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerCo
     let (client_auth, binding) = match tls.client_authorities {
         None => (ClientAuth::Requested, CertificateBinding::NotRequired),
         Some(more) => {
-            let trusted = TrustedClients::following(channels.clone(), more)?.verifying_with(client_chains::as_fabric);
+            let trusted = TrustedClients::following(channels.clone(), more)?
+                .looking_back(tls.time_shift)
+                .verifying_with(client_chains::as_fabric);
             (ClientAuth::Required(Arc::new(trusted)), CertificateBinding::Required)
         }
     };
     Ok((server_config(&tls.identity, &[ALPN_GRPC], client_auth)?, binding))
-}
-
-async fn bind_tcp(address: SocketAddr) -> Result<Socket, StandaloneError> {
-    let bound = tcp::listen(address).await.map(|(listener, bound)| Socket::Tcp(bound, listener));
-    bound.map_err(|source| StandaloneError::Listen { address: address.to_string(), source })
-}
-
-pub(super) fn bind_unix(path: &Path, mode: Option<u32>) -> Result<NamedSocket, StandaloneError> {
-    NamedSocket::bind(path, mode)
-        .map_err(|source| StandaloneError::Listen { address: path.display().to_string(), source })
 }

@@ -15,19 +15,20 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::Channels;
 use tokio::time::timeout;
 
-use super::config::Settings;
+use super::setup::Setup;
 use crate::channels::registrar::relays::Relays;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
 /// Gets back what the nodes give, up to the first failure: each one delays the start.
-pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, settings: &Settings) {
+pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, setup: &Setup) {
     for run in ledger.lost() {
         let collecting = async {
-            let (channels, identity) = (Channels::new()?, settings.identity.clone());
-            let enrolment = settings.msp.identity().clone();
-            let relays = Relays::new(channels.clone(), identity, enrolment, settings.addresses.clone(), Arc::default());
-            let collected = collect(ledger, run, (&channels, &relays), settings).await;
+            let (channels, identity) = (Channels::new()?, setup.identity.clone());
+            let enrolment = setup.msp.identity().clone();
+            let relays =
+                Relays::new(channels.clone(), identity, enrolment, setup.config.addresses.clone(), Arc::default());
+            let collected = collect(ledger, run, &channels, &relays, setup).await;
             relays.stop().await;
             collected.and_then(|()| Ok(ledger.mend_files()?))
         };
@@ -40,8 +41,9 @@ pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, settings: &Settings)
 async fn collect(
     ledger: &Ledger,
     run: Range<u64>,
-    (channels, relays): (&Channels, &Relays),
-    settings: &Settings,
+    channels: &Channels,
+    relays: &Relays,
+    setup: &Setup,
 ) -> Result<(), Failure> {
     let last = run.start.checked_sub(1).ok_or("no node pushes block 0")?;
     let scratch = Arc::new(ledger.copy_below(run.start)?);
@@ -51,7 +53,8 @@ async fn collect(
     for number in run.clone() {
         if attached.is_none() || scratch.read(number - 1)?.is_some_and(|block| block.config) {
             let spans = consenter_spans(&scratch)?;
-            let group = span_of(&spans, number).ok_or("it has no configuration")?.group(&settings.ordering)?;
+            let group =
+                span_of(&spans, number).ok_or("it has no configuration")?.group(&setup.config.group_settings)?;
             if attached.replace(group.id()) != Some(group.id()) {
                 relays.attach(Arc::clone(&channel), group)?;
             }

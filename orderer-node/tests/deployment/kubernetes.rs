@@ -107,10 +107,8 @@ fn a_frontend_of_the_chart_takes_its_administrators_from_a_secret_of_their_own()
     let frontend = r#"frontends=[{"name":"f","mspId":"O","mspSecret":"msp"}]"#;
     let flags = ["--set-json", "nodes=[]", "--set-json", frontend, "--set", "monitoring.enabled=false"];
     let Some(manifests) = Manifests::of_chart_with(&flags) else { return };
-    let settings = text(&manifests.named("ConfigMap", "net-f")["data"]["frontend.toml"]);
-    let mut admin = settings.lines().skip_while(|line| *line != "[admin]");
-    let authority = admin.find_map(|line| line.strip_prefix("client_root_cas = [\"")?.strip_suffix("\"]")).unwrap();
-    let secret = &manifests.mounted_at(authority).0["secret"];
+    let admin = understood(&manifests.environment()).config.admin.unwrap().tls.unwrap();
+    let secret = &manifests.mounted_at(admin.client_root_cas[0].to_str().unwrap()).0["secret"];
     assert_eq!((text(&secret["secretName"]), &secret["optional"]), ("net-f-admin-ca", &Value::Null));
 }
 

@@ -26,10 +26,8 @@ fn sources() -> String {
     let mut text = String::new();
     for folder in [
         "orderer-node/src",
-        "ordering-node/src",
-        "devnet/src",
-        "ordering-frontend/src",
-        "frontend-client/src",
+        "frontend-shim/src",
+        "frontend-shim/client/src",
         "replica-host/src",
         "block-store/src",
         "channel-life/src",

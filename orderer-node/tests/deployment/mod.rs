@@ -16,8 +16,8 @@ mod yaml;
 
 use std::path::{Path, PathBuf};
 
-use orderer_node::config::orderer_yaml;
-use orderer_node::config::orderer_yaml::{Environment, Loaded};
+use orderer_node::config as orderer_yaml;
+use orderer_node::config::{Environment, Loaded};
 
 /// The root of the source tree.
 fn tree() -> PathBuf {
@@ -43,7 +43,7 @@ fn understood(variables: &Variables) -> Loaded {
     }
     let environment: Environment = variables.iter().cloned().collect();
     let path = Path::new("/etc/hyperledger/fabric/orderer.yaml");
-    let loaded = orderer_yaml::parse(&config("orderer.yaml"), path, &environment).unwrap();
+    let loaded = orderer_node::config::parse(&config("orderer.yaml"), path, &environment).unwrap();
     // The file leaves the keys of osnadmin's port to the deployment.
     let notices: Vec<_> =
         loaded.notices.iter().filter(|it| !it.text.starts_with("Admin.TLS has no certificate")).collect();

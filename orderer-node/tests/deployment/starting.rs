@@ -194,7 +194,7 @@ async fn starts_and_answers_probes(manifests: Manifests) {
     assert_eq!(absent.status, 404, "what is no route is told apart");
 
     let socket = below(root.path(), "/run/orderer/status.sock");
-    assert_eq!(frontend_shim::process::status::fetch(&socket).await.unwrap().version, env!("CARGO_PKG_VERSION"));
+    assert_eq!(frontend_shim::status::fetch(&socket).await.unwrap().version, env!("CARGO_PKG_VERSION"));
     kill(Pid::from_raw(i32::try_from(running.process.id()).unwrap()), Signal::SIGTERM).unwrap();
     assert!(running.process.wait().unwrap().success());
 }

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
-use frontend_shim::process::status::TokenReport;
+use frontend_shim::status::TokenReport;
 use orderer_node::operations::http_server::HttpTls;
 use orderer_node::operations::{Observed, Operations, Snapshot};
 use tokio::sync::Notify;

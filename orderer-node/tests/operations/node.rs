@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::traffic::{CallSnapshot, Method, ProductionSnapshot};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::process::status::{ChannelReport, CountersReport, StatusReport};
+use frontend_shim::status::{ChannelReport, CountersReport, StatusReport};
 use mod_smart::Epoch;
 use orderer_node::channels::catch_up::CatchUpReport;
 use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
@@ -175,7 +175,7 @@ fn measurements() -> Measurements {
         protocol: ProtocolFigures { requests_held: 94, decision_latency: took(&[8]), ..Default::default() },
         journal: DiskFigures { sync_time: took(&[2, 3, 70]), segments: 6, ..Default::default() },
     };
-    let pools = frontend_shim::process::status::Counters::default().pools();
+    let pools = frontend_shim::status::Counters::default().pools();
     Measurements { calls: Method::ALL.map(calls).into(), pools, channels: vec![bft, etcdraft], groups: vec![group] }
 }
 
@@ -206,8 +206,7 @@ fn report() -> NodeReport {
             counters,
             sections: [].into(),
         },
-        traffic: frontend_shim::process::status::Counters::default()
-            .traffic(&frontend_shim::channels::Channels::new().unwrap()),
+        traffic: frontend_shim::status::Counters::default().traffic(&frontend_shim::channels::Channels::new().unwrap()),
         groups: vec![group()],
         left_over: Vec::new(),
         resting: Vec::new(),

@@ -174,39 +174,32 @@ fn a_node_whose_log_has_lost_its_reader_stops_in_order() {
 }
 
 #[test]
-fn a_consenter_with_two_addresses_gets_a_warning_in_both_forms_of_the_configuration() {
+fn a_consenter_with_two_addresses_gets_a_warning() {
     let dir = tempfile::tempdir().unwrap();
-    // The MSP folder holds no keys, so each program ends after its remarks on the settings.
-    let section = |port| format!("[[node]]\nname = 'o2:7050'\naddress = '127.0.0.1:{port}'\n");
-    let toml = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
-    std::fs::write(dir.path().join("node.toml"), format!("{toml}{}{}", section(1), section(2))).unwrap();
-    let mut of_toml = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").expect("cargo test sets it"));
-    of_toml.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
-
+    // The MSP folder holds no keys, so the program ends after its remarks on the settings.
     let yaml = "General: {ListenPort: 0, LocalMSPDir: '.', TLS: {Enabled: true, Certificate: pem, PrivateKey: pem}}\n\
                 FileLedger: {Location: data}\n\
                 BFT: {AddressOverrides: ['o2:7050=127.0.0.1:1', 'o2:7050=127.0.0.1:2']}\n";
     std::fs::write(dir.path().join("orderer.yaml"), yaml).unwrap();
     std::fs::write(dir.path().join("pem"), "").unwrap();
     std::fs::create_dir(dir.path().join("keystore")).unwrap();
-    for mut program in [of_toml, orderer(dir.path(), &[], &[])] {
-        let (_, text) = told(&program.output_in_time().unwrap());
-        assert!(text.contains(r#""o2:7050" is repeated, so its address "127.0.0.1:1" is ignored"#), "{text}");
-    }
+    let (_, text) = told(&orderer(dir.path(), &[], &[]).output_in_time().unwrap());
+    assert!(text.contains(r#""o2:7050" is repeated, so its address "127.0.0.1:1" is ignored"#), "{text}");
 }
 
 #[test]
-fn a_misspelt_level_in_the_toml_file_does_not_silence_the_log() {
+fn the_settings_in_force_are_printed_without_the_pin() {
     let dir = tempfile::tempdir().unwrap();
-    // The MSP folder holds no keys, so the program ends after its remarks on the settings.
-    let rest = "listen_address = '127.0.0.1:0'\ndata_dir = 'data'\n[msp]\ndir = '.'\nid = 'OrdererMSP'\n";
-    for (spec, is_doubtful) in [("inof", true), ("orderer_node=inof", true), ("", false), ("warn", false)] {
-        std::fs::write(dir.path().join("node.toml"), format!("log = '{spec}'\n{rest}")).unwrap();
-        let mut program = Command::new(std::env::var_os("CARGO_BIN_EXE_orderer-node").expect("cargo test sets it"));
-        program.env_clear().args(["node", "--config"]).arg(dir.path().join("node.toml"));
-        let (_, text) = told(&program.output_in_time().unwrap());
-        assert_eq!(text.contains("`log` may be misspelt"), is_doubtful, "{spec:?}: {text}");
-    }
+    let yaml = "General:\n  ListenPrt: 1\n  TLS: {Enabled: true, Certificate: a, PrivateKey: b}\n  \
+                BCCSP: {Default: PKCS11, PKCS11: {Library: p11.so, Label: l, Pin: '98765432'}}\n";
+    std::fs::write(dir.path().join("orderer.yaml"), yaml).unwrap();
+    let mut command = orderer(dir.path(), &["config"], &[]);
+    let output = command.env("ORDERER_BFT_ORDERING_WINDOW", "4").output_in_time().unwrap();
+    let [settings, remarks] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    assert!(output.status.success(), "{remarks}");
+    assert!(settings.contains("\n    Window: 4\n") && settings.contains("\n  ListenPort: 7050\n"), "{settings}");
+    assert!(remarks.contains("did you mean `ListenPort`?"), "{remarks}");
+    assert!(!(settings + &remarks).contains("98765432"));
 }
 
 fn tell(node: &Child, signal: Signal) {

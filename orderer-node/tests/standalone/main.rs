@@ -23,17 +23,18 @@ use frontend_client::message::{Push, body_source};
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response, deliver_response};
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use frontend_shim::links::frame::{Opened, ToFrontend, ToNode};
-use frontend_shim::process::status;
+use frontend_shim::status;
 use futures::StreamExt as _;
 use hyper_util::rt::TokioIo;
 use mod_smart::Answer;
-use orderer_node::standalone::config::Settings;
-use orderer_node::standalone::{Standalone, StandaloneBuilder, StandaloneError};
+use orderer_node::config::{self, Program, SettingsFile};
+use orderer_node::operations::FixedLogSpec;
+use orderer_node::standalone::Standalone;
 use prost::Message as _;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, KeyPair};
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{self, ALPN_FRONTEND, ALPN_GRPC, ClientAuth, ServerTrust, client_config, server_config};
-use skips::deadline::InTime as _;
+use serde_json::{Value, json};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 use tokio_rustls::server::TlsStream;
@@ -48,15 +49,16 @@ struct World {
     /// Takes the place of the channel's endpoint, from which a frontend pulls.
     _endpoint: TcpListener,
     dir: tempfile::TempDir,
+    settings: SettingsFile,
 }
 
 /// Four nodes that listen, and a folder with a configuration that leads to them.
-async fn world(listen: &str) -> World {
+async fn world(listen: &[Value]) -> World {
     world_with(listen, Vec::new()).await
 }
 
 /// The same, with organizations that run peers.
-async fn world_with(listen: &str, organizations: Vec<ApplicationOrganizationProfile>) -> World {
+async fn world_with(listen: &[Value], organizations: Vec<ApplicationOrganizationProfile>) -> World {
     let mut listeners = Vec::new();
     for _ in 0..4 {
         listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
@@ -71,16 +73,16 @@ async fn world_with(listen: &str, organizations: Vec<ApplicationOrganizationProf
         write(&format!("{at}.key"), key);
     }
     let endpoint = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let config = format!(
-        "data_dir = \"data\"\nstatus_socket = \"status.sock\"\n\
-         [identity]\ncertificate = \"3.crt\"\nprivate_key = \"3.key\"\n\
-         [msp]\ndir = 'msp'\nid = 'OrdererMSP'\n\
-         [[node]]\nname = '127.0.0.1:7050'\naddress = '{}'\n\
-         [[channel]]\ngenesis = \"ch1.block\"\n{listen}",
-        endpoint.local_addr().unwrap()
-    );
-    write("frontend.toml", config.as_bytes());
-    let world = World { network, listeners, _endpoint: endpoint, dir };
+    let mut settings = SettingsFile::default();
+    settings
+        .set("FileLedger.Location", "data")
+        .set("General.LocalMSPID", "OrdererMSP")
+        .set("General.Cluster", json!({"ClientCertificate": "3.crt", "ClientPrivateKey": "3.key"}))
+        .set("BFT.Sockets.Status", "status.sock")
+        .set("BFT.AddressOverrides", [format!("127.0.0.1:7050={}", endpoint.local_addr().unwrap())])
+        .set("BFT.Channels", ["ch1.block"])
+        .set("BFT.Listeners", listen);
+    let world = World { network, listeners, _endpoint: endpoint, dir, settings };
     for (name, content) in world.network.writers_msp() {
         world.write(&format!("msp/{name}"), content);
     }
@@ -88,16 +90,18 @@ async fn world_with(listen: &str, organizations: Vec<ApplicationOrganizationProf
 }
 
 impl World {
-    async fn start(&self) -> Result<Standalone, StandaloneError> {
-        StandaloneBuilder::new(Settings::load(&self.dir.path().join("frontend.toml")).unwrap()).start().await
+    async fn start(&self) -> anyhow::Result<Standalone> {
+        self.write("orderer.yaml", self.settings.text()?);
+        let loaded = config::load_for(Program::Frontend, &Default::default(), self.dir.path())?;
+        Standalone::start(loaded.config, Arc::new(FixedLogSpec(String::new()))).await
     }
 
     /// Starts after an earlier one has ended, whose ledgers may be busy with their last sync for a moment.
-    async fn start_again(&self) -> Result<Standalone, StandaloneError> {
+    async fn start_again(&self) -> anyhow::Result<Standalone> {
         let deadline = Instant::now() + TIMEOUT;
         loop {
             match self.start().await {
-                Err(StandaloneError::Ledger { source: LedgerError::InUse { .. }, .. }) if Instant::now() < deadline => {
+                Err(error) if is_in_use(&error) && Instant::now() < deadline => {
                     tokio::time::sleep(Duration::from_millis(20)).await;
                 }
                 outcome => return outcome,
@@ -179,8 +183,20 @@ impl World {
 }
 
 /// A listener that shows the certificate of this name.
-fn listener_with(name: &str) -> String {
-    format!("[[listen]]\ntcp = '127.0.0.1:0'\ntls = {{ certificate = '{name}.crt', private_key = '{name}.key' }}\n")
+fn listener_with(name: &str) -> Value {
+    json!({"Address": "127.0.0.1:0", "TLS": {"Certificate": format!("{name}.crt"), "PrivateKey": format!("{name}.key")}})
+}
+
+fn on_socket() -> Value {
+    json!({"Socket": "clients.sock"})
+}
+
+fn without_tls() -> Value {
+    json!({"Address": "127.0.0.1:0"})
+}
+
+fn is_in_use(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(LedgerError::InUse { .. }))
 }
 
 async fn over_unix(path: &Path) -> AtomicBroadcastClient {
@@ -241,11 +257,9 @@ async fn deliver_1(
 
 #[tokio::test]
 async fn an_envelope_goes_in_and_its_block_comes_out() {
-    let world = world(
-        "[[listen]]\nunix = \"clients.sock\"\n[[listen]]\ntcp = \"127.0.0.1:0\"\n\
-         tls = { certificate = \"2.crt\", private_key = \"2.key\", client_certificates = \"required\" }\n",
-    )
-    .await;
+    let mut closed = listener_with("2");
+    closed["TLS"]["ClientAuthRequired"] = true.into();
+    let world = world(&[on_socket(), closed]).await;
     let running = world.start().await.unwrap();
     let mut nodes = Vec::new();
     for replica in [0, 2, 3] {
@@ -319,14 +333,14 @@ async fn an_envelope_goes_in_and_its_block_comes_out() {
     let report = status::fetch(&status_socket).await.unwrap();
     assert_eq!((report.channels[0].height, report.channels[0].certified_height), (2, 2));
     assert_eq!(report.sections["frontends"][0]["envelopes_held"], 1);
-    assert!(matches!(world.start().await, Err(StandaloneError::Ledger { .. })), "one process for a data folder");
+    assert!(world.start().await.is_err_and(|error| is_in_use(&error)), "one process for a data folder");
     running.stop().await;
     assert!(!status_socket.exists());
 }
 
 #[tokio::test]
 async fn sockets_that_are_deleted_come_back() {
-    let world = world("[[listen]]\nunix = \"clients.sock\"\n").await;
+    let world = world(&[on_socket()]).await;
     let running = world.start().await.unwrap();
     let sockets = ["clients.sock", "status.sock"].map(|name| world.dir.path().join(name));
     for socket in &sockets {
@@ -341,7 +355,7 @@ async fn sockets_that_are_deleted_come_back() {
 
 #[tokio::test]
 async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() {
-    let mut world = world("[[listen]]\nunix = \"clients.sock\"\n").await;
+    let mut world = world(&[on_socket()]).await;
     for block in world.network.chain(2, 10) {
         let running = world.start_again().await.unwrap();
         let _nodes = world.go_on_with(&running, &block).await;
@@ -353,15 +367,15 @@ async fn it_starts_again_where_it_was_and_not_on_another_channel_of_that_name() 
 
     world.network = Network::new(&[7050, 7051, 7052, 7053]);
     std::fs::write(world.dir.path().join("ch1.block"), world.network.genesis.encode_to_vec()).unwrap();
-    let error = world.start_again().await.err().unwrap().to_string();
+    let error = format!("{:#}", world.start_again().await.err().unwrap());
     assert!(error.contains("fork"), "{error}");
 }
 
 #[tokio::test]
 async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_ready() {
-    for other in ["", "[[listen]]\nunix = 'clients.sock'\n", "[[listen]]\ntcp = '127.0.0.1:0'\n"] {
+    for other in [vec![], vec![on_socket()], vec![without_tls()]] {
         let (world, key) = (
-            world(&(listener_with("client") + other)).await,
+            world(&[vec![listener_with("client")], other.clone()].concat()).await,
             KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(),
         );
         let mut params = CertificateParams::default();
@@ -371,8 +385,8 @@ async fn a_frontend_that_listens_only_with_a_certificate_for_clients_is_not_read
         let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
         let is_refused = other.is_empty();
         let why = world.unready("/readyz").await;
-        assert_eq!(why.is_some(), is_refused, "{other}: {why:?}");
-        assert!(why.iter().all(|why| why.contains("serverAuth") && why.contains("listen.tls.certificate")), "{why:?}");
+        assert_eq!(why.is_some(), is_refused, "{other:?}: {why:?}");
+        assert!(why.iter().all(|why| why.contains("serverAuth") && why.contains("General.TLS.Certificate")), "{why:?}");
         assert_eq!(world.status().await.complaints.concat().contains("serverAuth"), is_refused);
         running.stop().await;
     }
@@ -389,7 +403,7 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
         ..MspMaterial::default()
     };
     let organization = ApplicationOrganizationProfile { name: "Org1".to_owned(), msp, anchor_peers: Vec::new() };
-    let world = world_with(&listener_with("foreign"), vec![organization]).await;
+    let world = world_with(&[listener_with("foreign")], vec![organization]).await;
     let (foreign, key_pem) = (leaf(&key, &authority().1, "tls"), key.serialize_pem());
     world.write("foreign.crt", &foreign);
     world.write("foreign.key", &key_pem);
@@ -416,8 +430,7 @@ async fn a_foreign_authority_is_no_fault_once_a_peer_has_come_in() {
 async fn a_frontend_says_when_no_listener_has_an_authority_of_the_channel_and_keeps_its_clients() {
     for (listeners, is_refused) in [(&["foreign"][..], true), (&["foreign", "2"][..], false)] {
         let listen: Vec<_> = listeners.iter().copied().map(listener_with).collect();
-        let (world, key) =
-            (world(&listen.concat()).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
+        let (world, key) = (world(&listen).await, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());
         world.write("foreign.crt", leaf(&key, &authority().1, "tls"));
         world.write("foreign.key", key.serialize_pem());
         let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
@@ -430,7 +443,7 @@ async fn a_frontend_says_when_no_listener_has_an_authority_of_the_channel_and_ke
 
 #[tokio::test]
 async fn a_frontend_warns_when_handshakes_fail_and_no_peer_has_come() {
-    let world = world(&listener_with("2")).await;
+    let world = world(&[listener_with("2")]).await;
     let (running, deadline) = (world.start().await.unwrap(), Instant::now() + TIMEOUT);
     let of_another = ServerTrust::Pinned(world.network.tls[1].spki().unwrap());
     let config = client_config(None, ALPN_GRPC, of_another).unwrap();
@@ -457,11 +470,10 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
     for (id, unit, organizations, remedy) in [
         ("Org1MSP", "client", vec![organization.clone()], None),
         ("Org1MSP", "peer", vec![organization], Some("/Channel/Writers")),
-        ("OrdererMSP", "orderer", Vec::new(), Some("msp.dir")),
+        ("OrdererMSP", "orderer", Vec::new(), Some("General.LocalMSPDir")),
     ] {
-        let world = world_with("[[listen]]\nunix = 'clients.sock'\n", organizations).await;
-        let config = std::fs::read_to_string(world.dir.path().join("frontend.toml")).unwrap();
-        world.write("frontend.toml", config.replace("OrdererMSP", id));
+        let mut world = world_with(&[on_socket()], organizations).await;
+        world.settings.set("General.LocalMSPID", id);
         world.write("msp/cacerts/ca.pem", &root);
         world.write("msp/signcerts/own.pem", leaf(&key, &issuer, unit));
         world.write("msp/keystore/key.pem", key.serialize_pem());
@@ -469,19 +481,17 @@ async fn a_frontend_warns_of_an_identity_that_may_not_write_or_is_of_another_net
         let warnings = world.warnings().await;
         assert_eq!(warnings.contains("does not accept the identity"), remedy.is_some(), "{unit}: {warnings}");
         assert!(remedy.is_none_or(|remedy| warnings.contains(remedy)), "{unit}: {warnings}");
-        assert!(!warnings.contains("node.toml") && !warnings.contains("General.LocalMSP"), "{unit}: {warnings}");
         running.stop().await;
     }
 }
 
 #[tokio::test]
 async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_ready() {
-    let world = world("[[listen]]\ntcp = '127.0.0.1:0'\n").await;
-    let config = std::fs::read_to_string(world.dir.path().join("frontend.toml")).unwrap();
-    world.write("frontend.toml", format!("connections_max = 2\n{config}"));
+    let mut world = world(&[without_tls()]).await;
+    world.settings.set("BFT.ConnectionsMax", 2);
     let (running, _nodes) = (world.start().await.unwrap(), world.accept_all().await);
     let (address, deadline) = (running.addresses()[0], Instant::now() + TIMEOUT);
-    while !world.warnings().await.contains("connections_max") {
+    while !world.warnings().await.contains("BFT.ConnectionsMax") {
         assert!(Instant::now() < deadline, "it does not warn");
         let _both = (TcpStream::connect(address).await.unwrap(), TcpStream::connect(address).await.unwrap());
         tokio::time::sleep(Duration::from_millis(50)).await;
@@ -494,7 +504,7 @@ async fn a_frontend_names_the_limit_at_which_it_refuses_connections_and_stays_re
 
 #[tokio::test]
 async fn a_write_that_fails_is_the_verdict_storage_until_its_cause_is_gone() {
-    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
+    let world = world(&[on_socket()]).await;
     // It fills the first file, so its certificate needs the next. A file that is open already cannot be made to fail.
     let block = world.network.chain(1, LEDGER_SEGMENT_BYTES as usize).remove(0);
     let pushes: Vec<Push> = (0..4).map(|replica| world.network.push(replica, &block)).collect();
@@ -546,11 +556,9 @@ async fn a_write_that_fails_is_the_verdict_storage_until_its_cause_is_gone() {
 
 #[tokio::test]
 async fn a_frontend_without_channels_is_not_ready_for_clients() {
-    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
-    let file = world.dir.path().join("frontend.toml");
-    let (config, admin) = (std::fs::read_to_string(&file).unwrap(), "[admin]\nlisten_address = '127.0.0.1:0'");
-    world.write("frontend.toml", config.replace("[[channel]]\ngenesis = \"ch1.block\"", admin));
-    let running = StandaloneBuilder::from_toml(&file).unwrap().start().await.unwrap();
+    let mut world = world(&[on_socket()]).await;
+    world.settings.set("BFT.Channels", ()).set("Admin.ListenAddress", "127.0.0.1:0");
+    let running = world.start().await.unwrap();
     assert!(world.unready("/readyz").await.unwrap_or_default().contains("no channel is joined"));
     assert!(world.status().await.complaints.concat().contains("no channel is joined"));
     running.stop().await;
@@ -558,20 +566,26 @@ async fn a_frontend_without_channels_is_not_ready_for_clients() {
 
 #[tokio::test]
 async fn a_frontend_makes_no_ledger_in_the_data_folder_of_another() {
-    let world = world("[[listen]]\nunix = 'clients.sock'\n").await;
+    let world = world(&[on_socket()]).await;
     let _of_another = replica_host::disk::DirDisk::open(world.dir.path().join("data/frontend/joined")).unwrap();
     assert!(world.start().await.is_err());
     assert!(!world.dir.path().join("data/channels").exists());
 }
 
-#[test]
-fn a_misspelt_level_does_not_silence_the_log() {
-    let folder = tempfile::tempdir().unwrap();
-    for (spec, is_doubtful) in [("inof", true), ("frontend_shim=inof", true), ("", false), ("warn", false)] {
-        let mut program =
-            std::process::Command::new(std::env::var_os("CARGO_BIN_EXE_frontend-shim").expect("cargo test sets it"));
-        program.env("RUST_LOG", spec).arg("--config").arg(folder.path().join("missing.toml"));
-        let log = String::from_utf8(program.output_in_time().unwrap().stderr).unwrap();
-        assert_eq!(log.contains("RUST_LOG may be misspelt"), is_doubtful, "{spec:?}: {log}");
+#[tokio::test]
+async fn a_file_that_cannot_be_used_is_named_before_anything_is_stored() {
+    for (key, value, expected) in [
+        ("General.Cluster.ClientPrivateKey", json!("none"), "General.Cluster.ClientPrivateKey names"),
+        ("General.Cluster.ClientPrivateKey", json!("2.key"), "does not belong to the certificate"),
+        ("General.LocalMSPDir", json!("."), "signcerts"),
+        ("BFT.Listeners", json!([listener_with("none")]), "none.crt"),
+        ("BFT.Channels", json!(["other.block"]), "other.block"),
+        ("BFT.Channels", json!(["2.key"]), "2.key: not a block"),
+        ("BFT.Channels", json!(["ch1.block", "ch1.block"]), "ch1 has a genesis block already"),
+    ] {
+        let mut world = world(&[on_socket()]).await;
+        world.settings.set(key, value);
+        let error = format!("{:#}", world.start().await.err().unwrap());
+        assert!(error.contains(expected) && !world.dir.path().join("data").exists(), "{key}: {error}");
     }
 }

@@ -101,9 +101,7 @@ mod tests {
         let (node, frontend) = (parameters("window = 4"), parameters("window = 1"));
         let why = "the members of the group are the same, and their settings of ordering differ: `window` is 4 at the node that \
                    was dialled and 1 at the frontend that dials. To follow the node that was dialled, set under BFT.Ordering \
-                   in orderer.yaml: FaultModel: \"byzantine\"; Delta: 0; Heavy: []; Leaders: []; Window: 4; Tentative: false. \
-                   In a TOML file, under [ordering]: \
-                   fault_model = \"byzantine\"; delta = 0; heavy = []; leaders = []; window = 4; tentative = false";
+                   in orderer.yaml: FaultModel: \"byzantine\"; Delta: 0; Heavy: []; Leaders: []; Window: 4; Tentative: false";
         assert_eq!(node.difference(&frontend, "frontend").as_deref(), Some(why));
         assert_eq!(node.difference(&node, "frontend"), None);
         assert_eq!(node.difference(&HandshakeParameters { members: GroupId([2; 32]), ..frontend }, "frontend"), None);

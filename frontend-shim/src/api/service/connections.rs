@@ -108,8 +108,7 @@ impl Connections {
             Lack::OfAll | Lack::OfHost(Host::Here) => ("all", "in all"),
         };
         let bound = self.places.bound(lack);
-        let remedy =
-            "Unless they are unwanted, raise BFT.ConnectionsMax (connections_max), and the limit of open files";
+        let remedy = "Unless they are unwanted, raise BFT.ConnectionsMax, and the limit of open files";
         (label, format!("too many are open {whose} (at most {bound}). {remedy}"))
     }
 

@@ -19,8 +19,8 @@ use futures::future::BoxFuture;
 use nix::unistd::geteuid;
 use tokio::net::{UnixListener, UnixStream};
 
-use super::{NoReport, Reporter, StatusReport};
 use crate::audit::Caller;
+use crate::status::{NoReport, Reporter, StatusReport};
 
 /// Makes a fresh report; called for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;

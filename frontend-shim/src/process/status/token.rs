@@ -2,8 +2,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::StatusReport;
 use crate::identity::token::TokenKey;
+use crate::status::StatusReport;
 
 /// The section `token`. A process whose key is in a file has none.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use fabric_proto::common::Block;
-use frontend_shim::process::status;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status;
+use frontend_shim::status::StatusReport;
 use prost::Message as _;
 use tokio::net::UnixListener;
 

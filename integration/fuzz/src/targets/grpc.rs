@@ -20,7 +20,7 @@ use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, Service};
 use frontend_shim::channels::{ChannelState, Channels};
 use frontend_shim::limits::MESSAGE_BYTES_MAX;
-use frontend_shim::process::status::Counters;
+use frontend_shim::status::Counters;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full};

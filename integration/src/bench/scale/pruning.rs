@@ -1,4 +1,4 @@
-//! `bench pruning`: what a long chain costs a node, before and after `orderer-node prune`.
+//! `bench pruning`: what a long chain costs a node, before and after `orderer prune`.
 //!
 //! The chain is not ordered but written into the four ledgers, and the nodes go on after its last block. Each block is
 //! linked, is signed by three consenters, and holds unsigned envelopes. The ledgers lie in the system's temporary
@@ -72,7 +72,7 @@ async fn measure(network: &mut Network, args: &PruningArgs) -> anyhow::Result<St
         row("resident memory when ready, MiB", |costs| number(mib(costs.resident_bytes))),
         format!("| processor time per envelope, µs | {} | {} |\n", micros(cpu_before), micros(cpu_after)),
         row("ledger on disk, MiB", |costs| number(mib(costs.ledger_bytes))),
-        format!("\n`orderer-node prune --below {first}` took {} ms.\n", number(pruning.as_secs_f64() * 1e3)),
+        format!("\n`orderer prune --below {first}` took {} ms.\n", number(pruning.as_secs_f64() * 1e3)),
     ];
     Ok(lines.concat())
 }

@@ -4,7 +4,7 @@
 
 use std::path::PathBuf;
 
-use frontend_shim::process::status;
+use frontend_shim::status;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use tokio::time::timeout;

@@ -53,7 +53,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     assert!(report.contains("new: shared setting window = 4") && !report.contains("WARNING"), "{report}");
     orderers.send_proposal(1).await;
     let shown = orderers.shows(&orderers.socket(1), "named in config block").await;
-    assert!(shown.contains("under [ordering]: window = 4; checkpoint_interval = 7\n"), "{shown}");
+    assert!(shown.contains("in orderer.yaml: Window: 4; CheckpointInterval: 7\n"), "{shown}");
     let source = shown.lines().next().unwrap().to_owned();
     orderers.start_again(4).await;
     orderers.shows(&orderers.socket(4), &source).await;
@@ -63,7 +63,7 @@ async fn settings_change_again_and_again_while_clients_send_and_nothing_is_lost_
     };
     wait_until("a checkpoint at the new interval is stable", has_checkpoint).await.unwrap();
     assert_eq!(orderers.said(1).matches("the channel's settings override the local file").count(), 1);
-    let status = orderers.shell(&orderers.socket(1), "orderer-node status --socket $socket").unwrap();
+    let status = orderers.shell(&orderers.socket(1), "orderer status --socket $socket").unwrap();
     assert!(status.contains(": settings named in config block") && status.contains("\n  window 2\n"), "{status}");
 
     file_follows(&mut orderers, &first_group).await;
@@ -172,7 +172,7 @@ async fn planned(orderers: &Orderers) -> String {
     let mut finding = Err(anyhow::anyhow!("not tried"));
     let has_plan = async || {
         for id in 1..=5 {
-            let line = format!("orderer-node status --socket $socket --json > {id}.json");
+            let line = format!("orderer status --socket $socket --json > {id}.json");
             orderers.shell(&orderers.socket(id), &line).unwrap();
         }
         finding = plan(&arguments.world.conditions()?, asked);

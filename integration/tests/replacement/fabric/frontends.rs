@@ -16,10 +16,12 @@ use integration::fabric::{FabricNetwork, Peer};
 use integration::material::ORDERER_MSP_ID;
 use integration::ports::free_ports;
 use integration::process::{Process, assert_no_panic, read_log, tail};
+use integration::settings::{self, SETTINGS_FILE};
 use integration::site::wait_until;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use prost::Message as _;
+use serde_json::json;
 
 use super::osnadmin::Osnadmin;
 use super::release::{Fabric, Release};
@@ -255,23 +257,24 @@ impl Frontend {
     fn prepare(orderers: &Orderers, keys: u32) -> Option<Self> {
         let (folder, port) = (PathBuf::from(orderers.file(&format!("f{keys}"))), free_ports(3).unwrap());
         fs::create_dir_all(folder.join("data")).unwrap();
-        let keys = orderers.keys.orderer(keys).display().to_string();
-        let tls = format!("certificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'");
-        let [admin, operations] = [port + 1, port + 2];
-        let settings = format!(
-            "data_dir = 'data'\n[identity]\n{tls}\n[msp]\ndir = '{keys}/msp'\nid = '{ORDERER_MSP_ID}'\n\
-             [[listen]]\ntcp = '127.0.0.1:{port}'\n[listen.tls]\n{tls}\n\
-             [[listen]]\nunix = 'tls.sock'\n[listen.tls]\n{tls}\n[[listen]]\nunix = 'plain.sock'\n\
-             [admin]\nlisten_address = '127.0.0.1:{admin}'\n[operations]\nlisten_address = '127.0.0.1:{operations}'\n"
-        );
-        fs::write(folder.join("frontend.toml"), settings).unwrap();
+        let keys = orderers.keys.orderer(keys);
+        let (mut file, tls) = (settings::on_loopback(port, &keys), settings::tls_of(&keys));
+        let listeners = [
+            json!({"Address": format!("127.0.0.1:{port}"), "TLS": tls}),
+            json!({"Socket": "tls.sock", "TLS": tls}),
+            json!({"Socket": "plain.sock"}),
+        ];
+        file.set("BFT.Listeners", listeners)
+            .set("Admin.ListenAddress", format!("127.0.0.1:{}", port + 1))
+            .set("Operations.ListenAddress", format!("127.0.0.1:{}", port + 2));
+        settings::write(&folder.join(SETTINGS_FILE), &file).unwrap();
         Some(Self { process: None, disk: SmallDisk::over(&folder.join("data"), DISK_BYTES)?, folder, port })
     }
 
     async fn start(&mut self) {
-        let mut command = self.disk.command(&frontend_shim().unwrap());
-        command.arg("--config").arg(self.folder.join("frontend.toml"));
-        self.process = Some(Process::start("frontend-shim", &mut command, &self.folder.join("log")).unwrap());
+        let command = self.disk.command(&frontend_shim().unwrap());
+        let (file, log) = (self.folder.join(SETTINGS_FILE), self.folder.join("log"));
+        self.process = Some(Process::start_with_settings("frontend-shim", command, &file, &log).unwrap());
         wait_until("a frontend listens", async || Ok(try_get(self.admin(), "/").await.is_some())).await.unwrap();
     }
 

@@ -4,13 +4,13 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use frontend_shim::process::status;
-use frontend_shim::process::status::TokenReport;
-use integration::binary;
+use frontend_shim::status;
+use frontend_shim::status::TokenReport;
 use integration::client::broadcast;
 use integration::material::ORDERER_MSP_ID;
 use integration::process::{Process, assert_no_panic, read_log};
 use integration::site::{PATIENCE, wait_until};
+use integration::{binary, settings};
 use nix::sys::signal::Signal;
 use orderer_node::client::Endpoint;
 use skips::deadline::InTime as _;
@@ -175,19 +175,17 @@ async fn a_standalone_frontend_signs_config_updates_with_a_token() {
     token.delete_keystore();
     join_alone(&mut orderers, 1).await;
 
-    let [config, log, clients, socket] =
-        ["frontend.toml", "frontend.log", "clients.sock", "status.sock"].map(|name| PathBuf::from(orderers.file(name)));
+    let [config, log, clients, socket] = ["f/orderer.yaml", "f/frontend.log", "f/clients.sock", "f/status.sock"]
+        .map(|name| PathBuf::from(orderers.file(name)));
     let mut command = Command::new(binary::frontend_shim().unwrap());
-    let (pkcs11, keys) = (token.configure_frontend(&mut command), orderers.keys.orderer(2).display().to_string());
-    let text = format!(
-        "data_dir = 'frontend'\nstatus_socket = 'status.sock'\n\
-         [identity]\ncertificate = '{keys}/tls/server.crt'\nprivate_key = '{keys}/tls/server.key'\n\
-         [msp]\ndir = '{keys}/msp'\nid = '{ORDERER_MSP_ID}'\n{pkcs11}\
-         [[listen]]\nunix = 'clients.sock'\n[[channel]]\ngenesis = 'frontend.block'\n"
-    );
-    fs::write(&config, text).unwrap();
+    let mut file = settings::on_loopback(0, &orderers.keys.orderer(2));
+    token.configure_frontend(&mut command, &mut file);
+    file.set("BFT.Sockets.Broadcast", &clients)
+        .set("BFT.Sockets.Status", &socket)
+        .set("BFT.Channels", ["../frontend.block"]);
+    settings::write(&config, &file).unwrap();
     fs::write(orderers.file("frontend.block"), &orderers.genesis).unwrap();
-    let mut frontend = Process::start("frontend-shim", command.arg("--config").arg(config), &log).unwrap();
+    let mut frontend = Process::start_with_settings("frontend-shim", command, &config, &log).unwrap();
     let is_open = async || {
         frontend.ensure_running()?;
         Ok(status::fetch(&socket).await.is_ok_and(|report| report.channels[0].state == "open"))

@@ -6,6 +6,7 @@ use std::process::Command;
 
 use fabric_channel::Certificate;
 use integration::skip::say_skipped;
+use orderer_node::config::SettingsFile;
 use sha2::{Digest as _, Sha256};
 use skips::deadline::InTime as _;
 use x509_parser::prelude::{FromDer as _, SubjectPublicKeyInfo};
@@ -101,9 +102,10 @@ impl Token {
     }
 
     /// Has a standalone frontend use this token. Returns the section for its configuration file.
-    pub fn configure_frontend(&self, command: &mut Command) -> String {
+    pub fn configure_frontend(&self, command: &mut Command, file: &mut SettingsFile) {
         command.env(SETTINGS, self.settings());
-        format!("[msp.pkcs11]\nlibrary = {:?}\nlabel = {LABEL:?}\npin = {PIN:?}\n", self.library)
+        let token = serde_json::json!({"Library": self.library, "Label": LABEL, "Pin": PIN});
+        file.set("General.BCCSP.Default", "PKCS11").set("General.BCCSP.PKCS11", token);
     }
 
     /// Leaves the token as the only place of the key.

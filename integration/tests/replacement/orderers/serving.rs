@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use integration::client::serving::{assert_all, check};
 use integration::process::{assert_no_panic, tail};
 use integration::site::wait_until;

@@ -8,11 +8,13 @@ use fabric_proto::common::{Block, Status};
 use integration::binary::frontend_shim;
 use integration::client::{answer, blocks, broadcast};
 use integration::ports::free_ports;
+use integration::settings::tls_of;
 use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Endpoint, Seek};
 use prost::Message as _;
+use serde_json::json;
 use tokio::net::{TcpListener, UnixStream};
 
 use super::{UNAVAILABLE, end_of};
@@ -92,8 +94,8 @@ async fn a_fast_forward_to_a_later_join_block_saves_the_blocks_that_all_others_h
 async fn a_frontend_with_half_of_its_nodes_says_so_and_sends_clients_and_readers_away() {
     let orderers = four_nodes().await;
     let (mut frontend, nowhere) = (frontend_of(&orderers, &orderers.genesis), free_ports(1).unwrap());
-    let detour = |id| format!("[[node]]\nname = '{}'\naddress = '127.0.0.1:{nowhere}'\n", orderers.address(id));
-    reconfigure(&mut frontend, |text| text + &detour(3) + &detour(4));
+    let detour = |id| format!("{}=127.0.0.1:{nowhere}", orderers.address(id));
+    reconfigure(&mut frontend, "BFT.AddressOverrides", [detour(3), detour(4)]);
     let height = orderers.check_chain(&orderers.order(1, 1).await).await;
     wait_until("it has pulled the block", async || Ok(frontend.height().await == height)).await.unwrap();
     let complains =
@@ -142,10 +144,9 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
     let orderers = four_nodes().await;
     let config = orderers.change(1, &["batch-size", "--preferred-bytes", "100000"]).await;
     let (mut frontend, admin) = (frontend_of(&orderers, &config), free_ports(2).unwrap());
-    let listener = |name, port| format!("[{name}]\nlisten_address = '127.0.0.1:{port}'\n");
-    let (operations, more) = (admin + 1, listener("admin", admin) + &listener("operations", admin + 1));
-    let private = |text: String| text.replace("[[channel]]", "mode = '0600'\n[[channel]]");
-    reconfigure(&mut frontend, |text| format!("metrics = 'prometheus'\n{}{more}", private(text)));
+    frontend.set("BFT.Sockets.Broadcast", ()).unwrap();
+    frontend.add_listener(json!({"Socket": "frontend.sock", "Mode": "0600"})).unwrap();
+    let operations = serve_http(&mut frontend, admin);
     order_through(&frontend, &orderers).await;
     assert_eq!(fs::metadata(frontend.file("frontend.sock")).unwrap().permissions().mode() & 0o777, 0o600);
 
@@ -159,7 +160,7 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
         get(operations, "/metrics").await.text().contains(&format!("ordering_channel_open{{channel=\"{CHANNEL}\"}} 1"))
     );
 
-    reconfigure(&mut frontend, |text| text.replace("[[channel]]\ngenesis", "#"));
+    reconfigure(&mut frontend, "BFT.Channels", ());
     let is_ready = async || Ok(try_get(operations, "/readyz?all").await.is_some_and(|it| it.status == 200));
     wait_until("it serves what was joined", is_ready).await.unwrap();
 }
@@ -168,9 +169,7 @@ async fn a_frontend_is_operated_as_a_node_is_and_joins_with_any_config_block() {
 async fn the_counters_of_a_frontend_do_not_fall_when_its_last_channel_leaves() {
     let orderers = four_nodes().await;
     let (mut frontend, admin) = (frontend_of(&orderers, &orderers.genesis), free_ports(2).unwrap());
-    let listener = |name, port| format!("[{name}]\nlisten_address = '127.0.0.1:{port}'\n");
-    let (operations, more) = (admin + 1, listener("admin", admin) + &listener("operations", admin + 1));
-    reconfigure(&mut frontend, |text| format!("metrics = 'prometheus'\n{text}{more}"));
+    let operations = serve_http(&mut frontend, admin);
     order_through(&frontend, &orderers).await;
     assert_eq!(delete(admin, CHANNEL).await.status, 204);
     let metrics = get(operations, "/metrics").await.text();
@@ -185,7 +184,7 @@ async fn a_frontend_says_that_nodes_refuse_its_expired_certificate() {
     let mut frontend =
         StandaloneFrontend::start_with(&frontend_shim().unwrap(), &orderers.keys.orderer(5), &orderers.genesis)
             .unwrap();
-    reconfigure(&mut frontend, |text| format!("{text}[operations]\nlisten_address = '127.0.0.1:{operations}'\n"));
+    reconfigure(&mut frontend, "Operations.ListenAddress", format!("127.0.0.1:{operations}"));
     let says_so = async || {
         let Some(page) = try_get(operations, "/status.json").await else { return Ok(false) };
         Ok(page.json()["sections"]["omissions"][CHANNEL].to_string().contains("nodes refuse its next sessions"))
@@ -207,8 +206,9 @@ async fn a_join_block_of_another_chain_costs_no_stored_block() {
     let below_its_tip = of_other_chain("100000").await;
     let (mut frontend, admin) = (frontend_of(&orderers, &orderers.genesis), free_ports(1).unwrap());
     order_through(&frontend, &orderers).await;
-    let (height, listener) = (frontend.height().await, format!("[admin]\nlisten_address = '127.0.0.1:{admin}'\n#"));
-    reconfigure(&mut frontend, |text| text.replace("[[channel]]\ngenesis", &listener));
+    let height = frontend.height().await;
+    frontend.set("BFT.Channels", ()).unwrap();
+    reconfigure(&mut frontend, "Admin.ListenAddress", format!("127.0.0.1:{admin}"));
     wait_until("it listens", async || Ok(try_get(admin, "/").await.is_some())).await.unwrap();
     let refused = join(admin, &below_its_tip).await.text();
     assert!(refused.contains("has another block 1"), "{refused}");
@@ -247,8 +247,8 @@ async fn a_configured_block_of_another_chain_is_undone_by_the_right_one() {
 async fn the_socket_of_a_frontend_can_carry_tls() {
     let orderers = four_nodes().await;
     let (mut frontend, tls) = (frontend_of(&orderers, &orderers.genesis), orderers.keys.orderer(4).join("tls"));
-    let keys = format!("certificate = '{0}/server.crt'\nprivate_key = '{0}/server.key'\n", tls.display());
-    reconfigure(&mut frontend, |text| text + "[[listen]]\nunix = 'tls.sock'\n[listen.tls]\n" + &keys);
+    frontend.add_listener(json!({"Socket": "tls.sock", "TLS": tls_of(&orderers.keys.orderer(4))})).unwrap();
+    frontend.restart().unwrap();
     order_through(&frontend, &orderers).await;
     assert!(blocks(&Endpoint::unix(&frontend.file("tls.sock")), &orderers.user, 2).await.is_err());
 
@@ -317,11 +317,17 @@ fn socket(frontend: &StandaloneFrontend) -> Endpoint {
     Endpoint::unix(&frontend.file("frontend.sock"))
 }
 
-fn reconfigure(frontend: &mut StandaloneFrontend, change: impl FnOnce(String) -> String) {
-    frontend.kill().unwrap();
-    let file = frontend.file("frontend.toml");
-    fs::write(&file, change(fs::read_to_string(&file).unwrap())).unwrap();
+fn reconfigure(frontend: &mut StandaloneFrontend, key: &str, value: impl serde::Serialize) {
+    frontend.set(key, value).unwrap();
     frontend.restart().unwrap();
+}
+
+/// Restarts the frontend with the admin listener at this port, and metrics at the next. Returns the next port.
+fn serve_http(frontend: &mut StandaloneFrontend, admin: u16) -> u16 {
+    frontend.set("Admin.ListenAddress", format!("127.0.0.1:{admin}")).unwrap();
+    frontend.set("Operations.ListenAddress", format!("127.0.0.1:{}", admin + 1)).unwrap();
+    reconfigure(frontend, "Metrics.Provider", "prometheus");
+    admin + 1
 }
 
 /// Waits until it is open, has it take an envelope, and waits for the block.

@@ -6,8 +6,7 @@ use fabric_channel::config_tree::Group;
 use fabric_proto::common::Status;
 use integration::client::answer;
 use integration::material::ORDERER_MSP_ID;
-use integration::site::PATIENCE;
-use integration::site::wait_until;
+use integration::site::{PATIENCE, wait_until};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::timeout;
 
@@ -21,7 +20,7 @@ async fn a_join_with_an_identity_that_the_channel_does_not_accept_is_refused_wit
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     // As a consenter of each type, and as a follower.
     let blocks = [orderers.raft_genesis(&[1]), orderers.bft_genesis(&[1]), orderers.bft_genesis(&[2])];
-    let set_id = "set General.LocalMSPID (node.toml: msp.id) to OrdererMSP";
+    let set_id = "set General.LocalMSPID to OrdererMSP";
     for (msp_id, unit, why) in [
         ("OrderMSP", Some("orderer"), set_id),
         ("\"OrdererMSP\"", Some("orderer"), set_id),

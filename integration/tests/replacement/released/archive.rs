@@ -10,10 +10,11 @@ use integration::crypto_folder::CryptoFolder;
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
 use integration::process::{Process, assert_no_panic, tail};
+use integration::settings::{self, SETTINGS_FILE};
 use orderer_node::client::{Endpoint, EnvelopeFactory};
+use orderer_node::config::SettingsFile;
 use serde_json::Value;
 use tempfile::TempDir;
-use toml::{Table, toml};
 
 /// What is known of a stored network.
 pub struct Archive {
@@ -54,52 +55,46 @@ pub struct Network {
 impl Network {
     /// Without a level, the nodes' files say nothing about one, as the first release wrote them.
     pub fn start(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Self {
-        let (program, folder) = (binary::orderer_node().unwrap(), temporary_folder().unwrap());
+        let (program, folder) = (binary::orderer().unwrap(), temporary_folder().unwrap());
         tar::Archive::new(tar).unpack(folder.path()).unwrap();
         let mut network = Self { archive, processes: Vec::new(), port: free_ports(archive.nodes + 1).unwrap(), folder };
         assert_is_valid(&network.keys().tls_authority());
         for id in network.ids() {
-            let (config, log) = (network.configure(id, level), network.file(&format!("{id}.log")));
             let name = format!("{} at level {}, node {id}", archive.name, level.unwrap_or(1));
-            let mut command = Command::new(&program);
-            command.env_clear().args(["node", "--config"]).arg(config);
-            network.processes.push(Process::start(&name, &mut command, &log).unwrap());
+            network.start_process(&name, &program, id, &format!("nodes/o{id}/node.toml"), level);
         }
         if archive.has_frontend {
-            let (file, mut config) = network.relocated("frontends/f1/frontend.toml");
-            config["listen"][0]["tcp"] = address(network.port, archive.nodes + 1).into();
-            fs::write(&file, config.to_string()).unwrap();
-            let mut command = Command::new(binary::frontend_shim().unwrap());
-            command.env_clear().arg("--config").arg(file);
-            network.processes.push(Process::start("frontend", &mut command, &network.file("frontend.log")).unwrap());
+            let program = binary::frontend_shim().unwrap();
+            network.start_process("frontend", &program, archive.nodes + 1, "frontends/f1/frontend.toml", None);
         }
         network
     }
 
-    fn configure(&self, id: u16, level: Option<u16>) -> PathBuf {
-        let (file, mut config) = self.relocated(&format!("nodes/o{id}/node.toml"));
-        config["listen_address"] = address(self.port, id).into();
-        if let Some(level) = level {
-            config["ordering"].as_table_mut().unwrap().insert("level".to_owned(), i64::from(level).into());
-        }
-        fs::write(&file, config.to_string()).unwrap();
-        file
-    }
-
-    /// A file of settings, with the paths and the nodes' addresses of this copy.
-    fn relocated(&self, name: &str) -> (PathBuf, Table) {
-        let file = self.file(name);
-        let written = fs::read_to_string(&file).unwrap().replace("@DATA@", self.folder.path().to_str().unwrap());
-        let mut config: Table = written.parse().unwrap();
-        let moved = |id| {
-            let (before, now) = (address(self.archive.port, id), address(self.port, id));
-            toml! {
-                name = before
-                address = now
+    /// Carries a TOML file of the archive over to `orderer.yaml`, as the changelog tells an operator to, and starts the
+    /// process with the paths and ports of this copy.
+    fn start_process(&mut self, name: &str, program: &Path, id: u16, toml_file: &str, level: Option<u16>) {
+        let toml_file = self.file(toml_file);
+        let text = fs::read_to_string(&toml_file).unwrap().replace("@DATA@", self.folder.path().to_str().unwrap());
+        let old: Value = toml::from_str(&text).unwrap();
+        let mut file = SettingsFile::default();
+        for (old_key, key) in KEYS {
+            if let Some(value) = old.pointer(old_key) {
+                file.set(key, value);
             }
-        };
-        config.insert("node".to_owned(), self.ids().map(moved).collect::<Vec<_>>().into());
-        (file, config)
+        }
+        if let Some(channels) = old["channel"].as_array() {
+            file.set("BFT.Channels", channels.iter().map(|channel| &channel["genesis"]).collect::<Vec<_>>());
+        }
+        let moved = self.ids().map(|id| (address(self.archive.port, id), address(self.port, id)));
+        file.set("General.TLS.Enabled", true)
+            .set("General.ListenPort", self.port + id - 1)
+            .set("BFT.Ordering.Level", level)
+            .set_address_overrides(&moved.collect());
+        let (path, mut command) = (toml_file.with_file_name(SETTINGS_FILE), Command::new(program));
+        settings::write(&path, &file).unwrap();
+        command.env_clear();
+        let log = self.file(&format!("{id}.log"));
+        self.processes.push(Process::start_with_settings(name, command, &path, &log).unwrap());
     }
 
     /// The nodes and the frontend.
@@ -149,6 +144,27 @@ impl Drop for Network {
         self.processes.iter().for_each(|process| assert_no_panic(process.name(), &process.log()));
     }
 }
+
+/// The keys in the archives' `node.toml` and `frontend.toml`, with their names in `orderer.yaml`.
+const KEYS: [(&str, &str); 17] = [
+    ("/data_dir", "FileLedger.Location"),
+    ("/verification", "BFT.Verification"),
+    ("/channels", "BFT.Channels"),
+    ("/msp/dir", "General.LocalMSPDir"),
+    ("/msp/id", "General.LocalMSPID"),
+    ("/tls/certificate", "General.TLS.Certificate"),
+    ("/tls/key", "General.TLS.PrivateKey"),
+    ("/listen/0/tls/certificate", "General.TLS.Certificate"),
+    ("/listen/0/tls/private_key", "General.TLS.PrivateKey"),
+    ("/ordering/fault_model", "BFT.Ordering.FaultModel"),
+    ("/ordering/delta", "BFT.Ordering.Delta"),
+    ("/ordering/heavy", "BFT.Ordering.Heavy"),
+    ("/ordering/leaders", "BFT.Ordering.Leaders"),
+    ("/ordering/window", "BFT.Ordering.Window"),
+    ("/ordering/tentative", "BFT.Ordering.Tentative"),
+    ("/sockets/status", "BFT.Sockets.Status"),
+    ("/status_socket", "BFT.Sockets.Status"),
+];
 
 fn address(first_port: u16, id: u16) -> String {
     format!("127.0.0.1:{}", first_port + id - 1)

@@ -1,9 +1,8 @@
-//! Everything that `--help` of a release lists is still offered.
+//! Everything that `--help` of the last release lists is still offered, apart from what the changelog announces.
 
 use std::collections::BTreeSet;
 use std::process::Command;
 
-use clap::Parser as _;
 use integration::binary;
 use skips::deadline::InTime as _;
 
@@ -12,34 +11,31 @@ use super::{assert_nothing_is_gone, sections, text};
 #[test]
 fn every_command_and_flag_stands() {
     let mut gone = Vec::new();
-    let texts = ["help.txt", "23865a62/help.txt"].map(text);
-    for (command, released) in texts.iter().flat_map(|text| sections(text)) {
-        let (released, today) = (offers(released), offers(&help(command)));
+    let text = text("ea2e13d8/help.txt");
+    for (command, released) in sections(&text).filter(|(command, _)| *command != "orderer-node node") {
+        let (released, today) = (offers(released), offers(&help(&command.replace("orderer-node", "orderer"))));
         assert!(released.contains("--help"), "the help of {command} is not understood");
         gone.extend(released.difference(&today).map(|offer| format!("{command} {offer}")));
     }
-    gone.retain(|offer| !CHANGED_DEFAULTS.contains(&offer.as_str()));
+    gone.retain(|offer| !is_announced(offer));
     assert_nothing_is_gone(&gone);
 }
 
-/// The changelog announces these.
-const CHANGED_DEFAULTS: [&str; 3] =
-    ["orderer-node dev --level <> = 1", "bench compare --seconds <> = 10", "bench targets --seconds <> = 10"];
+/// `orderer` has the commands of `orderer-node`, and no program takes a TOML file.
+fn is_announced(offer: &str) -> bool {
+    let of_old_program = |rest: &str| offer.starts_with("orderer-node ") && offer.ends_with(rest);
+    [" --config <>", " node", " help", " --version", " -V, --version"].into_iter().any(of_old_program)
+        || offer == "frontend-shim --config <>"
+}
 
 fn help(command: &str) -> String {
     let words: Vec<&str> = command.split(' ').chain(["--help"]).collect();
     let program = match words[0] {
-        // Cargo does not build this one for the test. Its `main` parses with this type.
-        "channel" => return channel_tool::arguments::Arguments::try_parse_from(words).unwrap_err().to_string(),
-        "frontend-shim" => binary::frontend_shim().unwrap(),
-        "orderer" => binary::orderer().unwrap(),
-        "orderer-node" => binary::orderer_node().unwrap(),
+        name @ ("channel" | "frontend-shim" | "orderer") => binary::programs().unwrap().join(name),
         "bench" => env!("CARGO_BIN_EXE_bench").into(),
         "campaign" => env!("CARGO_BIN_EXE_campaign").into(),
         "geo" => env!("CARGO_BIN_EXE_geo").into(),
         "loadgen" => env!("CARGO_BIN_EXE_loadgen").into(),
-        "mutants" => env!("CARGO_BIN_EXE_mutants").into(),
-        "sim" => env!("CARGO_BIN_EXE_sim").into(),
         "wan" => env!("CARGO_BIN_EXE_wan").into(),
         other => panic!("there is no program {other}"),
     };

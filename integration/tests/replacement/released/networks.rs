@@ -93,7 +93,7 @@ async fn go_on_from_level_4(level: u16) {
 async fn assert_status_stands(network: &Network) {
     let (released, mut gone) = (text("23865a62/status-json.txt"), Vec::new());
     let is_complete = async || {
-        let mut command = Command::new(binary::orderer_node()?);
+        let mut command = Command::new(binary::orderer()?);
         command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
         let today = shape("", &serde_json::from_slice(&command.output_in_time()?.stdout)?);
         let stands = |line: &&str| {
@@ -232,4 +232,4 @@ fn assert_no_complaint(network: &Network) {
 }
 
 /// How nodes speak of damage, of lost votes and of each other's misbehaviour.
-const NEVER_SAID: [&str; 6] = [" ERROR ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];
+const NEVER_SAID: [&str; 6] = [" ERRO ", "damage", " torn ", "stays silent", "nothing is stored", "no correct"];

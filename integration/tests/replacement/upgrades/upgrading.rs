@@ -19,7 +19,7 @@ pub async fn follow(orderers: &mut Orderers, procedure: &str, id: u16) -> String
     let places = [("/usr/local/bin", "bin"), ("/etc/hyperledger/fabric", "etc"), ("/run/orderer", "run")];
     if !root.join("release").exists() {
         ["bin", "etc", "run", "release/bin"].iter().for_each(|name| fs::create_dir_all(root.join(name)).unwrap());
-        for name in ["orderer", "orderer-node"] {
+        for name in ["orderer", "frontend-shim"] {
             std::os::unix::fs::symlink(programs().unwrap().join(name), root.join("release/bin").join(name)).unwrap();
         }
     }

@@ -15,7 +15,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::Outage;
 use frontend_shim::identity::signing::SigningIdentity;
 
-use self::identity::{Duty, MspSettings, Rejection, rejection};
+use self::identity::{Duty, Rejection, rejection};
 pub(super) use self::seat::{Seat, TlsKeys};
 use super::join_block::{JoinBlock, OurKeys, group_of};
 use super::life_lock::Work;
@@ -49,11 +49,7 @@ impl OurKeys {
     }
 
     fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
-        rejection(&self.identity.current(), config, duty, self.msp_settings())
-    }
-
-    const fn msp_settings(&self) -> &'static MspSettings {
-        if self.may_vote { &MspSettings::OF_NODE } else { &MspSettings::OF_FRONTEND }
+        rejection(&self.identity.current(), config, duty)
     }
 
     /// Refuses a renewed identity that a channel accepts less than the old one.
@@ -68,12 +64,11 @@ impl OurKeys {
             (false, true) => &[Duty::Follow],
             (false, false) => &[Duty::Follow, Duty::Update],
         };
-        let settings = self.msp_settings();
         let worse = duties.iter().find_map(|&duty| {
             let is_worse = |new: &Rejection| {
-                rejection(old, config, duty, settings).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
+                rejection(old, config, duty).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
             };
-            rejection(new, config, duty, settings).filter(is_worse)
+            rejection(new, config, duty).filter(is_worse)
         });
         worse.map_or(Ok(()), |it| Err(format!("with it, {it}")))
     }

@@ -33,7 +33,7 @@ use super::join_block::JoinBlock;
 use super::life_lock::Work;
 use super::store::JoinStore;
 use super::{Entry, Inner};
-use crate::config::orderer_yaml::group_folders;
+use crate::config::group_folders;
 use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
@@ -167,7 +167,7 @@ impl Inner {
         let own_height = self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).get(id).copied();
         anyhow::ensure!(
             own_height != Some(ledger.height()),
-            "the block in [[channel]] is not of the chain in {}. Name the right block and restart; if the channel was \
+            "the block in BFT.Channels is not of the chain in {}. Name the right block and restart; if the channel was \
              made anew or recovered without these blocks, stop, move that folder away and start again",
             self.ledger_dir(id).display()
         );

@@ -16,7 +16,7 @@ use replica_host::disk::{DirDisk, Disk as _, presence};
 use replica_host::settings::{GroupSettings, as_written};
 use serde::{Deserialize, Serialize};
 
-use crate::config::orderer_yaml::group_folders;
+use crate::config::group_folders;
 
 /// The content of the file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ pub(super) fn check(groups: &Path, group: &OrderingGroup) -> anyhow::Result<()> 
         bail!(
             "the configuration has other settings in its section of ordering than those under which this node has ordered with \
              the same consenters (here: the configuration, there: before){difference}. Put them back \
-             {}. A live channel gets other settings by `orderer-node settings --propose`, a new one by a mark in its genesis \
+             {}. A live channel gets other settings by `orderer settings --propose`, a new one by a mark in its genesis \
              block. They were: {before}",
             as_written(&before.lines())
         );

@@ -37,7 +37,7 @@ use super::stopped::overtaken;
 use super::store::StoredJoins;
 use super::{Inner, Registrar};
 use crate::channels::catch_up::TipAnswers;
-use crate::config::orderer_yaml::holds_fabrics_log;
+use crate::config::holds_fabrics_log;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::{aside, spawn_blocking};

@@ -20,7 +20,7 @@ use super::super::network::{Network, read_genesis};
 use super::super::plan::{ChannelOptions, VerificationOption};
 use super::super::{node_config, orderer_folders};
 use super::{options, reason};
-use crate::config::Config;
+use crate::config::load_file;
 
 fn made(dir: &Path, options: &ChannelOptions) -> (DataFolder, Material) {
     let data = DataFolder::open(dir).unwrap();
@@ -178,9 +178,9 @@ fn the_written_configuration_is_what_the_node_reads() {
     let node = &network.nodes[2];
     let files = data.node_files(node).unwrap();
     let settings = GroupSettings::default();
-    node_config::write(node, &files, &material, &settings, VerificationOption::Full, None, "debug").unwrap();
-    let read = Config::load(&files.config).unwrap();
-    assert_eq!((read.listen_address.port(), read.log.as_str()), (7052, "debug"));
+    node_config::write(node, &files, &material, &settings, VerificationOption::Full, None).unwrap();
+    let read = load_file(&files.config).unwrap();
+    assert_eq!(read.listen_address.port(), 7052);
     assert_eq!((&read.channels, &read.data_dir), (&vec![material.genesis.clone()], &files.data));
     assert_eq!((read.msp.id.as_str(), &read.msp.dir), (ORDERER_MSP_ID, &node.folder.join("msp")));
     assert_eq!(read.sockets.status.as_ref(), Some(&files.status_socket));

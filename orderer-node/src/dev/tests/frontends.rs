@@ -16,8 +16,7 @@ use super::super::network::{Network, read_genesis};
 use super::super::plan::{ChannelOptions, VerificationOption};
 use super::super::{DevArgs, frontends, node_config};
 use super::{options, reason};
-use crate::config::Config;
-use crate::standalone::config::{ListenerSettings, Settings};
+use crate::config::load_file;
 
 #[derive(clap::Parser)]
 struct Line {
@@ -105,13 +104,11 @@ fn a_frontend_reads_what_is_written_for_it() {
     for frontend in &planned {
         let files = data.frontend_files(&frontend.name).unwrap();
         frontends::write(frontend, &files, &material, &GroupSettings::default()).unwrap();
-        let read = Settings::load(&files.config).unwrap();
+        let read = load_file(&files.config).unwrap();
         assert_eq!((read.channels.len(), &read.data_dir), (2, &files.data));
-        assert_eq!(read.status_socket.as_ref(), Some(&files.status_socket));
-        let [ListenerSettings::Tls { address, client_authorities: None, .. }] = &read.listeners[..] else {
-            panic!("{:?}", read.listeners)
-        };
-        assert_eq!(*address, frontend.listen);
+        assert_eq!(read.sockets.status.as_ref(), Some(&files.status_socket));
+        assert_eq!(read.listen_address.to_string(), frontend.listen.to_string());
+        assert!(read.listeners.is_empty() && !read.tls.unwrap().client_auth_required);
     }
 }
 
@@ -125,8 +122,8 @@ fn nodes_are_told_who_checks_and_of_every_channel() {
         [(VerificationOption::Full, Verification::Full), (VerificationOption::Frontends, Verification::Frontends)]
     {
         let settings = GroupSettings::default();
-        node_config::write(&network.nodes[0], &files, &material, &settings, option, None, "info").unwrap();
-        let read = Config::load(&files.config).unwrap();
+        node_config::write(&network.nodes[0], &files, &material, &settings, option, None).unwrap();
+        let read = load_file(&files.config).unwrap();
         assert_eq!(read.verification, expected);
         assert_eq!(read.channels, material.all_genesis().map(Path::to_owned).collect::<Vec<_>>());
     }

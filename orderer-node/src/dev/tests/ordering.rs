@@ -8,8 +8,7 @@ use super::super::network::Network;
 use super::super::plan::ChannelOptions;
 use super::super::{DevArgs, frontends, node_config};
 use super::{options, reason};
-use crate::config::Config;
-use crate::standalone::config::Settings;
+use crate::config::load_file;
 
 #[derive(clap::Parser)]
 struct Line {
@@ -32,15 +31,15 @@ fn nodes_and_frontends_are_told_the_same() {
     assert_eq!(settings.to_string(), "window 4; delta 1, heavy 1, 2; led first by 3; tentative");
 
     let files = data.node_files(&network.nodes[0]).unwrap();
-    node_config::write(&network.nodes[0], &files, &material, &settings, args.verification, args.level, "info").unwrap();
-    assert_eq!(Config::load(&files.config).unwrap().group_life.level.0, 2);
-    assert_eq!(Config::load(&files.config).unwrap().group_settings, settings);
+    node_config::write(&network.nodes[0], &files, &material, &settings, args.verification, args.level).unwrap();
+    assert_eq!(load_file(&files.config).unwrap().group_life.level.0, 2);
+    assert_eq!(load_file(&files.config).unwrap().group_settings, settings);
     let planned = frontends::plan(1, &network.nodes).unwrap();
     let files = data.frontend_files("f1").unwrap();
     frontends::write(&planned[0], &files, &material, &settings).unwrap();
-    let read = Settings::load(&files.config).unwrap();
-    assert_eq!(read.ordering, settings);
-    let group = &read.channels.values().next().unwrap().group;
+    let read = load_file(&files.config).unwrap();
+    assert_eq!(read.group_settings, settings);
+    let group = block_store::group::ordering_group_after(&network.config, 0, &read.group_settings).unwrap();
     assert_eq!((group.settings(), group.misfit()), (&settings, None));
 }
 

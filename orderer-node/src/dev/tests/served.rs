@@ -16,7 +16,7 @@ use fabric_proto::{ChannelId, metadata};
 use frontend_shim::admission::order::{Order, Submit, SubmitError};
 use frontend_shim::api::service::Service;
 use frontend_shim::channels::{ChannelState, Channels};
-use frontend_shim::process::status::Counters;
+use frontend_shim::status::Counters;
 use futures::future::BoxFuture;
 use prost::Message as _;
 use tokio::net::UnixListener;

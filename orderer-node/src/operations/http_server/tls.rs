@@ -70,4 +70,4 @@ impl HttpTls {
 }
 
 const ADVICE: &str = "; it must be a TLS certificate from an authority in Admin.TLS.ClientRootCAs or \
-                      Operations.TLS.ClientRootCAs (TOML: client_root_cas), and no enrolment certificate";
+                      Operations.TLS.ClientRootCAs, and no enrolment certificate";

@@ -129,8 +129,8 @@ fn nobody_makes_a_line_as_long_as_he_likes() {
 fn the_specification_is_replaced_while_the_log_runs() {
     let lines = written("orderer.common.broadcast=debug:warn", "%{module} %{message}", false, |control| {
         let say = || {
-            tracing::debug!(target: "frontend_shim::broadcast", "one");
-            tracing::info!(target: "frontend_shim::deliver", "two");
+            tracing::debug!(target: "frontend_shim::api::broadcast", "one");
+            tracing::info!(target: "frontend_shim::api::deliver", "two");
         };
         say();
         control.set_spec("common.deliver=info:error").unwrap();

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use frontend_shim::process::status::query;
+use frontend_shim::status::query;
 use replica_host::log::printable::in_one_line;
 
 use super::ShortPath;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::traffic::TrafficSnapshot;
 use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
 use replica_host::stages::{self, StageReport};

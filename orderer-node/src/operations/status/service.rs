@@ -1,7 +1,7 @@
 //! The section of the status report that says what the node does for each channel.
 
 use channel_life::serving::{Need, Reason, Verdict};
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use serde::{Deserialize, Serialize};
 
 use crate::channels::registrar::Service;

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use frontend_shim::channels::settings::ChannelSettings;
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

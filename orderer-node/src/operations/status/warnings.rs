@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::StatusReport;
+use frontend_shim::status::StatusReport;
 use mod_smart::ReplicaId;
 use replica_host::log::panics::Panics;
 use replica_host::net::listener::ListenerHandle;
@@ -125,10 +125,9 @@ const UNKEPT: &str = "cannot be stored, so that group may have to wait, with its
 const STUCK: &str = "is stuck on the disk, so this node does not pass acknowledged envelopes on";
 const REPAIR: &str = "Repair the disk or the permissions, and it goes on by itself";
 
-const WANT_TLS: &str = "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled (node.toml: [tls], \
-                        frontend.toml: [listen.tls])";
-const CHECK_LISTENER: &str = "if they are from peers, check that listen.tls.certificate is valid for the address that they \
-                              dial, that they use TLS, and that they have what listen.tls.client_certificates requires";
+const WANT_TLS: &str = "began with TLS at a port without it: if peers use TLS, set General.TLS.Enabled";
+const CHECK_LISTENER: &str = "if they are from peers, check that the TLS certificate is valid for the address that they \
+                              dial, that they use TLS, and that they have what ClientAuthRequired demands";
 const LACK_CERTIFICATE: &str = "showed no TLS client certificate: if they are from peers, set peer.tls.clientAuthRequired \
                                 there, or switch General.TLS.ClientAuthRequired off";
 
@@ -150,7 +149,7 @@ const DECISIONS_MAX: u64 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
-    use frontend_shim::process::status::CountersReport;
+    use frontend_shim::status::CountersReport;
 
     use super::*;
 

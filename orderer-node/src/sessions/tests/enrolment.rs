@@ -49,7 +49,10 @@ async fn a_session_without_a_proof_gets_no_block_even_with_the_tls_key_of_a_cons
     let (user, consenter) = (world.tls_of(0), &world.tls[0]);
     for (caller, bodies) in [(&user, Bodies::Pushed), (&user, Bodies::SharedLedger), (consenter, Bodies::Pushed)] {
         let reason = node.greet_unproven(caller, bodies).await.refusal().await;
-        assert!(reason.contains("upgrade the frontend, and give it an [msp]") && !reason.contains("ch1"), "{reason}");
+        assert!(
+            reason.contains("upgrade the frontend, and give it a local MSP") && !reason.contains("ch1"),
+            "{reason}"
+        );
     }
     let (numbers, refusal) = node.reading(&user).await.read(1).await;
     assert!(numbers.is_empty() && refusal.is_some(), "{numbers:?}");

@@ -22,7 +22,7 @@ use frontend_shim::api::client::{AtomicBroadcastClient, deliver_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::channels::{Channel, ChannelState, Channels};
-use frontend_shim::process::status::Counters;
+use frontend_shim::status::Counters;
 use futures::future::BoxFuture;
 use futures::stream::{Stream, StreamExt};
 use futures::task::AtomicWaker;

@@ -18,24 +18,10 @@ pub(super) enum Duty {
     Update,
 }
 
-/// What the settings of the local MSP are called in this program's configuration.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct MspSettings {
-    id: &'static str,
-    dir: &'static str,
-}
-
-impl MspSettings {
-    pub(super) const OF_NODE: Self =
-        Self { id: "General.LocalMSPID (node.toml: msp.id)", dir: "General.LocalMSPDir (node.toml: msp.dir)" };
-    pub(super) const OF_FRONTEND: Self = Self { id: "msp.id", dir: "msp.dir" };
-}
-
 /// Why a channel does not accept the identity. The text names the setting to correct.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Rejection {
     msp_id: String,
-    settings: &'static MspSettings,
     cause: Cause,
     /// Does it spoil the blocks of this node? On type BFT their signatures name the identity that the configuration
     /// holds, and nobody checks their expiry.
@@ -63,12 +49,7 @@ enum Cause {
 }
 
 /// None if the identity is fit for this duty now.
-pub(super) fn rejection(
-    ours: &SigningIdentity,
-    config: &ChannelConfig,
-    duty: Duty,
-    settings: &'static MspSettings,
-) -> Option<Rejection> {
+pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
     let signs_as_itself = config.consenters().iter().all(|consenter| consenter.identity.is_none());
     let (cause, works) = match config.msps().deserialise(ours.serialised()) {
         Err(error) => (unknown(ours, config, error), false),
@@ -85,7 +66,7 @@ pub(super) fn rejection(
             (cause, works)
         }
     };
-    Some(Rejection { msp_id: ours.msp_id().to_owned(), settings, cause, spoils_blocks: signs_as_itself && !works })
+    Some(Rejection { msp_id: ours.msp_id().to_owned(), cause, spoils_blocks: signs_as_itself && !works })
 }
 
 fn unknown(ours: &SigningIdentity, config: &ChannelConfig, error: IdentityError) -> Cause {
@@ -149,7 +130,7 @@ impl Cause {
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (id, MspSettings { id: id_key, dir: dir_key }) = (&self.msp_id, self.settings);
+        let id = &self.msp_id;
         if !matches!(self.cause, Cause::Expired(_)) {
             f.write_str("the channel does not accept the identity of this node: ")?;
         }
@@ -158,44 +139,48 @@ impl fmt::Display for Rejection {
                 let quotes = if id.contains(['"', '\'']) { ", with the quotes as part of it" } else { "" };
                 write!(
                     f,
-                    "its MSP ID is `{id}`{quotes}, but its certificate is one of {owner}: set {id_key} to {owner}"
+                    "its MSP ID is `{id}`{quotes}, but its certificate is one of {owner}: set General.LocalMSPID to {owner}"
                 )
             }
             Cause::UnknownMsp(known) => write!(
                 f,
                 "the channel has no MSP `{id}` and none that issued the certificate, and its orderers are of {}: \
-                 correct {id_key} and {dir_key}",
+                 correct General.LocalMSPID and General.LocalMSPDir",
                 known.join(", ")
             ),
-            Cause::Unreadable(error) => write!(f, "in MSP {id}: {error}: put a certificate of {id} into {dir_key}"),
+            Cause::Unreadable(error) => {
+                write!(f, "in MSP {id}: {error}: put a certificate of {id} into General.LocalMSPDir")
+            }
             Cause::Invalid(invalid) => write!(
                 f,
-                "its certificate is not valid in MSP {id}, because {invalid}: put a valid one into {dir_key}, with \
+                "its certificate is not valid in MSP {id}, because {invalid}: put a valid one into General.LocalMSPDir, with \
                  the orderers' organizational unit if the MSP has NodeOUs"
             ),
-            Cause::NoOrdererMsp => write!(f, "{id} is no orderer organisation: correct {id_key} and {dir_key}"),
+            Cause::NoOrdererMsp => {
+                write!(f, "{id} is no orderer organisation: correct General.LocalMSPID and General.LocalMSPDir")
+            }
             Cause::NoWriter => write!(
                 f,
                 "its certificate does not satisfy {WRITERS}: put one with the orderers' organizational unit into \
-                 {dir_key}, or change the policy Writers of {id}"
+                 General.LocalMSPDir, or change the policy Writers of {id}"
             ),
             Cause::NoSigner => write!(
                 f,
                 "its certificate does not satisfy BlockValidation, so its block signatures do not count: put the one \
-                 that it names, or one with the orderers' organizational unit, into {dir_key}, or change that policy"
+                 that it names, or one with the orderers' organizational unit, into General.LocalMSPDir, or change that policy"
             ),
             Cause::NoReader => write!(
                 f,
-                "its certificate does not satisfy {READERS}: put one that does into {dir_key}, or change the policy \
+                "its certificate does not satisfy {READERS}: put one that does into General.LocalMSPDir, or change the policy \
                  Readers of {id}"
             ),
             Cause::Unlisted(flaw) => {
-                write!(f, "{flaw}. Put the new certificate into {dir_key} (docs/channels.md#the-allowlist)")
+                write!(f, "{flaw}. Put the new certificate into General.LocalMSPDir (docs/channels.md#the-allowlist)")
             }
             Cause::Expired(seconds) => write!(
                 f,
                 "the signing certificate of this node expired at {}, so its config updates and requests for blocks are \
-                 refused wherever General.Authentication.NoExpirationChecks is off: put a renewed one into {dir_key}",
+                 refused wherever General.Authentication.NoExpirationChecks is off: put a renewed one into General.LocalMSPDir",
                 prost_types::Timestamp { seconds: *seconds, nanos: 0 }
             ),
         }

@@ -200,14 +200,13 @@ impl fmt::Display for Seat {
         write!(
             f,
             "this node {what} consenter {id} at {address}, but has another signing key, so it only follows: if \
-             it is meant to be that consenter, correct General.LocalMSPDir (node.toml: msp.dir), or name the new \
+             it is meant to be that consenter, correct General.LocalMSPDir, or name the new \
              certificate in a config update; if not, restart it with a TLS key of its own"
         )
     }
 }
 
-const SERVER_CERTIFICATE: &str =
-    "General.TLS.Certificate or General.Cluster.ServerCertificate (node.toml: tls.certificate, cluster.certificate)";
+const SERVER_CERTIFICATE: &str = "General.TLS.Certificate or General.Cluster.ServerCertificate";
 const CLIENT_CERTIFICATE: &str = "General.Cluster.ClientCertificate";
 
 /// The listener of a node that starts, or the route to it, may not be up yet.

@@ -31,10 +31,10 @@ use crate::channels::registrar::stopped::journals::Journals;
 use crate::channels::registrar::stopped::overtaken::check_ledgers;
 use crate::channels::registrar::stopped::owner::AsOwner;
 use crate::channels::registrar::stopped::{LoadedKeys, lock_even_if_exported, say};
-use crate::config::orderer_yaml::fabrics_logs;
+use crate::config::{Config, fabrics_logs};
 use crate::error_text::describe;
+use crate::node::folders;
 use crate::node::owned::{check_not_owned, check_not_owned_by_others};
-use crate::node::{NodeBuilder, folders};
 use crate::runtime::watch_command;
 
 /// What an operator asks for.
@@ -58,10 +58,8 @@ pub struct ExportArgs {
 ///
 /// # Errors
 /// The folder is not ready for Fabric's orderer.
-pub fn export(node: &NodeBuilder, arguments: &ExportArgs) -> anyhow::Result<()> {
+pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
     let _watch = watch_command();
-    let config = node.config();
-    node.extras().choose_arithmetic();
     let data_dir = &config.data_dir;
     Stamp::read(data_dir)?;
     let line = check_not_owned(&arguments.to, data_dir)
@@ -124,7 +122,7 @@ pub fn export(node: &NodeBuilder, arguments: &ExportArgs) -> anyhow::Result<()> 
     obstacles.check()?;
     if !arguments.ahead {
         hand_over(data_dir, &arguments.to, &line)?;
-        say_settings(&line, node.fabrics_wal(), &chains);
+        say_settings(&line, config.fabric_folders.wal.as_deref(), &chains);
     }
     Ok(())
 }

@@ -27,19 +27,15 @@ use crate::channels::registrar::JOINED;
 use crate::channels::registrar::fitness::TlsKeys;
 use crate::channels::registrar::opening::recent::Recent;
 use crate::channels::registrar::stopped::{LoadedKeys, export_mark, say};
-use crate::config::Resolved;
-use crate::config::orderer_yaml::fabrics_logs;
-use crate::node::NodeBuilder;
+use crate::config::{Config, fabrics_logs};
 use crate::runtime::watch_command;
 
 /// Prints a verdict for each channel.
 ///
 /// # Errors
 /// Something must be done before the takeover.
-pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
+pub fn rehearse(config: &Config) -> anyhow::Result<()> {
     let _watch = watch_command();
-    let config = node.config();
-    node.extras().choose_arithmetic();
     export_mark::check_not_exported(&config.data_dir)?;
     export_mark::forget_passed(&config.data_dir)?;
     let (location, found) = (config.data_dir.display(), stock::channels(&config.data_dir)?);
@@ -51,7 +47,7 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
         bytes_in(&config.data_dir.join(JOINED)) == 0,
         "{location} has been taken over already. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back"
     );
-    for (id, log) in node.fabrics_wal().map(fabrics_logs).unwrap_or_default() {
+    for (id, log) in config.fabric_folders.wal.as_deref().map(fabrics_logs).unwrap_or_default() {
         if !found.contains_key(&id) {
             say(&id, format!("WARNING: {}", takeover::describe_log(log.display())));
         }
@@ -77,7 +73,7 @@ pub fn rehearse(node: &NodeBuilder) -> anyhow::Result<()> {
 }
 
 struct Rehearsal<'a> {
-    config: &'a Resolved,
+    config: &'a Config,
     loaded: &'a LoadedKeys,
     /// The groups that have begun, before a rollback or a return to Fabric's orderers.
     used: BTreeSet<GroupId>,

@@ -12,9 +12,8 @@ use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig, go_duration};
 use fabric_proto::ChannelId;
 use fabric_proto::common::{BlockHeader, Status};
-use frontend_shim::extras::Extras;
 use frontend_shim::limits::MESSAGE_BYTES_MAX;
-use frontend_shim::process::status::{StatusReport, fetch};
+use frontend_shim::status::{StatusReport, fetch};
 use futures::future::join_all;
 use serde::Deserialize as _;
 use tokio::time::timeout;
@@ -23,7 +22,7 @@ use crate::channels::registrar::sources::{Source, has_status};
 use crate::channels::registrar::stopped::peers::{FORBIDDEN, PeerArgs};
 use crate::channels::registrar::stopped::{LoadedKeys, say};
 use crate::client::Seek;
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::operations::settings::config_in_force;
 use crate::operations::socket::waiting::Wait;
 use crate::operations::socket::{ShortPath, status_socket};
@@ -47,14 +46,13 @@ pub struct CheckArgs {
 ///
 /// # Errors
 /// One of them fails, or the node does not serve the channel or warns of it.
-pub fn check(config: &Resolved, extras: &Extras, arguments: &CheckArgs) -> anyhow::Result<()> {
-    extras.choose_arithmetic();
+pub fn check(config: &Config, arguments: &CheckArgs) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     LoadedKeys::with(config, |keys| runtime.block_on(arguments.run(config, keys)))
 }
 
 impl CheckArgs {
-    async fn run(&self, node: &Resolved, keys: &LoadedKeys) -> anyhow::Result<()> {
+    async fn run(&self, node: &Config, keys: &LoadedKeys) -> anyhow::Result<()> {
         let (id, limit, socket) = (&self.channel, Duration::from_secs(self.wait.into()), status_socket(node));
         let (reader, short) = (self.peers.reader(keys)?, ShortPath::to(&socket));
         let joined = fetch(short.path()).await?.sections.remove("participation").unwrap_or_default();
@@ -108,7 +106,7 @@ impl CheckArgs {
 }
 
 /// What may keep peers and applications away, but may also be meant or do no harm.
-fn doubts(node: &Resolved, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
+fn doubts(node: &Config, config: &ChannelConfig, report: &StatusReport) -> Vec<String> {
     let is_ours = |channel: &String| channel == config.channel_id().as_str();
     let warnings = warnings::all_in(report).into_iter();
     let warnings = warnings.filter(|it| match &it.subject {
@@ -127,7 +125,7 @@ fn doubts(node: &Resolved, config: &ChannelConfig, report: &StatusReport) -> Vec
 }
 
 /// Dialled as the node dials them, or a copy of a network would write to the original. Prints where that differs.
-fn endpoints(node: &Resolved, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeMap<String, Source> {
+fn endpoints(node: &Config, keys: &LoadedKeys, config: &ChannelConfig) -> BTreeMap<String, Source> {
     let all = keys.puller().with_detours(node.addresses.clone()).endpoints(config);
     let all: BTreeMap<_, _> = all.into_iter().rev().map(|it| (it.name().to_owned(), it)).collect();
     for (named, dialled) in node.addresses.iter().filter(|(named, dialled)| named != dialled) {

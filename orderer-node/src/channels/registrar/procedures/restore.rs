@@ -37,7 +37,7 @@ use crate::channels::registrar::stopped::{
 };
 use crate::channels::registrar::store::JoinStore;
 use crate::client::{Content, Position, Seek};
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::operations::socket::status_socket;
 use crate::operations::socket::waiting::{StartArgs, tell};
 use crate::runtime::watch_command;
@@ -65,7 +65,7 @@ pub struct RestoreArgs {
 ///
 /// # Errors
 /// The node could not return, or must not. The text names the remedy.
-pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()> {
+pub fn restore(config: &Config, arguments: &RestoreArgs) -> anyhow::Result<()> {
     let _watch = watch_command();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let read = |files: &[PathBuf]| files.iter().map(|file| read_join_block(file)).collect::<anyhow::Result<Vec<_>>>();
@@ -103,7 +103,7 @@ pub fn restore(config: &Resolved, arguments: &RestoreArgs) -> anyhow::Result<()>
 
 impl RestoreArgs {
     /// For a node that runs.
-    fn check_restored(&self, config: &Resolved, backup: Option<&Backup>, given: &[JoinBlock]) -> anyhow::Result<()> {
+    fn check_restored(&self, config: &Config, backup: Option<&Backup>, given: &[JoinBlock]) -> anyhow::Result<()> {
         ensure!(
             !self.set_aside,
             "the node runs: stop it first. To wait for a node that is restored, leave out --set-aside"
@@ -122,7 +122,7 @@ impl RestoreArgs {
     }
 
     /// Without its notes, the node takes over each chain of Fabric's orderer whose channel is not restored.
-    fn check_fabrics_chains(&self, config: &Resolved, restored: &[&ChannelId]) -> anyhow::Result<()> {
+    fn check_fabrics_chains(&self, config: &Config, restored: &[&ChannelId]) -> anyhow::Result<()> {
         for id in &self.leave_out {
             if let Some(found) = stock::channels(&config.data_dir)?.get(id) {
                 bail!(
@@ -137,7 +137,7 @@ impl RestoreArgs {
 
     async fn prepare(
         &self,
-        (config, keys, store): (&Resolved, &LoadedKeys, Option<JoinStore>),
+        (config, keys, store): (&Config, &LoadedKeys, Option<JoinStore>),
         backup: Option<&Backup>,
         given: Vec<JoinBlock>,
     ) -> anyhow::Result<()> {
@@ -209,7 +209,7 @@ async fn check_channel(
     known: &ChannelConfig,
     is_newest: bool,
     has_journals: bool,
-    config: &Resolved,
+    config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
     let later = if is_newest { Vec::new() } else { naming_configs(known, config, keys).await? };
@@ -231,7 +231,7 @@ async fn check_channel(
 /// under each: a faulty orderer can make the command refuse, but cannot hide what a correct one shows.
 async fn naming_configs(
     known: &ChannelConfig,
-    config: &Resolved,
+    config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<Vec<ChannelConfig>> {
     let ask = async |source: Source| {
@@ -270,7 +270,7 @@ fn names(channel: &ChannelConfig, keys: &LoadedKeys) -> bool {
 async fn check_others(
     channel: &ChannelConfig,
     has_journals: bool,
-    config: &Resolved,
+    config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
     let group = block_store::group::ordering_group_after(channel, 0, &config.group_settings)?;
@@ -310,7 +310,7 @@ async fn check_others(
 async fn check_votes(
     channel: &ChannelConfig,
     (group, me, there): (&OrderingGroup, ReplicaId, Voters),
-    config: &Resolved,
+    config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
     let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(channel);

@@ -26,7 +26,7 @@ use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
 use crate::channels::registrar::join_block::signature_style;
 use crate::channels::registrar::stopped::{check_not_running, running, say};
-use crate::config::orderer_yaml::group_folders;
+use crate::config::group_folders;
 use crate::execution::signer::BlockSigner;
 use crate::operations::socket::waiting::tell;
 

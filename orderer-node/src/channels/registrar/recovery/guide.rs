@@ -26,7 +26,7 @@ use super::proposing::{standing_proposal, with_tails};
 use super::{Done, Request, Step, StoppedNode, is_busy};
 use crate::channels::registrar::join_block::group_of;
 use crate::channels::registrar::stopped::running;
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::error_text::describe;
 use crate::operations::socket::waiting::{StartArgs, Wait, tell};
 
@@ -80,7 +80,7 @@ impl GuideArgs {
         self.admin_msp_dir.is_some() || !self.absent.is_empty() || self.yes || self.then.is_given()
     }
 
-    pub(crate) fn administrator(&self, config: &Resolved) -> anyhow::Result<Option<SigningIdentity>> {
+    pub(crate) fn administrator(&self, config: &Config) -> anyhow::Result<Option<SigningIdentity>> {
         let Some(dir) = &self.admin_msp_dir else { return Ok(None) };
         let msp = LocalMsp::load(dir, self.admin_msp_id.as_ref().unwrap_or(&config.msp.id));
         Ok(Some(msp.context("--admin-msp-dir")?.identity().clone()))

@@ -47,7 +47,7 @@ pub(crate) use super::stopped::owner::AsOwner;
 use super::stopped::peers::PeerArgs;
 use super::stopped::{LoadedKeys, is_left_to_start, lock, lock_if_used, read_join_block, say};
 use super::store::JoinStore;
-use crate::config::Resolved;
+use crate::config::Config;
 use crate::node::folders;
 use crate::node::owned::check_not_deleted;
 
@@ -99,7 +99,7 @@ pub(crate) struct Request {
 /// A node that does not run. Its data folder is locked for as long as this lives.
 #[derive(Debug)]
 pub(crate) struct StoppedNode {
-    config: Resolved,
+    config: Config,
     request: Request,
     store: JoinStore,
     joined: BTreeSet<ChannelId>,
@@ -133,7 +133,7 @@ impl Request {
 
 impl StoppedNode {
     /// Checks and locks the data folder, and loads the keys.
-    pub(crate) fn open(config: Resolved, request: Request) -> anyhow::Result<Self> {
+    pub(crate) fn open(config: Config, request: Request) -> anyhow::Result<Self> {
         check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
         let locked = lock_if_used(&config.data_dir)?;
         check_first_use(&config.data_dir, FirstUse::Recovery)?;

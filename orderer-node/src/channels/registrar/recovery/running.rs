@@ -11,7 +11,7 @@ use axum::extract::{self, State};
 use axum::http::StatusCode;
 use axum::routing::get;
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::query;
+use frontend_shim::status::query;
 
 use super::Request;
 use super::exchange::Exchange;

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::Channel;
-use frontend_shim::process::status::Counters;
+use frontend_shim::status::Counters;
 
 use super::vetting::{date_fault, is_valid_for, time, unix_s};
 use super::{Audience, authorities, file_of};
@@ -71,7 +71,7 @@ impl Inner {
     ) -> Option<String> {
         let is_foreign = |file: &[Certificate]| !file.is_empty() && !has_authority(config, file);
         self.lack_of_server_usage().or_else(|| {
-            let remedy = "correct listen.tls.certificate, or add that authority to the channel";
+            let remedy = "correct General.TLS.Certificate or BFT.Listeners, or add that authority to the channel";
             (!counters.has_admitted_peer() && self.are_all_listeners(is_foreign))
                 .then(|| format!("{NO_AUTHORITY}: {remedy}"))
         })
@@ -155,6 +155,6 @@ const NO_AUTHORITY: &str =
     "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it";
 
 const NO_SERVER_USAGE: &str = "this frontend's TLS certificate lacks the usage serverAuth, so peers refuse it: correct \
-                               listen.tls.certificate, which may be swapped with identity.certificate";
+                               General.TLS.Certificate, which may be swapped with General.Cluster.ClientCertificate";
 
-const CORRECT: &str = "correct General.TLS.Certificate (node.toml: tls.certificate)";
+const CORRECT: &str = "correct General.TLS.Certificate";

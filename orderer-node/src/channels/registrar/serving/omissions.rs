@@ -10,7 +10,7 @@ use channel_life::serving::Presence;
 use channel_life::{Signers, guard};
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
-use frontend_shim::process::status::Counters;
+use frontend_shim::status::Counters;
 
 use crate::channels::registrar::{HostedGroup, Inner, Registrar};
 use crate::operations::status::subject::{Subject, Warning};

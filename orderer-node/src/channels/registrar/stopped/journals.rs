@@ -24,7 +24,7 @@ use replica_host::disk::{DirDisk, Disk, presence};
 use replica_host::journal::{JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 
-use super::{JoinStore, OurKeys, Resolved};
+use super::{Config, JoinStore, OurKeys};
 use crate::channels::registrar::hosting::{SPOOL_FOLDER, folders_in, limits_of};
 use crate::channels::registrar::stored_settings;
 use crate::execution::group::empty_state;
@@ -32,7 +32,7 @@ use crate::execution::resubmission::Spool;
 
 /// The journals of the groups that order one channel.
 pub(in crate::channels::registrar) struct Journals<'a> {
-    pub config: &'a Resolved,
+    pub config: &'a Config,
     pub store: &'a JoinStore,
     pub keys: &'a OurKeys,
     pub id: &'a ChannelId,

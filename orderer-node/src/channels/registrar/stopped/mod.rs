@@ -30,7 +30,7 @@ use super::JOINED;
 use super::join_block::{JoinBlock, OurKeys};
 use super::sources::Puller;
 use super::store::{JoinStore, StoredJoins};
-use crate::config::{CertificateFiles, Resolved};
+use crate::config::{CertificateFiles, Config};
 
 /// The keys that a node's settings name.
 pub(super) struct LoadedKeys {
@@ -43,17 +43,16 @@ pub(super) struct LoadedKeys {
 }
 
 impl LoadedKeys {
-    pub(super) fn load(config: &Resolved) -> anyhow::Result<Self> {
-        let msp =
-            LocalMsp::load_with_token(&config.msp.dir, &config.msp.keystore, config.token.as_ref(), &config.msp.id)?;
+    pub(super) fn load(config: &Config) -> anyhow::Result<Self> {
+        let msp = config.load_msp()?;
         let identity = Arc::new(msp.identity().clone());
         let load = |files: &CertificateFiles| TlsIdentity::load(&files.certificate, &files.key);
-        let files = config.mesh_identity.as_ref().context("the node has no certificate for other nodes")?;
+        let files = &config.mesh_identity;
         let tls_key = SigningKey::load_matching(&files.key, load(files)?.spki()?.der())?;
         Ok(Self {
             keys: OurKeys::of_node(&identity, Some(Arc::new(tls_key))),
             identity,
-            client_tls: load(config.mesh_client_identity.as_ref().unwrap_or(files))?,
+            client_tls: load(&config.mesh_client_identity)?,
             server_tls: config.tls.as_ref().map(|tls| load(&tls.server)).transpose()?,
         })
     }
@@ -64,7 +63,7 @@ impl LoadedKeys {
     }
 
     /// A token is closed in order, whatever the work gives.
-    pub(super) fn with<T>(config: &Resolved, work: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
+    pub(super) fn with<T>(config: &Config, work: impl FnOnce(&Self) -> anyhow::Result<T>) -> anyhow::Result<T> {
         let loaded = Self::load(config)?;
         let done = work(&loaded);
         if let Some(token) = loaded.keys.token() {
@@ -75,7 +74,7 @@ impl LoadedKeys {
 }
 
 /// The members of this group that answer at their addresses with their keys.
-pub(super) async fn running(group: &OrderingGroup, config: &Resolved, client_tls: &TlsIdentity) -> Voters {
+pub(super) async fn running(group: &OrderingGroup, config: &Config, client_tls: &TlsIdentity) -> Voters {
     let runs = async |consenter: &Consenter| {
         let mut contact = contact_of(consenter);
         contact.address = config.addresses.get(&contact.address).cloned().unwrap_or(contact.address);

@@ -20,8 +20,7 @@ use crate::channels::registrar::migration::{bytes_in, check_space, sync_dir};
 use crate::channels::registrar::stopped::export_mark::is_export;
 use crate::channels::registrar::stopped::{read_join_block, say};
 use crate::channels::registrar::store::JoinStore;
-use crate::config::Resolved;
-use crate::config::orderer_yaml::group_folders;
+use crate::config::{Config, group_folders};
 use crate::node::journal_folder;
 use crate::node::owned::check_not_owned;
 use crate::operations::socket::waiting::tell;
@@ -142,7 +141,7 @@ impl Backup {
 
 impl Groups {
     /// Journals come first: a group without its journal counts as lost, whereas a journal alone would be run.
-    pub(super) fn of(config: &Resolved) -> anyhow::Result<Self> {
+    pub(super) fn of(config: &Config) -> anyhow::Result<Self> {
         journal_folder::check_not_elsewhere(&config.data_dir, config.journal_dir.as_deref())?;
         let places = config.journal_dir.iter().cloned().chain([config.data_dir.join("groups")]);
         let found = places.map(|place| group_folders(&place)).collect::<Result<Vec<_>, _>>()?;

@@ -1,0 +1,109 @@
+//! The status report of a process, which [`serve`] offers on a Unix socket for [`fetch`].
+
+mod client;
+mod reporter;
+mod server;
+mod token;
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::audit::AuditReport;
+use crate::channels::Channels;
+use crate::channels::settings::ChannelSettings;
+pub use crate::channels::traffic::{Counters, CountersReport};
+pub use crate::process::status::client::{FetchError, fetch, order, query};
+pub use crate::process::status::reporter::{NoReport, Reporter};
+pub use crate::process::status::server::{MakeReport, PeerUser, serve, serve_with};
+pub use crate::process::status::token::TokenReport;
+use crate::recorders::Recorders;
+use crate::traces::TraceReport;
+
+/// One channel in a report.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChannelReport {
+    /// The channel's name.
+    pub id: String,
+    /// `opening`, `open`, `errored` or `closed`. It stays `open` without a quorum: the section `service` says whether
+    /// the channel is served.
+    pub state: String,
+    /// Blocks stored.
+    pub height: u64,
+    /// Blocks that clients see.
+    pub certified_height: u64,
+    /// Header hash of the newest stored block, hexadecimal.
+    pub tip: Option<String>,
+    /// Sequence of the configuration in force.
+    pub config_sequence: u64,
+    /// The first block that could not be read since the process started, and its position.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub damage: Option<String>,
+}
+
+/// What `/status` answers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct StatusReport {
+    /// Version of this program.
+    pub version: String,
+    /// Why the process is not healthy; empty if it is.
+    pub complaints: Vec<String>,
+    /// Every channel, by name.
+    pub channels: Vec<ChannelReport>,
+    /// The counters of clients' connections and requests.
+    pub counters: CountersReport,
+    /// What other parts of the process add, under their names.
+    #[serde(default)]
+    pub sections: BTreeMap<String, serde_json::Value>,
+}
+
+impl AsRef<BTreeMap<String, serde_json::Value>> for StatusReport {
+    fn as_ref(&self) -> &BTreeMap<String, serde_json::Value> {
+        &self.sections
+    }
+}
+
+impl StatusReport {
+    /// The state of the audit logs; empty if the process has none.
+    #[must_use]
+    pub fn audit(&self) -> Vec<AuditReport> {
+        self.sections.get(AuditReport::SECTION).and_then(|section| Vec::deserialize(section).ok()).unwrap_or_default()
+    }
+
+    /// The state of the export of traces, if the process has one.
+    #[must_use]
+    pub fn traces(&self) -> Option<TraceReport> {
+        TraceReport::deserialize(self.sections.get(TraceReport::SECTION)?).ok()
+    }
+
+    /// A report of the channels and counters, with the sections that a node and a standalone frontend share.
+    #[must_use]
+    pub fn of(channels: &Channels, counters: &Counters) -> Self {
+        let Recorders { audit, tracer } = channels.recorders();
+        let audit = audit.as_ref().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
+        let settings: Vec<_> = channels.list().iter().filter_map(|channel| channel.settings()).collect();
+        let settings = serde_json::to_value(&settings).ok().filter(|_| !settings.is_empty());
+        let traces = tracer.as_ref().map(|tracer| serde_json::to_value(tracer.report()).unwrap_or_default());
+        let sections =
+            [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings), (TraceReport::SECTION, traces)];
+        let channels = channels.list().into_iter().map(|channel| {
+            let heights = *channel.ledger().watch().borrow();
+            ChannelReport {
+                id: channel.id().to_string(),
+                state: channel.state().as_str().to_owned(),
+                height: heights.height,
+                certified_height: heights.certified,
+                tip: channel.ledger().tip().map(|tip| hex::encode(tip.header_hash)),
+                config_sequence: channel.config().sequence(),
+                damage: channel.ledger().damage_report().damage,
+            }
+        });
+        Self {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            complaints: Vec::new(),
+            channels: channels.collect(),
+            counters: counters.report(),
+            sections: sections.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
+        }
+    }
+}

@@ -1,0 +1,202 @@
+//! Finds the journals of a node, and says where they belong.
+//!
+//! They belong in `BFT.JournalDir` or the data folder. They never belong in `Consensus.WALDir`: Fabric's BFT orderer
+//! survives the loss of that folder, so deployers leave it on a container's own disk. Releases up to 0.3.0 put journals
+//! there, and a start moves those (`node/journal_move.rs`).
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fabric_proto::ChannelId;
+use replica_host::disk::{DiskError, presence};
+use replica_host::journal::exists_in;
+
+use super::error::{ConfigError, SettingSource};
+use super::keys::{JOURNAL_DIR, SNAP_DIR, WAL_DIR};
+use super::notice::Notice;
+use super::resolve::DEFAULT_LEDGER;
+use super::settings::Settings;
+use crate::config::Config;
+
+/// The folders of Fabric's consensus, in which this node keeps nothing.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct FabricFolders {
+    /// `Consensus.WALDir`.
+    pub(crate) wal: Option<PathBuf>,
+    /// `Consensus.SnapDir`.
+    pub(crate) snapshots: Option<PathBuf>,
+    /// Due if `wal` holds journals.
+    pub(crate) journal_move: Option<JournalMove>,
+}
+
+/// Journals that the next start must move.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct JournalMove {
+    pub(crate) from: PathBuf,
+    /// None is the data folder.
+    pub(crate) to: Option<PathBuf>,
+}
+
+/// Sets `config.journal_dir` to where the journals are at present, so that a command finds them before any move.
+///
+/// # Errors
+/// It cannot be told which journals are the latest.
+pub(super) fn locate(
+    settings: &Settings,
+    config: &mut Config,
+    notices: &mut Vec<Notice>,
+) -> Result<FabricFolders, ConfigError> {
+    let (wal, snapshots) = (settings.file(WAL_DIR)?, settings.file(SNAP_DIR)?);
+    let groups = config.data_dir.join("groups");
+    let inside = || journals(&groups, "journal");
+    let mut at_home = None;
+    if let Some(dir) = &config.journal_dir {
+        let wrong = |why: String| settings.wrong(JOURNAL_DIR, why);
+        let (outside, inside) = (journals(dir, "").map_err(wrong)?, inside().map_err(wrong)?);
+        if outside.is_empty() && !inside.is_empty() {
+            notices.push(Notice::warning(format!(
+                "{JOURNAL_DIR} is not used, because this node has journals in {}: to use it, stop the node and move \
+                 each GROUP/journal to GROUP in it",
+                groups.display()
+            )));
+            config.journal_dir = None;
+        } else {
+            check_one_place(&outside, &inside, &groups).map_err(wrong)?;
+            at_home = Some(outside);
+        }
+    }
+    let journal_move = match wal.clone().filter(|wal| may_hold_ours(settings, wal, config)) {
+        Some(wal) => {
+            let planned = at_home.map_or_else(inside, Ok).and_then(|at_home| plan_move(wal, &at_home, config));
+            planned.map_err(|why| settings.wrong(WAL_DIR, why))?
+        }
+        None => None,
+    };
+    Ok(FabricFolders { wal, snapshots, journal_move })
+}
+
+/// No release used the value of Fabric's sample file beside another data folder, so journals there are another node's.
+fn may_hold_ours(settings: &Settings, wal: &Path, config: &Config) -> bool {
+    let is_left_from_the_sample = wal == Path::new(SAMPLE_WAL)
+        && matches!(settings.origin(WAL_DIR), SettingSource::Line(..))
+        && config.data_dir != Path::new(DEFAULT_LEDGER);
+    !is_left_from_the_sample && !config.journal_dir.as_deref().is_some_and(|home| is_same_folder(home, wal))
+}
+
+fn plan_move(wal: PathBuf, at_home: &[PathBuf], config: &mut Config) -> Result<Option<JournalMove>, String> {
+    let (left, groups) = (journals(&wal, "")?, config.data_dir.join("groups"));
+    if left.is_empty() {
+        return Ok(None);
+    }
+    let to = config.journal_dir.clone();
+    match check_one_place(&left, at_home, &groups) {
+        Ok(()) => config.journal_dir = Some(wal.clone()),
+        // The record names the old folder until the move has ended.
+        Err(_) if recorded(&config.data_dir).ok().flatten().is_some_and(|was| is_same_folder(&was, &wal)) => {}
+        Err(why) => return Err(why),
+    }
+    // Journals directly in `groups` are in the data folder already.
+    Ok((!is_same_folder(&wal, &groups)).then_some(JournalMove { from: wal, to }))
+}
+
+/// A link from one place to the other is the same journal. The text goes on a sentence that begins with a key.
+fn check_one_place(these: &[PathBuf], others: &[PathBuf], groups: &Path) -> Result<(), String> {
+    match (these.first(), others.iter().find(|journal| !these.contains(journal))) {
+        (Some(one), Some(other)) => {
+            Err(format!("holds journals, and so does another folder: {}", two_places(one, other, groups)))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The danger and the remedy of journals in two places.
+pub(crate) fn two_places(one: &Path, other: &Path, groups: &Path) -> String {
+    format!(
+        "with the older of {} and {} this node could vote twice. Keep the journal with which it has voted last in each \
+         group, all in one of the two places, and move the others aside. If it has been SILENT ever since it started \
+         without its journals, keep those that it had before. If in doubt, and only at one node, move {} and all journals \
+         aside: the node then returns as after a lost disk",
+        one.display(),
+        other.display(),
+        groups.display()
+    )
+}
+
+/// The folder of the journals at the last start, unless that was the data folder.
+pub(crate) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
+    let file = data_dir.join(RECORD);
+    match std::fs::read_to_string(&file) {
+        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
+        read => {
+            let record = read.with_context(|| format!("cannot use {}", file.display()))?;
+            Ok(record.trim().split_once('\n').map(|(_, folder)| PathBuf::from(folder)))
+        }
+    }
+}
+
+/// Do both paths lead to one folder, by links or mounts?
+pub(crate) fn is_same_folder(one: &Path, other: &Path) -> bool {
+    let identity = |path: &Path| path.metadata().ok().map(|found| (found.dev(), found.ino()));
+    one == other || identity(one).is_some_and(|found| Some(found) == identity(other))
+}
+
+/// Is there the journal of a group in this folder?
+pub(crate) fn holds_journals(folder: &Path) -> anyhow::Result<bool> {
+    Ok(!journals(folder, "").map_err(|why| anyhow::anyhow!("the folder of the journals {why}"))?.is_empty())
+}
+
+/// The folders `GROUP/below` in `folder` that hold a journal. What cannot be listed may hold one, so that is an error.
+fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
+    let mut found = Vec::new();
+    for group in group_folders(folder).map_err(|error| unsearchable(folder, &error.source))? {
+        let journal = group.join(below);
+        if exists_in(&journal).map_err(|error| unsearchable(&journal, &error.source))? {
+            found.push(journal.canonicalize().unwrap_or(journal));
+        }
+    }
+    Ok(found)
+}
+
+/// What is named like a group in this folder.
+pub(crate) fn group_folders(folder: &Path) -> Result<Vec<PathBuf>, DiskError> {
+    Ok(presence::names(folder)?.into_iter().filter(|name| is_group_name(name)).map(|name| folder.join(name)).collect())
+}
+
+pub(crate) fn is_group_name(name: &str) -> bool {
+    name.len() == 64 && name.bytes().all(|byte| byte.is_ascii_hexdigit())
+}
+
+fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
+    format!("is set, and {} cannot be searched for journals: {error}", folder.display())
+}
+
+/// Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
+pub(crate) fn holds_fabrics_log(channel: &Path) -> bool {
+    entries(channel).any(|file| file.extension().is_some_and(|it| it == "wal"))
+}
+
+/// etcdraft writes `CHANNEL/*.snap`, each with a block.
+pub(crate) fn holds_fabrics_snapshots(channel: &Path) -> bool {
+    entries(channel).any(|file| file.extension().is_some_and(|it| it == "snap"))
+}
+
+/// The folders of Fabric's write-ahead logs.
+pub(crate) fn fabrics_logs(wal: &Path) -> BTreeMap<ChannelId, PathBuf> {
+    entries(wal)
+        .filter(|log| holds_fabrics_log(log))
+        .filter_map(|log| Some((ChannelId::new(log.file_name()?.to_str()?).ok()?, log)))
+        .collect()
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// In the data folder: the id of the journals' folder, then its path.
+pub(crate) const RECORD: &str = "journal-folder";
+
+/// `Consensus.WALDir` in Fabric's sample file.
+const SAMPLE_WAL: &str = "/var/hyperledger/production/orderer/etcdraft/wal";

@@ -1,0 +1,88 @@
+//! Settles the paths whose meaning depends on what exists.
+
+use std::path::Path;
+
+use input_files::{FileError, value};
+
+use super::error::ConfigError;
+use super::journals;
+use super::keys::{KEY_STORE, SNAP_DIR, WAL_DIR};
+use super::notice::Notice;
+use super::settings::{Settings, Written};
+
+/// Rewrites the settings whose files are elsewhere than the text alone says.
+pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut Vec<Notice>) {
+    let keys: Vec<&'static str> = settings.values.keys().copied().collect();
+    for key in keys {
+        let mut found = |written: &str| locate_one(settings, key, written, working_dir, notices);
+        let written = match &settings.values[key].written {
+            _ if key.ends_with("ClientRootCAs") || key == "BFT.Channels" => {
+                let items = settings.items(key);
+                let items = items.iter().flat_map(|item| split_unless_there(settings, item, working_dir));
+                Written::List(items.map(found).collect())
+            }
+            Written::Text(text) => Written::Text(found(text)),
+            Written::List(_) | Written::Sections(_) => continue,
+        };
+        settings.values.entry(key).and_modify(|setting| setting.written = written);
+    }
+    // Fabric's orderer ignores this key, so a file that worked there may name any folder.
+    if let Some(folder) = settings.file(KEY_STORE).ok().flatten().filter(|folder| !folder.exists()) {
+        let text = format!(
+            "{}: {KEY_STORE} names {}, which does not exist: keystore/ of the local MSP is used, as in Fabric",
+            settings.origin(KEY_STORE),
+            folder.display()
+        );
+        notices.push(Notice::warning(text));
+        settings.values.remove(KEY_STORE);
+    }
+}
+
+/// The error for a file that `key` names, or that it has by default.
+pub(super) fn unreadable(settings: &Settings, key: &str, error: &FileError) -> ConfigError {
+    let names = if settings.is_set(key) { "names" } else { "is not set, and its default is" };
+    let is_written_relative = settings.items(key).iter().any(|item| Path::new(item).is_relative());
+    let also =
+        if is_written_relative && starts_at_working_dir(key) { "; the working directory was tried too" } else { "" };
+    settings.wrong(key, format!("{names} {:?}, which cannot be read: {}{also}", error.path, error.cause))
+}
+
+/// A list without brackets is one file name to Fabric, so it is split only if there is no such file.
+fn split_unless_there<'a>(settings: &Settings, item: &'a str, working_dir: &Path) -> Vec<&'a str> {
+    if settings.beside(item).exists() || working_dir.join(item).exists() {
+        return vec![item];
+    }
+    value::unquoted(item).split(',').map(value::unquoted).filter(|part| !part.is_empty()).collect()
+}
+
+/// The path as written, or the one from the working directory if only that exists. Earlier releases looked beside the
+/// file only, so what is there comes first.
+fn locate_one(settings: &Settings, key: &str, written: &str, working_dir: &Path, notices: &mut Vec<Notice>) -> String {
+    if !starts_at_working_dir(key) {
+        return written.to_owned();
+    }
+    let (beside, there) = (settings.beside(written), working_dir.join(written));
+    let holds = |folder| journals::holds_journals(folder).ok();
+    let takes_there = match (beside.canonicalize(), there.canonicalize()) {
+        (Err(_), Ok(_)) => true,
+        (Ok(one), Ok(other)) if one == other => false,
+        (Ok(_), Ok(_)) if key == WAL_DIR && holds(&there) == Some(true) && holds(&beside) == Some(false) => true,
+        (Ok(_), Ok(_)) => {
+            let (origin, ours, fabrics) = (settings.origin(key), beside.display(), there.display());
+            let text = format!("{origin}: {key}: {ours} is used, where Fabric uses {fabrics}; write an absolute path");
+            notices.push(Notice::warning(text));
+            false
+        }
+        (_, Err(_)) => false,
+    };
+    if takes_there { there.to_string_lossy().into_owned() } else { written.to_owned() }
+}
+
+/// Does Fabric pass this path to the system as it was written?
+fn starts_at_working_dir(key: &str) -> bool {
+    let is_file = ["Certificate", "PrivateKey", "ClientRootCAs"].iter().any(|end| key.ends_with(end));
+    let sections = ["Admin.TLS.", "Operations.TLS.", "General.Cluster.Server"];
+    (is_file && sections.iter().any(|start| key.starts_with(start)))
+        || [WAL_DIR, SNAP_DIR].contains(&key)
+        || key.starts_with(KEY_STORE)
+}
