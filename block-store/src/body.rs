@@ -14,7 +14,7 @@ use prost::Message as _;
 /// # Errors
 /// The data does not parse, has an invalid entry, or is not canonical.
 pub fn read_body(body: &Bytes) -> Result<BlockData, String> {
-    // Counted first: an empty entry has two bytes, and takes 32 once it is decoded.
+    // Count the entries before decoding them: an empty entry is two bytes on the wire, but takes 32 in memory.
     let count = wire::fields(body).count();
     if count > ENTRIES_UNCOUNTED_MAX.max(body.len() / ENTRY_BYTES_MIN) {
         return Err(format!("{} bytes cannot hold {count} envelopes", body.len()));
@@ -27,7 +27,7 @@ pub fn read_body(body: &Bytes) -> Result<BlockData, String> {
     Ok(data)
 }
 
-/// An envelope with one byte each of payload and signature, in its field.
+/// The encoded size of the smallest valid entry: an envelope with one byte each of payload and signature.
 const ENTRY_BYTES_MIN: usize = 8;
-/// So few are decoded in any case, so that the error can name the one at fault.
+/// Block data with at most this many entries is always decoded, so that the error can name the invalid entry.
 const ENTRIES_UNCOUNTED_MAX: usize = 1024;

@@ -1,7 +1,7 @@
 //! The rule for which signatures certify a block.
 //!
-//! It applies both to signatures that are collected one by one ([`frontend_client::tally`]) and to a complete set from
-//! another node.
+//! The rule applies both to signatures that are collected one by one ([`frontend_client::tally`]) and to a complete set
+//! from another node.
 //!
 //! All signatures verify over one header and one metadata value. Their signers satisfy the channel's BlockValidation
 //! policy, because peers check it. The members that signed are also enough for the protocol:
@@ -14,9 +14,9 @@
 //! signature's weight from the link that it came over. The verifier of a complete set does not. Instead of a quorum it
 //! requires `f + 1` distinct signers, all of organisations that run orderers.
 //!
-//! This refuses no collected set, since every quorum has more members than that, whatever their weights. It is safe,
-//! because one signer is correct and signed a block that is or will be decided: members sign tentatively only on
-//! channels whose policy only a quorum satisfies ([`crate::group::policy`]).
+//! Requiring `f + 1` signers refuses no collected set, since every quorum has more members than that, whatever their
+//! weights. The rule is safe, because one signer is correct and signed a block that is or will be decided: members sign
+//! tentatively only on channels whose policy only a quorum satisfies ([`crate::group::policy`]).
 //!
 //! An organisation can pose as several signers by issuing itself certificates. That also deceives the peers of such a
 //! channel, which check only the policy. A node that knows the header's hash can be deceived only about the metadata
@@ -51,7 +51,7 @@ use crate::ledger::Ledger;
 pub struct PushVerifier {
     group: Arc<OrderingGroup>,
     blocks: BlockVerifier,
-    /// Does the configuration say by which identity each consenter signs?
+    /// Whether the configuration names the identity with which each consenter signs. Type etcdraft does not.
     names_signers: bool,
     /// The MSPs of the organisations that run orderers.
     orderer_msps: BTreeSet<String>,
@@ -78,10 +78,7 @@ impl PushVerifier {
         Self { group, blocks: BlockVerifier::new(config), names_signers, orderer_msps }
     }
 
-    /// The verifier for the block after `last`: the configuration is the one in force there, which the ledger has.
-    ///
-    /// # Errors
-    /// See [`VerifierError`].
+    /// The verifier for the block after block `last`, and the configuration in force there, as read from the ledger.
     pub fn after(
         ledger: &Ledger,
         last: u64,
@@ -100,7 +97,7 @@ impl PushVerifier {
         self.group.view().is_delivery_quorum(members) && self.satisfy_policy(signers)
     }
 
-    /// Like `are_enough`, for distinct signers that cannot be mapped to members.
+    /// Do these distinct signers certify a block, if the configuration does not map signers to members?
     fn are_enough_unnamed(&self, signers: &[VerifiedSigner]) -> bool {
         let view = self.group.view();
         let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
@@ -113,7 +110,8 @@ impl PushVerifier {
         is_one_correct && self.satisfy_policy(signers)
     }
 
-    /// Those that an orderer organisation accepts, one for each key. Anybody can claim its name, and two may share an authority.
+    /// The signers' identities that an orderer organisation's MSP validates, one for each public key. Anybody can claim
+    /// an MSP id, and two organisations may share a certificate authority.
     fn accepted_orderers<'a>(&self, signers: &'a [VerifiedSigner]) -> Vec<&'a Identity> {
         let (identities, mut keys) = (signers.iter().map(VerifiedSigner::identity), BTreeSet::new());
         identities
@@ -127,7 +125,8 @@ impl PushVerifier {
         self.blocks.policy().is_satisfied(&signers)
     }
 
-    /// A correct node signs old blocks with its present certificate, which their configuration may not know.
+    /// Was the signature rejected only because this configuration does not know its signer? That is no fault: a correct
+    /// node signs old blocks with its present certificate.
     fn lacks_signer(&self, reject: &Reject, may_have_signed: impl Fn(u32) -> bool) -> bool {
         match reject {
             Reject::Identity(IdentityError::Chain(_) | IdentityError::UnknownMsp(_)) => !self.names_signers,
@@ -188,7 +187,7 @@ pub struct CertificateVerifier(PushVerifier);
 /// The result of verifying a set of signatures.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// It certifies the block.
+    /// The signatures certify the block.
     Certified,
     /// Too few signatures count: the block was not certified at its source.
     TooFew,
@@ -203,8 +202,9 @@ impl CertificateVerifier {
         Self(PushVerifier::new(config, group))
     }
 
-    /// Do these signatures certify a block that no consensus has decided? Then they must be those of a quorum, under
-    /// every fault model and policy. Signers that cannot be mapped to members count as the lightest ones.
+    /// Do these signatures certify a block that no consensus has decided? Such a block needs the signatures of a
+    /// quorum, under every fault model and policy. Signers that cannot be mapped to members count with the lowest
+    /// weights.
     #[must_use]
     pub fn is_of_quorum(&self, header: &BlockHeader, slot0: &Metadata) -> bool {
         let Self(verifier) = self;
@@ -239,16 +239,14 @@ impl CertificateVerifier {
         view.is_believable(view.replicas().take(heads).collect())
     }
 
-    /// Of the signatures that verify.
+    /// The signers of those signatures in `slot0` that verify.
     fn signers(&self, header: &BlockHeader, slot0: &Metadata) -> Vec<VerifiedSigner> {
         let der = header.der();
         slot0.signatures.iter().filter_map(|it| self.0.blocks.verify_signature(&der, &slot0.value, it).ok()).collect()
     }
 
-    /// The verifier for the block after `last`, under the configuration in force there, which the ledger has.
-    ///
-    /// # Errors
-    /// See [`VerifierError`].
+    /// The verifier for the block after block `last`, under the configuration that the ledger shows to be in force
+    /// there.
     pub fn after(ledger: &Ledger, last: u64, group: &Arc<OrderingGroup>) -> Result<Self, VerifierError> {
         PushVerifier::after(ledger, last, group).map(|(verifier, _)| Self(verifier))
     }
@@ -268,7 +266,8 @@ impl CertificateVerifier {
                 Ok(signer) if !signers.contains(&signer) => signers.push(signer),
                 Ok(_) if verifier.names_signers => return Verdict::Wrong("one signer signed twice".to_owned()),
                 Ok(_) => {}
-                // Without a certificate, a node has only its own signature to give.
+                // A node that has no certificate for the block sends only its own signature, whose signer may be
+                // unknown here.
                 Err(reject) if slot0.signatures.len() == 1 && verifier.lacks_signer(&reject, is_member) => {}
                 Err(reject) => return Verdict::Wrong(reject.to_string()),
             }

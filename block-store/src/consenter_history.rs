@@ -1,8 +1,8 @@
 //! Reads from a ledger's config blocks which group ordered which blocks.
 //!
-//! A config block that names other consenters or group marks is the last block of the old group. The group of the new consenters
-//! continues after it (docs/internals/membership.md#succession). The chain alone shows how often and where that
-//! happened.
+//! A config block that names other consenters or group marks is the last block of the old group. The group of the new
+//! consenters continues after that block (docs/internals/membership.md#succession). The chain alone shows how often and
+//! where the group changed.
 
 use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
 use fabric_proto::common::Block;
@@ -16,9 +16,9 @@ use crate::ledger::{Ledger, LedgerError, Tip};
 /// Consecutive blocks that one group orders.
 #[derive(Clone, Debug)]
 pub struct ConsenterSpan {
-    /// Block 0, or the config block that named its consenters first: the last one that the group before ordered.
+    /// Block 0, or the config block that first named this span's consenters, which is the previous group's last block.
     pub founded_at: Tip,
-    /// How often the chain had moved to other consenters.
+    /// How often the chain had moved to other consenters before this span.
     pub moves: u64,
     /// The latest configuration of the span.
     pub config: ChannelConfig,
@@ -27,7 +27,6 @@ pub struct ConsenterSpan {
 /// Why the configurations cannot be read from a ledger.
 #[derive(Debug, thiserror::Error)]
 pub enum HistoryError {
-    /// The ledger cannot be read.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
     /// The ledger is empty, or lacks a block that a later one names.
@@ -67,7 +66,7 @@ pub fn consenter_spans(ledger: &Ledger) -> Result<Vec<ConsenterSpan>, HistoryErr
     for number in config_blocks.into_iter().rev() {
         let block = read(ledger, number)?;
         let config = configured_by(&block, number)?;
-        // A chain of type `solo` or `kafka` that gets its first consenters leaves no group.
+        // A chain of type `solo` or `kafka` has no group, so getting its first consenters does not count as a move.
         let stays = |before: &ChannelConfig| before.legacy_type().is_some() || consenter_set::is_same(before, &config);
         match consenter_spans.last_mut().filter(|span| stays(&span.config)) {
             Some(span) => span.config = config,
@@ -87,7 +86,8 @@ pub fn span_of(consenter_spans: &[ConsenterSpan], number: u64) -> Option<&Consen
     consenter_spans.iter().rev().find(|span| span.founded_at.number < number).or_else(|| consenter_spans.first())
 }
 
-/// The number of the config block that named the settings of the last of these spans, if it names any.
+/// The number of the config block that introduced the shared settings of the last span. `None` if that span's
+/// configuration names no settings.
 #[must_use]
 pub fn settings_named_in<'a>(spans: impl DoubleEndedIterator<Item = &'a ConsenterSpan>) -> Option<u64> {
     let mut spans = spans.rev().peekable();
@@ -97,10 +97,7 @@ pub fn settings_named_in<'a>(spans: impl DoubleEndedIterator<Item = &'a Consente
 }
 
 impl ConsenterSpan {
-    /// The group that its consenters form under the settings that it names, or else under these.
-    ///
-    /// # Errors
-    /// The consenters cannot form a group.
+    /// The group that this span's consenters form. `settings` apply only if the span's configuration names none.
     pub fn group(&self, settings: &GroupSettings) -> Result<OrderingGroup, GroupError> {
         ordering_group_after(&self.config, self.moves, settings)
     }
@@ -122,8 +119,9 @@ pub fn config_of(ledger: &Ledger, number: u64) -> Result<ChannelConfig, HistoryE
     configured_by(&read(ledger, number)?, number)
 }
 
-/// The config block before this one. If the block that names it is damaged, an earlier one names it too, unless the
-/// damage has hit a config block: the sequences show that.
+/// The number of the config block before `config_block`, as named by block `config_block - 1`. If that block is
+/// damaged, the nearest intact earlier block is asked instead, and the config sequence numbers must show that no config
+/// block was skipped.
 fn config_before(ledger: &Ledger, config_block: u64) -> Result<u64, HistoryError> {
     let damage = match last_config(ledger, config_block - 1) {
         Err(HistoryError::Ledger(error)) if error.is_damage() => error,

@@ -24,17 +24,17 @@ pub struct Evidence {
     pub moves: u64,
     /// The settings in force in the group.
     pub settings: GroupSettings,
-    /// The accusation.
+    /// The two conflicting votes, and the binding of the key that signed them.
     pub double_vote: DoubleVote,
 }
 
-/// Why a file convicts nobody.
+/// Why an evidence file proves no misbehaviour.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EvidenceError {
-    /// It does not begin as evidence does, or a later release has written it.
+    /// The file does not begin with the evidence magic, or a later release has written it.
     #[error("it is no evidence in the format that this release reads")]
     Format,
-    /// It is cut short or altered.
+    /// The file is truncated or altered.
     #[error("the evidence is malformed: {0}")]
     Malformed(#[from] CodecError),
     /// The configuration names other consenters, or other keys.
@@ -52,16 +52,15 @@ pub enum EvidenceError {
 }
 
 impl Evidence {
-    /// How a file of every release begins.
+    /// The first bytes of an evidence file, in every release.
     pub const MAGIC: &[u8] = b"ordering evidence ";
 
-    /// The evidence of a double vote in this group.
     #[must_use]
     pub fn new(group: &OrderingGroup, double_vote: DoubleVote) -> Self {
         Self { moves: group.moves(), settings: group.settings().clone(), double_vote }
     }
 
-    /// The content of its file: about 400 bytes, and less than 4 KiB with any key and settings.
+    /// The content of the evidence file: about 400 bytes, and less than 4 KiB with any key and settings.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -73,10 +72,7 @@ impl Evidence {
         writer.finish()
     }
 
-    /// Reads a file. It is not verified by that.
-    ///
-    /// # Errors
-    /// The bytes are no evidence.
+    /// Parses an evidence file without verifying it.
     pub fn decode(file: &Bytes) -> Result<Self, EvidenceError> {
         let content = file.strip_prefix(Self::MAGIC).and_then(|rest| rest.strip_prefix(VERSION));
         let mut reader = Reader::new(file.slice_ref(content.ok_or(EvidenceError::Format)?));
@@ -87,9 +83,6 @@ impl Evidence {
     }
 
     /// The consenter of this configuration whose key has signed both votes.
-    ///
-    /// # Errors
-    /// The evidence convicts none of them.
     pub fn verify<'a>(&self, config: &'a ChannelConfig) -> Result<&'a Consenter, EvidenceError> {
         let (consenters, binding) = (config.consenters(), &self.double_vote.binding);
         let group = group_id(consenters, &marks_of(config), self.moves, &self.settings);

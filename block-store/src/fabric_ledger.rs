@@ -29,29 +29,19 @@ use crate::limits::LEDGER_RECORD_BYTES_MAX;
 pub enum FabricLedgerError {
     /// A file or folder cannot be read.
     #[error("{path}: {source}", path = path.display())]
-    Io {
-        /// The file or folder.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// Bytes that Fabric does not write.
     #[error("{path}, block at offset {offset}: {what}", path = path.display())]
     Malformed {
-        /// The block file.
         path: PathBuf,
-        /// Where the block begins.
+        /// Where the malformed block begins in the file.
         offset: u64,
-        /// What is wrong with it.
         what: &'static str,
     },
 }
 
-/// The chains that an orderer of Fabric keeps in a folder, with the folder of each. Channels whose removal it had
-/// begun, and those without any block, are not among them.
-///
-/// # Errors
-/// The folder cannot be read.
+/// The channels that a Fabric orderer keeps under `location`, each with its folder. Omits channels without any block,
+/// and those whose removal the orderer had begun.
 pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
     let dir = location.join(CHAINS);
     if !is_dir(&dir)? {
@@ -63,7 +53,8 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
         let path = entry.map_err(failed)?.path();
         let Some(name) = path.file_name().and_then(|name| name.to_str()) else { continue };
         let Ok(channel) = ChannelId::new(name) else { continue };
-        // One that cannot be looked into fails when it is read, and is not left behind unnoticed.
+        // A folder that cannot be inspected counts as not empty, so that reading it fails instead of the chain being
+        // skipped unnoticed.
         let is_empty = presence::find(&block_file(&path, 0)).is_ok_and(|file| file.is_none_or(|it| it.len() == 0));
         if !is_empty && !is_being_removed(location, &channel)? {
             chains.push((channel, path));
@@ -73,7 +64,7 @@ pub fn chains(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedger
     Ok(chains)
 }
 
-/// The join blocks of the channels that an orderer of Fabric had accepted and not caught up with, as files.
+/// The join block files of the channels that a Fabric orderer had joined but not yet caught up with.
 pub fn pending_joins(location: &Path) -> Result<Vec<(ChannelId, PathBuf)>, FabricLedgerError> {
     let dir = location.join(PENDING_JOINS);
     if !is_dir(&dir)? {
@@ -121,7 +112,7 @@ struct BlockFile {
     /// Where the next block begins.
     offset: u64,
     len: u64,
-    /// No file follows: only here may a block be cut short.
+    /// Whether this is the chain's last file, the only one in which a block may be cut short.
     is_last: bool,
 }
 
@@ -132,7 +123,8 @@ impl FabricBlocks {
         Self { dir: dir.to_owned(), number: 0, file: None }
     }
 
-    /// Those from this number on. Reads the first block of a few files, and the lengths in one.
+    /// Opens a chain's folder at block `first`. To find that block, reads the first block of a few files and the block
+    /// lengths in one.
     pub fn open_at(dir: &Path, first: u64) -> Result<Self, FabricLedgerError> {
         let begins_with = |number| Some(BlockFile::open(dir, number).ok()??.next_block().ok()??.header?.number);
         let later_files: Vec<u32> = (1..count_files(dir)).collect();
@@ -146,7 +138,8 @@ impl FabricBlocks {
         Ok(blocks)
     }
 
-    /// Stops at the first error: the borders of later blocks are unknown.
+    /// Applies `take` to the next block, opening the next file if necessary. Cannot continue after an error, because
+    /// the borders of later blocks are unknown.
     fn advance<T>(
         &mut self,
         take: fn(&mut BlockFile) -> Result<Option<T>, FabricLedgerError>,
@@ -162,7 +155,8 @@ impl FabricBlocks {
             if let Some(block) = take(file)? {
                 return Ok(Some(block));
             }
-            // An orderer that runs may have finished this file and begun the next one since.
+            // Do not look for a further file: a running orderer may have extended this one and begun the next since it
+            // was opened.
             if file.is_last {
                 file.offset = file.len;
                 return Ok(None);
@@ -194,7 +188,7 @@ impl BlockFile {
         Ok(Some(Self { path, reader: BufReader::new(file), offset: 0, len, is_last }))
     }
 
-    /// The length of the next whole block, and that of the varint which says so.
+    /// The length of the next complete block, and the size of its varint length prefix.
     fn next_length(&mut self) -> Result<Option<(u64, u64)>, FabricLedgerError> {
         let left = self.len - self.offset;
         if left == 0 {
@@ -228,7 +222,7 @@ impl BlockFile {
         Ok(Some(block))
     }
 
-    /// The varint before a block, and how long it is. None if the file ends within it.
+    /// Reads a block's varint length prefix, and returns its value and size. `None` if the file ends within the prefix.
     fn read_length(&mut self, left: u64) -> Result<Option<(u64, u64)>, FabricLedgerError> {
         let (mut length, mut read) = (0, 0);
         while read < left {
@@ -262,7 +256,7 @@ impl BlockFile {
     }
 }
 
-/// A block in Fabric's own serialization.
+/// Parses a block in the format of Fabric's block files.
 fn read_block(mut bytes: Bytes) -> Result<Block, &'static str> {
     let number = varint(&mut bytes).ok_or("it has no number")?;
     let data_hash = slice(&mut bytes).ok_or("it has no data hash")?;
@@ -281,7 +275,8 @@ fn read_block(mut bytes: Bytes) -> Result<Block, &'static str> {
 
 fn list(bytes: &mut Bytes) -> Option<Vec<Bytes>> {
     let count = varint(bytes)?;
-    // An empty item has one byte, and takes 32. Only the few slots of the metadata are ever empty.
+    // Bound the allocation: an empty item is one byte in the file, but 32 in memory. Only the few metadata slots are
+    // ever empty.
     if count > (bytes.len() as u64 / 8).max(1024) {
         return None;
     }
@@ -323,10 +318,10 @@ pub const CHAINS: &str = "chains";
 /// Where an orderer notes the channels whose removal has begun.
 const PENDING_REMOVALS: &str = "pendingops/remove";
 
-/// Where it keeps a join block until its chain has reached that.
+/// Where an orderer keeps a join block until the channel's chain has reached that block.
 const PENDING_JOINS: &str = "pendingops/join";
 
-/// Bytes of a block's length that Fabric looks at.
+/// The most bytes of a block's varint length prefix that Fabric reads.
 const LENGTH_BYTES_MAX: u64 = 8;
 
 #[cfg(test)]

@@ -16,30 +16,28 @@ use replica_host::net::framing::{Frame, encode_frame, small_bytes};
 
 use crate::ledger::Link;
 
-/// From a reader to a node.
+/// A request from the fetching node to the node that has the blocks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ask {
     /// Requests the headers from block `last` downwards. Answered by [`Told::Links`].
     Links {
-        /// The channel whose chain is read.
         channel: ChannelId,
         /// The number of the highest block.
         last: u64,
-        /// How many, [`LINKS_MAX`] at most.
+        /// How many headers, [`LINKS_MAX`] at most.
         count: u16,
     },
     /// Requests consecutive blocks. Answered by some [`Told::Block`] in order, then [`Told::End`].
     Blocks {
-        /// The channel whose chain is read.
         channel: ChannelId,
         /// The number of the first block.
         from: u64,
-        /// How many, [`BLOCKS_MAX`] at most.
+        /// How many blocks, [`BLOCKS_MAX`] at most.
         count: u16,
     },
 }
 
-/// From a node to a reader.
+/// An answer from the node that has the blocks to the fetching node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Told {
     /// The node accepts the reader's requests.
@@ -50,23 +48,21 @@ pub enum Told {
     Links(Vec<Link>),
     /// The next of the requested blocks.
     Block(GivenBlock),
-    /// Nothing more comes; the block with this number would have been next.
+    /// Ends an answer with blocks. Holds the number of the block that would have been next.
     End(u64),
 }
 
 /// A block with the signatures that the node has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GivenBlock {
-    /// The block's number in the chain.
     pub number: u64,
-    /// The content of its slot SIGNATURES: a certificate, or the node's own signature alone.
+    /// The content of the block's SIGNATURES slot: a certificate, or only the sending node's own signature.
     pub signatures: Bytes,
     /// The encoded `common.BlockData`.
     pub body: Bytes,
 }
 
 impl Ask {
-    /// The frame of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let (kind, channel, number, count) = match self {
@@ -80,10 +76,6 @@ impl Ask {
         encode_frame(kind, &[&writer.finish()])
     }
 
-    /// Reads a message out of a frame.
-    ///
-    /// # Errors
-    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload);
         let (channel, number, count) = (decode_channel(&mut reader)?, reader.u64()?, reader.u16()?);
@@ -97,7 +89,6 @@ impl Ask {
 }
 
 impl Told {
-    /// The frame of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -124,10 +115,6 @@ impl Told {
         encode_frame(kind, &[&writer.finish()])
     }
 
-    /// Reads a message out of a frame.
-    ///
-    /// # Errors
-    /// The frame holds no valid message, so its sender is faulty.
     pub fn decode(frame: Frame) -> Result<Self, CodecError> {
         let mut reader = Reader::new(frame.payload);
         let message = match frame.kind {
@@ -153,7 +140,7 @@ impl Told {
 }
 
 impl GivenBlock {
-    /// The body is written last, so that it is copied once and into its place.
+    /// The body comes last in the frame, so that it is copied only once.
     fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(64 + self.signatures.len());
         writer.u64(self.number);
@@ -192,7 +179,7 @@ pub const BLOCKS_MAX: usize = 64;
 pub const ANSWER_BYTES_MAX: usize = 8 << 20;
 
 const LINK_BYTES: usize = 64;
-/// A few hundred signatures with their signers' certificates.
+/// Room for a few hundred signatures with their signers' certificates.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
 #[cfg(test)]

@@ -27,7 +27,7 @@ pub struct OrderingGroup {
     consenters: Vec<Consenter>,
     marks: Vec<String>,
     named: Option<NamedSettings>,
-    /// The id of the group that the same consenters are under plain settings.
+    /// The id that a group of these consenters would have under the settings `PLAIN`.
     plain_id: GroupId,
     /// The settings in force.
     settled: Settled,
@@ -47,18 +47,12 @@ pub enum GroupError {
 }
 
 /// The first group of these consenters under default settings, for callers that need only the members.
-///
-/// # Errors
-/// The consenters cannot form a group.
 pub fn ordering_group(config: &ChannelConfig) -> Result<OrderingGroup, GroupError> {
     ordering_group_after(config, FIRST_INCARNATION, &GroupSettings::default())
 }
 
 /// The group that orders a channel with this configuration after `moves` moves. `settings` are those of this process,
 /// and count only if the configuration names none.
-///
-/// # Errors
-/// The consenters cannot form a group.
 pub fn ordering_group_after(
     config: &ChannelConfig,
     moves: u64,
@@ -84,7 +78,7 @@ pub(crate) fn marks_of(config: &ChannelConfig) -> Vec<String> {
 }
 
 impl OrderingGroup {
-    /// The membership as the protocol knows it.
+    /// The membership as the consensus protocol sees it.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
@@ -96,7 +90,7 @@ impl OrderingGroup {
         self.view.group()
     }
 
-    /// How often its channels had moved to other consenters before they came to it.
+    /// How often the group's channels had moved to other consenters before they came to this group.
     #[must_use]
     pub const fn moves(&self) -> u64 {
         self.moves
@@ -108,40 +102,38 @@ impl OrderingGroup {
         &self.settled.in_force
     }
 
-    /// The settings as the configurations of its channels name them, if they do.
+    /// The shared settings that the configurations of the group's channels name, if any.
     #[must_use]
     pub const fn named_settings(&self) -> Option<&NamedSettings> {
         self.named.as_ref()
     }
 
-    /// Whether the configurations of its channels have group marks.
+    /// Whether the channel configurations have a group mark other than the release mark.
     #[must_use]
     pub fn has_marks(&self) -> bool {
         self.marks.iter().any(|mark| mark != ChannelConfig::RELEASE_MARK)
     }
 
-    /// Whether releases before 0.3.0 cannot read the configurations of its channels.
+    /// Whether the channel configurations have the release mark, which releases before 0.3.0 cannot read.
     #[must_use]
     pub fn bars_earlier_releases(&self) -> bool {
         self.marks.iter().any(|mark| mark == ChannelConfig::RELEASE_MARK)
     }
 
-    /// Why the weights that were configured are not in force here, if they are not.
+    /// Why the configured weights are not in force in this group. `None` if they are, or if none are configured.
     #[must_use]
     pub const fn misfit(&self) -> Option<&Misfit> {
         self.settled.misfit.as_ref()
     }
 
-    /// The id of the same consenters under plain settings. Groups that share it differ only in their settings.
+    /// The id that this group would have under the settings `PLAIN`. Groups with equal plain ids differ only in their
+    /// settings.
     #[must_use]
     pub const fn plain_id(&self) -> GroupId {
         self.plain_id
     }
 
-    /// The successor group of a channel that takes on this configuration.
-    ///
-    /// # Errors
-    /// Its consenters cannot form a group.
+    /// The group that succeeds this one when a channel moves to the consenters of configuration `next`.
     pub fn coming(&self, next: &ChannelConfig) -> Result<Self, GroupError> {
         ordering_group_after(next, self.moves + 1, &self.configured)
     }
@@ -177,7 +169,7 @@ impl OrderingGroup {
         self.position(|member| member.client_tls_cert.spki_der() == key || member.server_tls_cert.spki_der() == key)
     }
 
-    /// Does this configuration name the members and marks of this group, wherever they are reached now?
+    /// Does `config` name exactly this group's members and marks? Addresses are not compared.
     #[must_use]
     pub fn is_of(&self, config: &ChannelConfig) -> bool {
         let is_same =
@@ -224,7 +216,7 @@ pub fn enrolment_key_of(consenter: &Consenter) -> Option<Spki> {
     consenter.identity.is_some().then(|| Spki::from_der(consenter.pinned_key().clone()))
 }
 
-/// The keys by which a consenter is known on connections.
+/// The keys by which a consenter is recognised on connections: its client TLS, server TLS and pinned keys.
 #[must_use]
 pub fn link_keys_of(consenter: &Consenter) -> [Spki; 3] {
     [&consenter.client_tls_cert, &consenter.server_tls_cert, consenter.pinned_certificate()]
@@ -274,7 +266,7 @@ pub(crate) fn group_id(
     GroupId(hash.finalize().into())
 }
 
-/// The move count of the set that a channel begins with.
+/// The move count of a channel's first group.
 const FIRST_INCARNATION: u64 = 0;
 
 #[cfg(test)]

@@ -76,30 +76,33 @@ pub struct Ledger {
     state: Mutex<State>,
     /// Held during a sync: of two concurrent syncs only one would see a failure.
     syncing: Mutex<()>,
-    /// Held while files are pruned, replaced or scrubbed. The dropped segments below this one are known to be empty.
+    /// Held while files are pruned, replaced or scrubbed. The value is a segment number: the dropped segments below it
+    /// are known to be empty.
     swept: Mutex<u32>,
-    /// That of the index, for readers that must not take the lock.
+    /// A copy of the index's first block number, for readers that must not take the state lock.
     first: AtomicU64,
     /// See [`Ledger::offer_from`].
     offered_from: AtomicU64,
-    /// That of the index, likewise.
+    /// A copy of the index's tip, for readers that must not take the state lock.
     tip: Mutex<Option<Tip>>,
-    /// The end of the missing blocks, likewise. It may be out of date below the height.
+    /// One past the last missing block, for readers that must not take the state lock. A value below the height is
+    /// stale.
     missing_until: AtomicU64,
-    /// That of the last pruning. It has its own lock, so that a report waits for no disk.
+    /// The statement that was stored with the last pruning. Has its own lock, so that a status report never waits for
+    /// the disk.
     statement: Mutex<Option<Bytes>>,
     cache: Mutex<Cache>,
     heights: watch::Sender<Heights>,
     certified: watch::Sender<u64>,
-    /// The height that the backlog has last reached.
+    /// One past the newest block that is expected or waits in the backlog.
     taken: watch::Sender<u64>,
     /// The first damage that a read has found.
     damage: OnceLock<String>,
-    /// Why a block or certificate could not be written, until one has been.
+    /// Why the last write of a block or certificate failed. Cleared by the next successful write.
     write_fault: Mutex<Option<String>>,
-    /// Locked after the state.
+    /// The damage that awaits repair. Lock order: `state` first, then this.
     flaws: Mutex<repair::flaws::Flaws>,
-    /// Does a read set a changed bit back?
+    /// Whether a read repairs a record in which a single bit has flipped.
     is_mending: bool,
     store_time: Histogram,
 }
@@ -177,15 +180,15 @@ impl Ledger {
         })
     }
 
-    /// Stores further blocks with their repeated certificates as numbers. A release that lacks this form cannot open
-    /// the ledger afterwards.
+    /// Makes the ledger store further blocks packed: repeated X.509 certificates are replaced by references. A release
+    /// that lacks this format cannot open the ledger afterwards.
     #[must_use]
     pub fn with_packing(self) -> Self {
         self.start_packing();
         self
     }
 
-    /// The same for a ledger that is in use.
+    /// Turns on [packing](Ledger::with_packing) for a ledger that is already in use.
     pub fn start_packing(&self) {
         self.state().files.is_packing = true;
     }
@@ -208,7 +211,7 @@ impl Ledger {
         *self.tip.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// How long it took to write each block since the ledger was opened. Syncs come later and are not part of it.
+    /// The distribution of block write times since the ledger was opened, not counting syncs.
     #[must_use]
     pub fn store_time(&self) -> Distribution {
         self.store_time.read()
@@ -290,14 +293,14 @@ impl Ledger {
         Ok(())
     }
 
-    /// Has a sync failed? Then it stores nothing until it is opened again, whatever the error says.
+    /// Has a sync failed? If so, the ledger stores nothing until it is opened again, whatever the error was.
     #[must_use]
     pub fn has_failed_sync(&self) -> bool {
         let files = &self.state().files;
         !files.is_retired && files.refuse_after_failure().is_err()
     }
 
-    /// Why a block or certificate could not be written, unless one has been since. It does not wait for the disk.
+    /// Why the last write of a block or certificate failed, or `None` if it succeeded. Does not wait for the disk.
     #[must_use]
     pub fn write_fault(&self) -> Option<String> {
         self.write_fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -316,8 +319,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Must be called before the folder is moved or deleted. Those who still hold the ledger would otherwise fail, which
-    /// stops a node, or write into the next folder of that name. From now on blocks and certificates are dropped.
+    /// Makes the ledger discard all further blocks and certificates. Must be called before the folder is moved or
+    /// deleted. Remaining holders of the ledger would otherwise fail, which stops a node, or write into the next folder
+    /// of that name.
     pub fn retire(&self) {
         let _syncing = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
         self.state().files.retire();
@@ -342,11 +346,11 @@ impl Ledger {
         Ok(self.state().spool.clear_below(height)?)
     }
 
-    /// Writes the summary of a full segment, so that the next start need not read it. One for each call, because the
-    /// syncing thread has other work. False if no segment lacked one.
+    /// Writes the summary of one full segment, so that the next start need not read the segment. Only one per call,
+    /// because the syncing thread has other work. Returns false if no segment lacked a summary.
     fn write_summary(&self) -> bool {
         let Some((disk, full)) = self.state().files.take_full() else { return false };
-        // The next start must come upon damage that a read has found.
+        // A segment with known damage gets no summary, so that the next start reads it and finds the damage.
         if !self.flaws().files.contains_key(&full.head.number) {
             self.store_summary(&*disk, &full);
         }
@@ -357,7 +361,7 @@ impl Ledger {
         if let Err(error) = full.summary.store(disk, &full.head, full.len) {
             tracing::debug!(%error, segment = full.head.number, "the next start reads this segment again");
         }
-        // A read that found damage meanwhile had no summary to remove.
+        // A read that found damage while the summary was being written could not remove the summary, so remove it here.
         if self.flaws().files.contains_key(&full.head.number)
             && let Err(error) = summary::forget(disk, full.head.number)
         {
@@ -390,7 +394,7 @@ impl Ledger {
         written
     }
 
-    /// Notifies the watchers. Called under the lock, so that they never see a height fall.
+    /// Notifies the watchers of the heights. Called under the state lock, so that they never see a height fall.
     fn publish(&self, index: &Index) {
         let heights = Heights { height: index.height(), certified: index.certified() };
         *self.tip.lock().unwrap_or_else(PoisonError::into_inner) = index.tip();
@@ -402,9 +406,10 @@ impl Ledger {
         });
     }
 
-    // Nothing in here panics half-way through a change, so a poisoned lock guards a whole state.
+    // Nothing panics half-way through a change of the state, so the state behind a poisoned lock is consistent.
     fn state(&self) -> MutexGuard<'_, State> {
-        // Only our own programs open a ledger for mending. Others may call from a `LocalSet`.
+        // Only our own programs open a ledger for mending. Other programs may call from a `LocalSet`, where
+        // `lock_aside` cannot be used.
         if self.is_mending {
             lock_aside(&self.state)
         } else {

@@ -23,16 +23,16 @@ pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 /// one would stop again at every start.
 pub const LEDGER_RECORD_BYTES_MAX: usize = 107 * 1024 * 1024;
 
-/// Bytes of blocks that have waited behind missing ones and are stored in one step, and how many blocks.
+/// The most bytes that move from a ledger's backlog into the ledger in one step, under one lock.
 pub const LEDGER_BACKLOG_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// See [`LEDGER_BACKLOG_BYTES_MAX`].
+/// The most blocks that move from a ledger's backlog into the ledger in one step.
 pub const LEDGER_BACKLOG_BLOCKS_MAX: usize = 2048;
 
 /// Segment files a ledger keeps open for reading.
 pub const LEDGER_OPEN_FILES_MAX: usize = 64;
 
-/// The same for all ledgers of the process, as [`LEDGERS_BYTES_MAX`].
+/// Segment files that all ledgers of the process keep open for reading. Shared among them like [`LEDGERS_BYTES_MAX`].
 pub const LEDGERS_OPEN_FILES_MAX: usize = 256;
 
 // Positions inside a segment are four bytes wide.

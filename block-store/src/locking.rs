@@ -1,14 +1,15 @@
 //! Waits for a lock that may be held during a write, without holding up other tasks.
 //!
-//! A disk may hang for minutes. A worker of tokio that waits for it can be the one that polls all sockets and timers, and
-//! the process would fall silent instead of saying what is wrong.
+//! A disk may hang for minutes. The tokio worker that waits for the lock can be the one that polls all sockets and
+//! timers, and the process would fall silent instead of saying what is wrong.
 
 use std::sync::{Mutex, MutexGuard, PoisonError, TryLockError};
 use std::time::{Duration, Instant};
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 
-/// Ignores poisoning. Must not be called within a `LocalSet`.
+/// Locks `mutex`, and hands this worker's other tasks to another thread if the wait is long. Ignores poisoning. Must
+/// not be called within a `LocalSet`.
 pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     let wait = || mutex.lock().unwrap_or_else(PoisonError::into_inner);
     let has_workers = || Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
@@ -26,5 +27,6 @@ pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     }
 }
 
-/// Most holders are done sooner. A longer wait costs a thread, which takes over the tasks of the waiting one.
+/// How long to spin for a lock; most holders are done sooner. A longer wait costs a thread, which takes over the
+/// waiting worker's tasks.
 const BRIEF: Duration = Duration::from_micros(500);

@@ -13,14 +13,13 @@ use fabric_proto::common::{BlockHeader, MetadataSignature};
 use mod_smart::Regency;
 use tokio::sync::watch;
 
-/// A block that a quorum has written, with this node's signature.
+/// A block whose batch has a quorum of WRITE votes, with this node's signature.
 #[derive(Clone, Debug, PartialEq)]
 pub struct TentativeBlock {
-    /// The regency in which the quorum wrote.
+    /// The regency of those WRITE votes.
     pub regency: Regency,
     /// The header that the signature covers.
     pub header: BlockHeader,
-    /// The hash of the header.
     pub header_hash: [u8; 32],
     /// What the signature covers beside the header.
     pub metadata_value: Bytes,
@@ -89,7 +88,7 @@ impl TentativeBlocks {
 /// Blocks that may wait for their decision, in a channel.
 const BLOCKS_MAX: usize = 1024;
 
-/// Their total size.
+/// The most bytes of tentative blocks in one channel, unless a single block is larger.
 const BYTES_MAX: usize = 64 << 20;
 
 #[cfg(test)]

@@ -15,12 +15,12 @@ use replica_host::log::printable::bounded;
 use crate::consenter_history::{HistoryError, config_of, last_config};
 use crate::ledger::{Ledger, LedgerError, Tip};
 
-/// What the next block has to fit.
+/// The state of a chain's verification: the number, previous hash and configuration that the next block must match.
 #[derive(Debug, Default)]
 pub struct VerifiedChain {
     next: u64,
     previous_hash: Option<[u8; 32]>,
-    /// None before block 0.
+    /// The configuration in force. `None` before block 0.
     rules: Option<Rules>,
 }
 
@@ -32,7 +32,7 @@ struct Rules {
     verifier: BlockVerifier,
 }
 
-/// A block that fits.
+/// A block that [`VerifiedChain`] has accepted.
 #[derive(Debug)]
 pub struct VerifiedBlock {
     number: u64,
@@ -43,10 +43,10 @@ pub struct VerifiedBlock {
 }
 
 impl VerifiedChain {
-    /// The chain in a ledger up to this height. Reads files.
+    /// Continues after the blocks below `next` that the ledger holds. Reads files.
     ///
     /// # Errors
-    /// The ledger lacks a block below, or it cannot be read.
+    /// The ledger lacks block `next - 1` or its config block, or cannot be read.
     pub fn below(ledger: &Ledger, next: u64) -> Result<Self, HistoryError> {
         let Some(number) = next.checked_sub(1) else { return Ok(Self::default()) };
         let header_hash = ledger.read(number)?.ok_or(HistoryError::Missing(number))?.header.hash();
@@ -54,7 +54,7 @@ impl VerifiedChain {
         Ok(Self::after(Tip { number, header_hash }, config_block, config_of(ledger, config_block)?))
     }
 
-    /// The chain up to a block that is trusted, after which this configuration is in force.
+    /// Continues after the trusted block `tip`. `config`, from block `config_block`, is in force after it.
     pub fn after(tip: Tip, config_block: u64, config: ChannelConfig) -> Self {
         Self {
             next: tip.number + 1,
@@ -78,15 +78,12 @@ impl VerifiedChain {
         self.rules.as_ref().map(|rules| &rules.config)
     }
 
-    /// The number of the block with that configuration.
+    /// The number of the config block in force.
     pub fn config_block(&self) -> u64 {
         self.rules.as_ref().map_or(0, |rules| rules.number)
     }
 
     /// Verifies the next block. Block 0 has no signatures, so the caller must know that it is the right one.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn verify(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
         if block.is_unhashed_genesis() {
             return Err("it has no data hash, and nothing else vouches for its data".to_owned());
@@ -94,10 +91,8 @@ impl VerifiedChain {
         self.verify_trusted(channel, block)
     }
 
-    /// The same for a caller who knows that block 0 has the right data, and not only the right header.
-    ///
-    /// # Errors
-    /// What is wrong with it.
+    /// Verifies the next block, for a caller who knows that block 0 has the right data and not only the right header.
+    /// Accepts a block 0 without a data hash.
     pub fn verify_trusted(&self, channel: &ChannelId, block: &Block) -> Result<VerifiedBlock, String> {
         let bytes = block.metadata.as_ref().map_or(0, |metadata| metadata.encoded_len());
         if bytes > SIGNATURES_BYTES_MAX {
@@ -131,7 +126,8 @@ impl VerifiedChain {
         Ok(VerifiedBlock { number, hash, encoded: block.encode_to_vec().into(), slot0, config })
     }
 
-    /// Is this the next block of another history: signed as the configuration demands, behind another block than ours?
+    /// Does `block` prove a fork? It does if it has the next number and valid signatures, but a previous hash other
+    /// than ours.
     pub fn is_contradicted_by(&self, block: &Block) -> bool {
         let (Some(rules), Some(ours), Some(header)) = (&self.rules, self.previous_hash, &block.header) else {
             return false;
@@ -139,14 +135,15 @@ impl VerifiedChain {
         header.previous_hash != ours[..] && rules.verifier.verify_block(block, self.next, None).is_ok()
     }
 
-    /// Goes on at a later block under the same configuration. Only its signatures vouch for that one.
+    /// Skips ahead to block `number` under the same configuration. That block's previous hash is not checked, only its
+    /// signatures.
     pub fn skip_to(&mut self, number: u64) {
         if number > self.next {
             (self.next, self.previous_hash) = (number, None);
         }
     }
 
-    /// Goes on after a block that has been stored.
+    /// Makes `block`, which the caller has stored, the newest block of the chain.
     pub fn advance(&mut self, block: VerifiedBlock) {
         self.next = block.number + 1;
         self.previous_hash = Some(block.hash);
@@ -157,25 +154,22 @@ impl VerifiedChain {
 }
 
 impl VerifiedBlock {
-    /// The hash of its header.
+    /// The hash of the block's header.
     pub const fn hash(&self) -> [u8; 32] {
         self.hash
     }
 
-    /// The block with those of its signatures that count.
+    /// The encoded block, without invalid or repeated signatures.
     pub fn encoded(&self) -> Bytes {
         self.encoded.clone()
     }
 
-    /// What it configures, if it is a config block.
+    /// The block's configuration, if it is a config block.
     pub const fn config(&self) -> Option<&ChannelConfig> {
         self.config.as_ref()
     }
 
-    /// Stores it as a certified block. Writes files.
-    ///
-    /// # Errors
-    /// The ledger's.
+    /// Appends the block to `ledger` and certifies it. Writes files.
     pub fn store(&self, ledger: &Ledger) -> Result<(), LedgerError> {
         ledger.append(self.number, self.encoded.clone())?;
         ledger.certify(self.number, self.slot0.clone())
@@ -195,7 +189,7 @@ impl Rules {
     }
 }
 
-/// Drops signatures that count for nothing. Peers ignore them, so a source can add some, but members would report the
+/// Drops invalid and repeated signatures. Peers ignore those, so a source can add some, but members would report the
 /// node that forwards them as misbehaving.
 pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0: Metadata) -> Metadata {
     let (der, mut signers) = (header.der(), Vec::new());
@@ -210,7 +204,7 @@ pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0
 /// The signatures of a hundred consenters, with their identities, take a fifth of it.
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
-/// An error may quote whole fields of a block that nobody has signed, and callers keep it.
+/// Truncates an error message, which may quote whole fields of an unverified block and which callers keep.
 fn cut(why: impl std::fmt::Display) -> String {
     bounded(&why.to_string()).into_owned()
 }

@@ -9,7 +9,7 @@ use fabric_channel::ChannelConfig;
 pub struct Seats(BTreeMap<String, usize>);
 
 impl Seats {
-    /// A consenter is of the organisation that has issued its TLS certificate.
+    /// Counts each consenter for the organisation that issued its TLS certificate.
     #[must_use]
     pub fn of(config: &ChannelConfig) -> Self {
         let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
@@ -18,8 +18,8 @@ impl Seats {
         }))
     }
 
-    /// An organisation can list another's authority as its own. So all consenters with several issuers earn it one seat
-    /// at most.
+    /// Each item lists the MSPs that issued one consenter's TLS certificate. An organisation can list another's
+    /// authority as its own, so all consenters with several issuers together raise its count to one at most.
     fn by_issuers<'a>(consenters: impl Iterator<Item = Vec<&'a str>>) -> Self {
         let mut seats = BTreeMap::new();
         for issuers in consenters {
@@ -30,7 +30,7 @@ impl Seats {
         Self(seats.into_iter().map(|(msp, alone)| (msp, alone.max(1))).collect())
     }
 
-    /// How many consenters the distinct signers of these MSPs stand for.
+    /// How many consenters these distinct signers, given by their MSP ids, count for.
     pub(super) fn taken_by<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
         self.0.iter().map(|(msp, seats)| signers.clone().filter(|it| it == msp).take(*seats).count()).sum()
     }

@@ -15,19 +15,20 @@ use super::PushVerifier;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Reading(pub u64);
 
-/// What the clocks in the signatures of a block say together.
+/// The time that the clock readings in a block's signatures give together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BlockTime {
     /// The middle reading, or the earlier of the two middle ones.
     pub median: Reading,
     /// How many clocks were counted.
     pub clocks: usize,
-    /// From the earliest reading to the latest. Unlike the median, one faulty member can set it.
+    /// The distance from the earliest reading to the latest. Unlike the median, one faulty member can control this
+    /// value.
     pub spread_ms: u64,
 }
 
 impl Reading {
-    /// The nonce that carries this reading: marker, reading and random bytes. Nonces without one have 24 bytes.
+    /// The nonce that carries this reading: marker, reading and random bytes. A nonce without a reading has 24 bytes.
     #[must_use]
     pub fn into_nonce(self, random: [u8; NONCE_RANDOM_BYTES]) -> Bytes {
         [&MARKER[..], &self.0.to_be_bytes(), &random].concat().into()
@@ -46,8 +47,8 @@ impl Reading {
 }
 
 impl BlockTime {
-    /// The median of the members' first readings. There is none unless a correct member's reading is at or before it
-    /// and one is at or after it, whichever `f` members are faulty.
+    /// The median of each member's first reading. `None` unless the median lies between the readings of correct
+    /// members, whichever `f` members are faulty.
     #[must_use]
     pub fn of_members(view: &View, readings: impl IntoIterator<Item = (ReplicaId, Reading)>) -> Option<Self> {
         let mut counted = Voters::NONE;
@@ -64,8 +65,9 @@ impl BlockTime {
         (has_correct(&sorted[..=middle]) && has_correct(&sorted[middle..])).then_some(time)
     }
 
-    /// The time that these signatures claim, for a reader without the channel's configuration. They are taken to be
-    /// valid, distinct, and the quorum of a group that tolerates as many faults as such a quorum can, at least one.
+    /// The time that these signatures claim, for a reader without the channel's configuration. Assumes that the
+    /// signatures are valid and distinct, and are the quorum of a group that tolerates as many faults as a quorum of
+    /// that size allows (at least one).
     #[must_use]
     pub fn unverified(signatures: &[MetadataSignature]) -> Option<Self> {
         let faults = (signatures.len().saturating_sub(1) / 2).max(1);
@@ -99,7 +101,7 @@ impl PushVerifier {
 /// The random bytes of a nonce that carries a reading.
 pub const NONCE_RANDOM_BYTES: usize = 16;
 
-/// Its last byte is the version of the layout.
+/// The prefix of a nonce that carries a clock reading. The last byte is the version of the layout.
 const MARKER: &[u8; 4] = b"clk\x01";
 
 #[cfg(test)]

@@ -10,26 +10,27 @@ use replica_host::disk::{presence, private};
 
 use super::{BlockFile, FabricLedgerError, block_file};
 
-/// Writes the folder of one chain. A file is durable before the next one begins. One that is there already stays until
-/// its replacement is durable, because it may hold the only copy of a block.
+/// Writes the folder of one chain. Each file is durable before the next begins. An existing file stays until its
+/// replacement is durable, because it may hold the only copy of a block.
 #[derive(Debug)]
 pub struct FabricChainWriter {
     dir: PathBuf,
-    /// Of the file that `waiting` becomes.
+    /// The number of the block file that `waiting` will be written to.
     number: u32,
     waiting: Vec<u8>,
     pub(super) file_bytes_max: usize,
 }
 
 impl FabricChainWriter {
-    /// Begins with the first file.
+    /// Creates the folder if necessary, and starts at block file 0.
     pub fn open(dir: &Path) -> Result<Self, FabricLedgerError> {
         private::create_folder(dir).map_err(|source| FabricLedgerError::Io { path: dir.to_owned(), source })?;
         Ok(Self { dir: dir.to_owned(), number: 0, waiting: Vec::new(), file_bytes_max: FILE_BYTES_MAX })
     }
 
-    /// Reads the files that are there, to go on before the first block that fails, or else at their end. `follows`
-    /// judges each block, given the one before it. Returns the newest block that stays, and the file that failed.
+    /// Reads the existing files, so that writing continues before the first bad block, or else at their end. `follows`
+    /// checks each block against the one before it. Returns the newest block that stays, and the file with the bad
+    /// block.
     pub fn resume(
         &mut self,
         mut follows: impl FnMut(Option<&Block>, &Block) -> bool,
@@ -46,8 +47,8 @@ impl FabricChainWriter {
         Ok((newest, Some(block_file(&self.dir, self.number))))
     }
 
-    /// Takes the blocks of the present file for as long as they follow. None if one does not, or the file is missing,
-    /// empty, unreadable or torn.
+    /// Loads the current file's blocks into `waiting` for as long as `follows` accepts them. `None` if it refuses one,
+    /// or the file is missing, empty, unreadable or torn.
     fn read_through(
         &mut self,
         newest: &mut Option<Block>,
@@ -87,7 +88,7 @@ impl FabricChainWriter {
         Ok(())
     }
 
-    /// Makes all blocks durable, and deletes the files behind them.
+    /// Makes all appended blocks durable, and deletes any block files with higher numbers.
     pub fn finish(mut self) -> Result<(), FabricLedgerError> {
         self.end_file()?;
         let mut behind = file_numbers(&self.dir)?.into_iter().filter(|number| *number >= self.number);
@@ -102,7 +103,7 @@ impl FabricChainWriter {
         }
         let (path, draft) = (block_file(&self.dir, self.number), self.dir.join(DRAFT));
         let write = || -> io::Result<()> {
-            // An earlier file may be a link to that of another folder.
+            // A leftover draft may be a link to a file of another folder, so remove it instead of writing through it.
             drop(fs::remove_file(&draft));
             let mut file = private::create_new(&draft)?;
             file.write_all(&self.waiting)?;
@@ -117,12 +118,13 @@ impl FabricChainWriter {
     }
 }
 
-/// The writer leaves no file torn. So that is damage in the last one too, which the caller reports and the log does not.
+/// Opens a file of `FabricChainWriter`, which never leaves one torn. A torn block is therefore an error even in the
+/// last file, where a Fabric orderer's would only be logged.
 fn open_written(dir: &Path, number: u32) -> Result<Option<BlockFile>, FabricLedgerError> {
     Ok(BlockFile::open(dir, number)?.map(|file| BlockFile { is_last: false, ..file }))
 }
 
-/// In ascending order.
+/// The numbers of the block files in `dir`, in ascending order.
 fn file_numbers(dir: &Path) -> Result<Vec<u32>, FabricLedgerError> {
     let names = presence::names(dir).map_err(|it| FabricLedgerError::Io { path: it.path, source: it.source })?;
     let mut numbers: Vec<u32> = names.iter().filter_map(|name| name.strip_prefix("blockfile_")?.parse().ok()).collect();
@@ -147,8 +149,8 @@ fn put_slice(out: &mut Vec<u8>, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// A file until it is whole. Fabric reads only names that begin with `blockfile_`.
+/// The name of a block file until it is complete. Fabric reads only names that begin with `blockfile_`.
 const DRAFT: &str = "draft";
 
-/// As Fabric's.
+/// The size limit of a block file, as in Fabric.
 const FILE_BYTES_MAX: usize = 64 << 20;

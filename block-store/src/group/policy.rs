@@ -24,11 +24,8 @@ pub enum WhyNot {
     Unknown(#[from] PolicyFitError),
 }
 
-/// Checks that only quorums satisfy the channel's BlockValidation policy. It tries every set of the consenters, which
-/// are the members of the view. Call it at start and for each configuration, not for each block.
-///
-/// # Errors
-/// [`WhyNot`].
+/// Checks that only quorums satisfy the channel's BlockValidation policy. Tries every subset of the consenters, which
+/// are the members of `view`, so call it at start and for each configuration, not for each block.
 pub fn only_quorums_are_believed(view: &View, config: &ChannelConfig) -> Result<(), WhyNot> {
     match policy_fit(config, |set| is_quorum(view, set))?.lighter {
         Some(lighter) => Err(WhyNot::Lighter(lighter)),
@@ -36,7 +33,7 @@ pub fn only_quorums_are_believed(view: &View, config: &ChannelConfig) -> Result<
     }
 }
 
-/// Bit `i` is the `i`-th consenter, which is replica `i`.
+/// Is `set` a quorum? Bit `i` stands for the `i`-th consenter, which is replica `i`.
 fn is_quorum(view: &View, set: u32) -> bool {
     view.is_quorum(Voters::from_bits(u128::from(set)))
 }
@@ -44,9 +41,6 @@ fn is_quorum(view: &View, set: u32) -> bool {
 impl OrderingGroup {
     /// May the members sign blocks of a channel with this configuration before they are decided? As expensive as
     /// [`only_quorums_are_believed`].
-    ///
-    /// # Errors
-    /// [`WhyNot`].
     pub fn may_sign_tentatively(&self, config: &ChannelConfig) -> Result<(), WhyNot> {
         if !self.settings().is_tentative() {
             return Err(WhyNot::NotSet);

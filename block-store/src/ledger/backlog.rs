@@ -1,8 +1,9 @@
 //! Blocks that wait to be stored because earlier ones are missing here (docs/internals/damage.md#blocks-behind-a-gap).
 //!
-//! A node may continue from a tip that its ledger has not reached. The blocks that it cuts then wait in the [`spool`],
-//! because it may be that no ledger anywhere can take them. A block there counts only if the hashes lead to it from the
-//! newest block that the node's state names: after a disaster recovery the chain may have gone on otherwise.
+//! A node may continue from a tip that its ledger has not reached. The blocks that the node cuts then wait in the
+//! [`spool`], because possibly no ledger anywhere can take them. A spooled block counts only if the hash chain leads to
+//! it from the newest block that the node's state names: after a disaster recovery the chain may have taken another
+//! course.
 
 mod spool;
 
@@ -21,7 +22,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// Of a ledger of this height, whose node goes on after `newest`.
+    /// The backlog of a ledger with `height` blocks whose node continues after `newest`. Spooled blocks on the hash
+    /// chain down from `newest` need not be fetched.
     pub fn new(newest: Tip, spool: &Spool, height: u64) -> Self {
         let mut tip = newest;
         while tip.number >= height.max(1)
@@ -32,20 +34,21 @@ impl Backlog {
         Self { tip, newest }
     }
 
-    /// False if another block is known under this number. Blocks below the tip are not remembered.
+    /// False if a different block is known under `tip`'s number. Blocks below `self.tip` are unknown, so they always
+    /// agree.
     pub fn agrees_with(&self, tip: Tip, spool: &Spool) -> bool {
         let known = if tip.number == self.tip.number { Some(self.tip) } else { self.waiting(tip.number, spool) };
         known.is_none_or(|known| known == tip)
     }
 
-    /// The block of this number, if it waits.
+    /// The number and hash of block `number`, if that block waits in the spool.
     pub fn waiting(&self, number: u64, spool: &Spool) -> Option<Tip> {
         let block = spool.find(number).filter(|_| self.tip.number < number && number <= self.newest.number)?;
         Some(Tip { number, header_hash: block.header_hash })
     }
 
-    /// Takes the block after the newest one. A block in the missing range is ignored: it was in flight when the range
-    /// became missing, and is fetched with the others.
+    /// Spools the block that follows `self.newest`. A block in the missing range is ignored: it was in flight when the
+    /// range became missing, and is fetched with the others.
     pub fn push(
         &mut self,
         (block, encoded): (&StoredBlock, &Bytes),

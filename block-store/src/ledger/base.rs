@@ -30,9 +30,9 @@ use super::{LedgerError, Tip, summary};
 #[derive(Debug)]
 pub(super) struct Base {
     pub file: Arc<dyn DiskFile>,
-    /// The segments that this pruning drops. The one at its end is the first that counts.
+    /// The segments that this pruning drops. `dropped.end` is the first segment that stays.
     pub dropped: Range<u32>,
-    /// The block before the first.
+    /// The newest kept block, which directly precedes the ledger's first block.
     pub last: Tip,
     pub kept: BTreeMap<u64, Entry>,
     pub statement: Bytes,
@@ -53,7 +53,7 @@ impl Base {
         Ok(Some(base))
     }
 
-    /// Writes a base of these certified blocks, syncs it and reads it back. It counts after [`commit`].
+    /// Writes a base with these certified blocks, syncs it and reads it back. The base takes effect with [`commit`].
     pub fn prepare(
         (disk, dir): (&dyn Disk, &Path),
         dropped: &Range<u32>,
@@ -68,7 +68,7 @@ impl Base {
         let mut len = HEAD_BYTES as u64;
         let mut write = |kind: Kind, number: u64, payload: &[u8]| {
             len += segment::write_record(&*file, len, kind as u8, number, payload)? as u64;
-            // Positions are four bytes wide.
+            // A `Position` holds its offset in four bytes, which limits the file's length.
             let too_large = |_| LedgerError::Io { path: path.clone(), source: ErrorKind::FileTooLarge.into() };
             u32::try_from(len).map(drop).map_err(too_large)
         };
@@ -123,8 +123,8 @@ impl Base {
     }
 }
 
-/// The newest block that the segments below this one still hold. They are emptied upwards, so the search usually ends at
-/// the first file.
+/// The newest block that the segments below `end` still hold. Segments are emptied in ascending order, so the search
+/// usually ends at the first file that it opens.
 fn newest_block_below(disk: &dyn Disk, end: u32) -> Result<Option<u64>, DiskError> {
     for number in (0..end).rev() {
         let file = match disk.open(&segment::segment_name(number)) {
@@ -158,7 +158,8 @@ pub(super) fn commit(disk: &dyn Disk) -> Result<(), DiskError> {
     disk.sync_names()
 }
 
-/// Makes releases without pruning refuse the ledger. As long as no segment is dropped, they find all blocks in it.
+/// Replaces segment 0 by a head that releases without pruning refuse. Does nothing while no segment is dropped, because
+/// those releases then still find all blocks.
 pub(super) fn mark(disk: &dyn Disk, dir: &Path, dropped: &Range<u32>) -> Result<(), LedgerError> {
     let name = segment::segment_name(0);
     let head = || disk.open(&name).and_then(|file| segment::read_head(&*file));
@@ -191,5 +192,5 @@ pub(super) fn certificate_of(block: &StoredBlock) -> Result<Bytes, LedgerError> 
     Ok(slots.into_iter().next().unwrap_or_default())
 }
 
-/// The name of a file until it is complete.
+/// The name of a new base or segment 0 until the file is complete.
 const NEW: &str = "pruned.new";

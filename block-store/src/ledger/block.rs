@@ -20,7 +20,6 @@ use super::weight::Weight;
 /// A block of a ledger. It is copied only when a caller first needs it in one piece; all streams share that copy.
 #[derive(Debug)]
 pub struct StoredBlock {
-    /// Its number, as in the header.
     pub number: u64,
     /// The header; its bytes are slices of the encoded block.
     pub header: BlockHeader,
@@ -29,12 +28,12 @@ pub struct StoredBlock {
     /// True once slot 0 carries a set of signatures that the channel's policy accepts. Block 0 is certified by
     /// definition.
     pub certified: bool,
-    /// The fields header and data.
+    /// The encoded protobuf fields `header` and `data`.
     front: Bytes,
-    /// The field metadata.
+    /// The encoded protobuf field `metadata`.
     back: Bytes,
     parts: Parts,
-    /// The content of the metadata as it was appended.
+    /// The encoded `BlockMetadata` that the block was appended with, before any certificate.
     appended: Bytes,
     message: OnceLock<Bytes>,
     header_message: OnceLock<Bytes>,
@@ -83,14 +82,16 @@ impl StoredBlock {
         }))
     }
 
-    /// Reads a block that is to be stored: it must be one that can be certified later.
+    /// Decodes a block that is about to be stored. Also checks that its metadata parses, so that it can be certified
+    /// later.
     pub(super) fn decode_new(encoded: &Bytes) -> Result<Arc<Self>, MalformedBlock> {
         let block = Self::decode(encoded)?;
         BlockMetadata::decode(block.metadata()).map_err(MalformedBlock::Metadata)?;
         Ok(block)
     }
 
-    /// This block as a part of its message, so that it is in memory once however it is sent. Costs a copy.
+    /// A copy of this block whose fields are slices of its gRPC message, so that it is in memory only once however it
+    /// is sent.
     pub(super) fn within_message(&self) -> Result<Arc<Self>, MalformedBlock> {
         let message = self.message();
         let encoded = message.slice(message.len() - self.encoded_len()..);
@@ -110,12 +111,12 @@ impl StoredBlock {
         }))
     }
 
-    /// Its size in memory.
+    /// The block's size in memory, in bytes.
     pub(super) const fn weight(&self) -> usize {
         self.weight.bytes()
     }
 
-    /// The encoded block: the fields header and data, as they were stored, and the field metadata.
+    /// The encoded block in two parts: the fields `header` and `data` as they were stored, and the field `metadata`.
     pub(super) fn fields(&self) -> (&[u8], &[u8]) {
         (&self.front, &self.back)
     }
@@ -130,7 +131,7 @@ impl StoredBlock {
     #[must_use]
     pub fn encoded(&self) -> Bytes {
         let message = self.message();
-        // The block is the end of its message.
+        // The encoded block is the suffix of its gRPC message.
         message.slice(message.len() - self.encoded_len()..)
     }
 
@@ -157,7 +158,7 @@ impl StoredBlock {
     #[must_use]
     pub fn header_only(&self) -> Bytes {
         let message = self.header_message();
-        // The block is the end of its message.
+        // The encoded block without data is the suffix of its gRPC message.
         message.slice(message.len() - (self.parts.header_field_end + self.back.len())..)
     }
 
@@ -175,7 +176,7 @@ impl StoredBlock {
     }
 }
 
-/// Includes the message that may be built later.
+/// The memory that a block takes, including the gRPC message that may be built from it later.
 fn weight_with_message(front: &[u8], back: &[u8]) -> Weight {
     Weight::new(2 * (front.len() + back.len()))
 }
@@ -211,9 +212,9 @@ struct Parts {
     header: Range<usize>,
     header_field_end: usize,
     data: Range<usize>,
-    /// Where the front ends and the back begins.
+    /// The offset at which the field `data` ends and the field `metadata` begins.
     data_field_end: usize,
-    /// Relative to `back`.
+    /// The content of the field `metadata`, with offsets that count from `data_field_end`.
     metadata: Range<usize>,
 }
 
@@ -230,7 +231,7 @@ impl Parts {
     }
 }
 
-/// The content of the field with this key that begins at `start`.
+/// The range of the content of the protobuf field that begins at `start`, which must have this `key`.
 fn content(encoded: &[u8], start: usize, key: u8) -> Result<Range<usize>, MalformedBlock> {
     let mut rest = &encoded[start..];
     if rest.first() != Some(&key) {
@@ -262,7 +263,8 @@ fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBl
     Ok(out)
 }
 
-/// The header's field at the start of a block: a number and two hashes of 32 bytes, with their keys and lengths.
+/// The most bytes that the field `header` takes at the start of a block: a number and two hashes of 32 bytes, with
+/// their keys and lengths.
 ///
 /// Part of the format: a packed block begins with so many plain bytes.
 pub(super) const HEADER_FIELD_BYTES_MAX: usize = 128;

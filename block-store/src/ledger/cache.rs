@@ -18,7 +18,7 @@ pub(super) struct Cache {
     /// The size of `newest`.
     bytes: Share,
     bytes_max: usize,
-    /// The size that readers have shown to be useful.
+    /// The cache size that misses have shown to be useful. Grows with each miss and shrinks with each insertion.
     bytes_wanted: usize,
     held: BTreeMap<u64, Weak<StoredBlock>>,
     held_checked_at: usize,
@@ -86,12 +86,13 @@ impl Cache {
     }
 }
 
-/// Kept for streams that never miss: so many bytes or so many blocks, whichever is more.
+/// Even without any miss the cache keeps this many bytes or `WANTED_BLOCKS_MIN` blocks, whichever is more.
 const WANTED_BYTES_MIN: usize = 256 << 10;
 const WANTED_BLOCKS_MIN: usize = 16;
-/// Inserted bytes for each byte by which the cache shrinks. Readers that lag evenly then miss about one block in 64.
+/// The cache shrinks by one byte for this many inserted bytes. Readers with a steady lag then miss about one block in
+/// 64.
 const SHRINK_RATIO: usize = 64;
-/// Fewer weak references are not worth a sweep. Each keeps half a KiB of its block allocated.
+/// The fewest weak references for which dead ones are swept. Each keeps half a KiB of its block allocated.
 const HELD_MIN: usize = 64;
 
 #[cfg(test)]

@@ -7,103 +7,70 @@ use replica_host::disk::DiskError;
 
 use super::MalformedBlock;
 
-/// What can go wrong with a ledger.
 #[derive(Debug, thiserror::Error)]
 pub enum LedgerError {
     /// A file or directory cannot be read or written.
     #[error("{}: {source}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The operating system's error.
-        source: io::Error,
-    },
+    Io { path: PathBuf, source: io::Error },
     /// Another process, or another part of this one, has the ledger open.
     #[error("{}: the ledger is in use", dir.display())]
-    InUse {
-        /// The ledger's directory.
-        dir: PathBuf,
-    },
+    InUse { dir: PathBuf },
     /// An earlier sync failed, so the content of the disk is unknown.
     #[error("{}: a sync failed earlier, the ledger must be opened again", dir.display())]
-    SyncFailed {
-        /// The ledger's directory.
-        dir: PathBuf,
-    },
+    SyncFailed { dir: PathBuf },
     /// A segment was written by another version of this program.
     #[error("{}: format version {found}, this program knows versions 1 to {known}", file.display())]
     Version {
-        /// The path of the segment file.
         file: PathBuf,
         /// The version in the file.
         found: u32,
-        /// The version that this program reads.
+        /// The newest version that this program reads.
         known: u32,
     },
     /// Bytes that were durable have changed.
     #[error("{} is damaged at offset {offset}: {what}", file.display())]
     Damaged {
-        /// The path of the segment file.
         file: PathBuf,
         /// Where the bad record begins.
         offset: u64,
-        /// What is wrong with it.
         what: &'static str,
     },
     /// The bytes are not a block that can be stored or certified.
     #[error("block {number}: {source}")]
     Malformed {
-        /// The number under which it was given.
+        /// The number under which the caller passed the block.
         number: u64,
-        /// What is wrong.
         source: MalformedBlock,
     },
     /// The block would make a message that no client takes.
     #[error("block {number} has {bytes} bytes, {bytes_max} are possible")]
     TooLarge {
-        /// The number of the refused block.
         number: u64,
-        /// Its encoded size in bytes.
         bytes: usize,
-        /// The greatest size of a record.
+        /// The size limit of a ledger record.
         bytes_max: usize,
     },
-    /// The number in the header, or the number of the next block, is another one.
+    /// The number in the block's header is not the one that the caller passed, or the block is not the next one.
     #[error("block {number} cannot be stored under number {given}, the height is {height}")]
     WrongNumber {
-        /// The number in its header.
+        /// The number in the block's header.
         number: u64,
-        /// The number under which it was given.
+        /// The number under which the caller passed the block.
         given: u64,
-        /// Blocks that are stored.
         height: u64,
     },
     /// The block does not follow the newest one.
     #[error("block {number} names another previous block than the one stored here")]
-    WrongPrevious {
-        /// The number of the refused block.
-        number: u64,
-    },
-    /// Another block has this number.
+    WrongPrevious { number: u64 },
+    /// A different block is stored under this number.
     #[error("block {number} is stored already with another header: the chain would fork")]
-    Fork {
-        /// The number of the refused block.
-        number: u64,
-    },
+    Fork { number: u64 },
     /// The fetched blocks do not lead to the expected tip.
     #[error("block {number} is not the one that the state of this node follows from")]
-    WrongTip {
-        /// The number of the refused block.
-        number: u64,
-    },
-    /// A block that is to be certified or compared is not here.
+    WrongTip { number: u64 },
+    /// A block that is to be certified or compared is not in the ledger.
     #[error("block {number} is not in the ledger, the height is {height}")]
-    NotStored {
-        /// The number of the refused block.
-        number: u64,
-        /// Blocks that are stored.
-        height: u64,
-    },
+    NotStored { number: u64, height: u64 },
 }
 
 impl From<DiskError> for LedgerError {

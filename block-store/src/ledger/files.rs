@@ -26,27 +26,28 @@ pub(super) struct Files {
     /// The disk's location, for errors.
     dir: PathBuf,
     segment_bytes: u64,
-    /// Are new blocks packed?
+    /// Whether new blocks are stored in the packed form.
     pub is_packing: bool,
-    /// Has the folder been given up?
+    /// Set by `retire`: the folder is about to be moved or deleted, so nothing more is written.
     pub is_retired: bool,
-    /// The base, if the ledger is pruned.
+    /// The file with the blocks that pruning has kept, if the ledger is pruned.
     base: Option<Arc<dyn DiskFile>>,
-    /// The names of `damaged-*` files that are read in place, by the numbers that positions have for them.
+    /// The names of `damaged-*` files that are read in place, keyed by the pseudo segment numbers that positions use
+    /// for them.
     set_aside: BTreeMap<u32, String>,
     /// The lengths of the segments before the tail, without the dropped ones.
     lengths: VecDeque<u64>,
     head: Head,
     tail: Arc<dyn DiskFile>,
-    /// The tail, opened again for syncs outside the lock. The system reports an error once to each open file, and such
-    /// a sync must not hide it from the sync that closes the segment.
+    /// A second handle of the last segment, for syncs outside the lock. The system reports an error once to each open
+    /// file, and such a sync must not hide the error from the sync that closes the segment.
     tail_for_sync: Arc<dyn DiskFile>,
     tail_len: u64,
-    /// Of the tail. It grows with it, so that a full segment need not be read back.
+    /// The summary of the last segment. Updated with each append, so that a full segment need not be read back.
     summary: Summary,
     /// Length of the tail when it was last made durable.
     synced_len: u64,
-    /// How a write to the disk failed.
+    /// Set by a failed sync or by `retire`. All further writes are then refused.
     failure: Option<io::ErrorKind>,
     /// Segments that became full since the ledger was opened, and have no summary yet.
     full: Vec<Full>,
@@ -60,7 +61,7 @@ pub(super) struct Files {
 pub(super) struct Tail {
     pub head: Head,
     pub file: Arc<dyn DiskFile>,
-    /// All of it is durable.
+    /// The segment's length in bytes, all of which are durable.
     pub len: u64,
     pub summary: Summary,
 }
@@ -99,13 +100,13 @@ impl Files {
         })
     }
 
-    /// Writes no segment and no summary any more.
+    /// Stops all further writing of segments and summaries.
     pub fn retire(&mut self) {
         (self.is_retired, self.failure) = (true, Some(io::ErrorKind::NotFound));
         self.full.clear();
     }
 
-    /// Adds what lies before the last segment.
+    /// Adds the base and the lengths of the segments that precede the last one.
     pub fn after(self, base: Option<Arc<dyn DiskFile>>, lengths: VecDeque<u64>) -> Self {
         Self { base, lengths, ..self }
     }
@@ -131,7 +132,7 @@ impl Files {
         self.lengths.get(at).copied().or((segment == self.head.number).then_some(self.tail_len))
     }
 
-    /// Another file of so many bytes has taken the name of this full segment.
+    /// Notes that the file of this full segment was replaced by one of `len` bytes.
     pub fn replace(&mut self, segment: u32, len: u64) {
         let at = (segment - self.first_segment()) as usize;
         self.lengths[at] = len;
@@ -144,7 +145,8 @@ impl Files {
         self.lengths.iter().sum::<u64>() + self.tail_len
     }
 
-    /// The first of the newest segments that together have at most so many bytes; the last segment if it has more.
+    /// The oldest segment from which on all segments together have at most `bytes_max` bytes. The last segment, if that
+    /// alone is larger.
     pub fn first_segment_within(&self, bytes_max: u64) -> u32 {
         let mut bytes = self.tail_len;
         let fitting = self.lengths.iter().rev().take_while(|len| {
@@ -161,7 +163,7 @@ impl Files {
         Ok(self.head.number)
     }
 
-    /// Lets go of the segments below `first_segment`, whose kept blocks are in this base.
+    /// Forgets the segments below `first_segment`. The blocks that are kept from them are in `base`.
     pub fn rebase(&mut self, base: Arc<dyn DiskFile>, first_segment: u32) {
         self.lengths.drain(..first_segment.saturating_sub(self.first_segment()) as usize);
         self.full.retain(|full| full.head.number >= first_segment);
@@ -180,14 +182,15 @@ impl Files {
         let packed = if self.is_packing && kind == Kind::Block { packed::pack(&payload) } else { None };
         let (tag, stored) = packed.as_ref().map_or((kind as u8, &payload[..]), |packed| (PACKED_BLOCK, packed));
         let len = segment::write_record(&*self.tail, self.tail_len, tag, number, stored)?;
-        // Both fit: the limits bound a segment below 4 GiB.
+        // Offset and length fit into `u32`: the limits keep a segment below 4 GiB.
         let position = Position { segment: self.head.number, offset: self.tail_len as u32, len: len as u32 };
         self.tail_len += len as u64;
         self.summary.note(&Record { kind, number, payload }, position);
         Ok(position)
     }
 
-    /// Gives a `damaged-*` file a number under which it is read like a segment. They count down from that of the base.
+    /// Assigns a `damaged-*` file a pseudo segment number, under which it is read. These numbers count down from
+    /// `BASE_SEGMENT`.
     pub fn number_set_aside(&mut self, name: &str) -> u32 {
         let number = BASE_SEGMENT - 1 - self.set_aside.len() as u32;
         self.set_aside.insert(number, name.to_owned());
@@ -231,7 +234,7 @@ impl Files {
     /// Records the result of a sync, and writes the `Synced` record that recovery relies on.
     pub fn end_sync(&mut self, step: &SyncStep, result: Result<(), DiskError>) -> Result<(), LedgerError> {
         self.note_failure(result)?;
-        // A segment that was left meanwhile was synced then.
+        // If a new segment has begun meanwhile, the old one was synced at that moment.
         if step.segment != self.head.number {
             return Ok(());
         }
@@ -264,7 +267,8 @@ impl Files {
         }
     }
 
-    /// Is the last segment full, or of a format without the packed blocks that are to come?
+    /// Must the next record go into a new segment? True if the last one is full, or packing is on and its format lacks
+    /// packed blocks.
     fn is_tail_closed(&self) -> bool {
         self.tail_len >= self.segment_bytes || self.is_packing && !self.head.is_packed
     }
@@ -301,7 +305,7 @@ impl Files {
         }
     }
 
-    /// After a failed sync nothing more is written.
+    /// Records a failed sync, after which nothing more is written.
     pub fn note_failure(&mut self, synced: Result<(), DiskError>) -> Result<(), LedgerError> {
         Ok(synced.inspect_err(|error| self.failure = self.failure.or(Some(error.source.kind())))?)
     }
@@ -330,13 +334,14 @@ pub(super) fn read_at(file: &dyn DiskFile, path: &Path, position: Position) -> R
     result.map_err(|bad| explain(bad, path, position.offset.into()))
 }
 
-/// Reads the first bytes of a block, unchecked. Those of its header are the same in either form.
+/// Reads the first bytes of a block without verifying the checksum. The header's bytes are equal in the plain and the
+/// packed form.
 pub(super) fn read_start_at(file: &dyn DiskFile, position: Position, bytes_max: usize) -> Result<Bytes, LedgerError> {
     let payload_bytes = (position.len as usize).saturating_sub(segment::RECORD_OVERHEAD_BYTES);
     Ok(read_stored(file, position, 0..payload_bytes.min(bytes_max))?.into())
 }
 
-/// Reads some bytes of a block, unchecked.
+/// Reads `len` bytes of a block from offset `start`, without verifying the record's checksum.
 pub(super) fn read_part_at(
     file: &dyn DiskFile,
     path: &Path,

@@ -12,12 +12,12 @@ pub(super) struct Entry {
     pub certificate: Option<Position>,
 }
 
-/// 12 bytes for each block of the chain, and as many for its certificate.
+/// Where each block and certificate is stored. Takes 12 bytes for each block, and as many for its certificate.
 #[derive(Debug, Default)]
 pub(super) struct Index {
     /// The ledger is pruned below this block.
     first: u64,
-    /// The blocks below it that are kept.
+    /// The blocks below `first` that pruning has kept.
     kept: BTreeMap<u64, Entry>,
     blocks: Places,
     certificates: Places,
@@ -58,13 +58,12 @@ impl Places {
     }
 }
 
-/// No record begins in the head of a file.
+/// Marks an empty entry. No real record has offset 0, because a file begins with its head.
 const NOWHERE: Position = Position { segment: 0, offset: 0, len: 0 };
 
 const PAGE: usize = 1024;
 
 impl Index {
-    /// How many blocks there are.
     pub fn height(&self) -> u64 {
         self.height
     }
@@ -78,7 +77,7 @@ impl Index {
         self.tip
     }
 
-    /// Every block from this one on is here.
+    /// The lowest block number from which on no block is pruned.
     pub fn first(&self) -> u64 {
         self.first
     }
@@ -88,7 +87,7 @@ impl Index {
         self.kept.keys().copied()
     }
 
-    /// Keeps only these of the blocks up to `last`, which may be beyond the newest one.
+    /// Drops all blocks up to `last`, except for `kept`. `last` may be beyond the newest block.
     pub fn rebase(&mut self, last: Tip, kept: BTreeMap<u64, Entry>) {
         debug_assert!(last.number + 1 >= self.first, "the caller checks the number");
         (self.first, self.kept) = (last.number + 1, kept);
@@ -134,33 +133,32 @@ impl Index {
         records
     }
 
-    /// Gives a record of a block from the first on another position.
+    /// Changes the position of a block's or certificate's record. `number` must not be below `first`.
     pub fn relocate(&mut self, kind: Kind, number: u64, place: Position) {
         let places = if kind == Kind::Block { &mut self.blocks } else { &mut self.certificates };
         places.set(number, place);
     }
 
-    /// Takes the next block.
+    /// Adds the next block and makes it the tip.
     pub fn append(&mut self, block: Position, tip: Tip) {
         debug_assert_eq!(tip.number, self.height(), "the caller checks the number");
         self.push(block);
         self.tip = Some(tip);
     }
 
-    /// Takes the next block of several; [`Index::set_tip`] follows the last.
+    /// Adds the next block without changing the tip. Call [`Index::set_tip`] after the last such block.
     pub fn push(&mut self, block: Position) {
         self.blocks.set(self.height, block);
         self.height += 1;
         self.advance();
     }
 
-    /// Sets the newest block.
     pub fn set_tip(&mut self, tip: Tip) {
         debug_assert_eq!(tip.number + 1, self.height(), "the newest one");
         self.tip = Some(tip);
     }
 
-    /// Notes the certificate of a block that is here. The first one stays.
+    /// Records the position of a stored block's certificate, unless the block has one already.
     pub fn certify(&mut self, number: u64, certificate: Position) {
         if number < self.height && self.certificates.get(number).is_none() {
             self.certificates.set(number, certificate);
@@ -168,7 +166,7 @@ impl Index {
         self.advance();
     }
 
-    /// Block 0 is certified by definition.
+    /// Extends the certified prefix as far as possible. Block 0 is certified by definition.
     fn advance(&mut self) {
         while let Some(entry) = self.find(self.certified) {
             if self.certified > 0 && entry.certificate.is_none() {

@@ -24,7 +24,7 @@ pub struct Missing {
 /// The two hashes of a block header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Link {
-    /// The hash of the header before it.
+    /// The hash of the previous block's header.
     pub previous_hash: [u8; 32],
     /// The hash of the block's data.
     pub data_hash: [u8; 32],
@@ -40,7 +40,8 @@ impl Ledger {
         let mut state = self.state();
         if tip.number < state.index.height() {
             drop(state);
-            // A state that ends in pruned or lost blocks is compared with the ledger once it has come beyond them.
+            // If the tip's block is pruned or lost, the node's state is compared with the ledger later, once it has
+            // passed such blocks.
             return if self.header_hash(tip.number)?.is_none_or(|stored| stored == tip.header_hash) {
                 Ok(false)
             } else {
@@ -58,7 +59,7 @@ impl Ledger {
         Ok(self.missing().is_some())
     }
 
-    /// The blocks that are expected and not here.
+    /// The blocks that the ledger expects but does not have.
     #[must_use]
     pub fn missing(&self) -> Option<Missing> {
         let state = self.state();
@@ -66,7 +67,8 @@ impl Ledger {
         (from <= tip.number).then_some(Missing { from, tip })
     }
 
-    /// The numbers of [`Self::missing`] as of a moment ago. It waits for no disk, so it serves reports.
+    /// The block numbers of [`Self::missing`], possibly slightly stale. Never waits for the disk, so status reports can
+    /// use it.
     #[must_use]
     pub fn lately_missing(&self) -> Range<u64> {
         self.height()..self.missing_until.load(Ordering::Relaxed)
@@ -76,14 +78,14 @@ impl Ledger {
         self.missing_until.store(state.backlog.map_or(0, |it| it.tip.number.saturating_add(1)), Ordering::Relaxed);
     }
 
-    /// Waits until each block below this height is stored, waits to be, or is missing. [`Ledger::sync`] makes those that
-    /// wait durable too. Only for a ledger that [expects](Ledger::expect) blocks.
+    /// Waits until each block below `height` is stored, in the backlog, or known to be missing. [`Ledger::sync`] makes
+    /// the backlog durable too. Only for a ledger that [expects](Ledger::expect) blocks.
     pub async fn has_taken(&self, height: u64) {
         // The ledger owns the sender, so the wait cannot fail.
         let _ = self.taken.subscribe().wait_for(|taken| *taken >= height).await;
     }
 
-    /// The block that has waited to follow this one.
+    /// The encoded block in the backlog that directly follows `tip`, if there is one.
     #[must_use]
     pub fn waiting_after(&self, tip: Tip) -> Option<Bytes> {
         let (state, number) = (self.state(), tip.number + 1);
@@ -118,7 +120,8 @@ impl Ledger {
         Ok(link_of(&header))
     }
 
-    /// Stores the backlog, once no block before it is missing, and tells the watchers. Others get the lock in between.
+    /// Moves the backlog into the ledger, once no block before it is missing, and notifies the watchers. Releases the
+    /// lock between portions.
     pub(super) fn store_backlog<'a>(&'a self, mut state: MutexGuard<'a, State>) -> Result<(), LedgerError> {
         loop {
             let is_more = self.store_some_backlog(&mut state);
@@ -133,7 +136,7 @@ impl Ledger {
         }
     }
 
-    /// Returns whether more may follow.
+    /// Stores a bounded portion of the backlog. Returns whether more may follow.
     fn store_some_backlog(&self, state: &mut State) -> Result<bool, LedgerError> {
         let mut bytes = 0;
         for _ in 0..LEDGER_BACKLOG_BLOCKS_MAX {
@@ -143,7 +146,7 @@ impl Ledger {
             }
             let Some(backlog) = &mut state.backlog else { return Ok(false) };
             let Some(next) = backlog.waiting(number, &state.spool) else { return Ok(false) };
-            // So it is fetched, if it cannot be read.
+            // Extend the missing range to this block first, so that it is fetched if the spool cannot read it.
             backlog.tip = next;
             let Some(encoded) = state.spool.read(number) else { return Ok(false) };
             let block = StoredBlock::decode(&encoded).map_err(|source| LedgerError::Malformed { number, source })?;
@@ -164,7 +167,7 @@ impl State {
     }
 }
 
-/// Block 0 links to nothing, and no other header lacks a hash.
+/// The header's two hashes. `None` only for block 0, which has no previous hash.
 fn link_of(header: &BlockHeader) -> Option<Link> {
     let (previous_hash, data_hash) = (header.previous_hash[..].try_into().ok()?, header.data_hash[..].try_into().ok()?);
     Some(Link { previous_hash, data_hash })

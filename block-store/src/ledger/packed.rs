@@ -15,7 +15,7 @@ use replica_host::dictionary::{self, DEFINITION_BYTES_MAX, Packer, UnpackError, 
 
 use super::block::HEADER_FIELD_BYTES_MAX;
 
-/// The size of a piece. Blocks up to this size are never split.
+/// The size of the pieces in which a block is packed and sent. Blocks up to this size are never split.
 ///
 /// Part of the format: a stored block does not say how long its pieces are.
 pub const PIECE_BYTES: usize = 64 * 1024;
@@ -45,7 +45,7 @@ pub(super) fn pack(block: &[u8]) -> Option<Vec<u8>> {
     (block.len() / 16..block.len() - block.len() / 16).contains(&packed.len()).then_some(packed)
 }
 
-/// The block that [`pack`] was given.
+/// Restores the block that [`pack`] was given.
 pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, UnpackError> {
     let mut source = Source::new(packed.len(), |range| Ok::<_, UnpackError>(&packed[range]));
     let length = source.number(HEADER_FIELD_BYTES_MAX)?;
@@ -59,7 +59,8 @@ pub(super) fn unpack(packed: &[u8]) -> Result<Vec<u8>, UnpackError> {
     if block.len() == length { Ok(block) } else { Err(OUT_OF_RANGE) }
 }
 
-/// Some bytes of the block. `read` gives any range of the `packed_bytes` bytes of its packed form.
+/// Unpacks the byte range `part` of a block. `read` returns any range of the packed form, which has `packed_bytes`
+/// bytes.
 pub(super) fn unpack_part<B: AsRef<[u8]>, E: From<UnpackError>>(
     part: Range<usize>,
     packed_bytes: usize,
@@ -112,7 +113,7 @@ impl<B: AsRef<[u8]>, E: From<UnpackError>, R: Fn(Range<usize>) -> Result<B, E>> 
     }
 }
 
-/// Longer blocks stay plain, which bounds the memory for the second form.
+/// Longer blocks are stored unpacked, which bounds the memory needed to hold both forms of a block.
 const BLOCK_BYTES_MAX: usize = 16 << 20;
 
 const OFFSETS_AT: usize = HEADER_FIELD_BYTES_MAX + 4;

@@ -17,10 +17,11 @@ use super::{Ledger, LedgerError, files};
 pub struct BlockPieces {
     ledger: Arc<Ledger>,
     number: u64,
-    /// How much of the fields header and data has been given; `None` before the head of the message.
+    /// How many bytes of the fields `header` and `data` have been returned. `None` until the head of the message has
+    /// been.
     given: Option<usize>,
     front_len: usize,
-    /// The head of the message, then the field metadata; each leaves in one piece.
+    /// The head of the gRPC message, and the field `metadata`. Each is returned as one piece.
     ends: [Option<Bytes>; 2],
 }
 
@@ -34,9 +35,6 @@ impl BlockPieces {
     }
 
     /// The next piece; `None` after the last. May read a file.
-    ///
-    /// # Errors
-    /// The ledger cannot be read.
     pub fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(given) = self.given else {
             self.given = Some(0);

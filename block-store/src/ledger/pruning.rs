@@ -22,10 +22,10 @@ pub enum PruneError {
     /// The ledger cannot be read or written, or holds another chain.
     #[error(transparent)]
     Ledger(#[from] LedgerError),
-    /// The ledger begins with this block, which is not below the one asked for.
+    /// The ledger is already pruned up to this block, which is at or above the requested one.
     #[error("the ledger begins at block {0} already")]
     Already(u64),
-    /// This block was to be the first.
+    /// This block was to become the ledger's first, but is not certified.
     #[error("block {0} is not certified here")]
     Uncertified(u64),
     /// The configurations cannot be followed from this block down to block 0.
@@ -43,23 +43,24 @@ impl Ledger {
     /// The first block that other orderers may count on.
     #[must_use]
     pub fn first_offered(&self) -> u64 {
-        // In this order, because an announcement ends after its pruning.
+        // Read `offered_from` before `first`: an announcement is withdrawn only after its pruning has raised `first`.
         self.offered_from.load(Ordering::SeqCst).max(self.first())
     }
 
-    /// Announces that the blocks below this one are about to be discarded; 0 takes that back. They can still be read.
+    /// Announces that the blocks below `first` are about to be pruned. They can still be read. 0 withdraws the
+    /// announcement.
     pub fn offer_from(&self, first: u64) {
         self.offered_from.store(first, Ordering::SeqCst);
     }
 
-    /// Has this block been dropped?
+    /// Has pruning dropped this block?
     #[must_use]
     pub fn is_pruned(&self, number: u64) -> bool {
         number < self.first() && self.state().index.find(number).is_none()
     }
 
-    /// A block that the ledger has reached; `None` if it has been dropped. A block that is absent for another reason is
-    /// an error, so that no caller takes it for checked.
+    /// Reads a block below the height; `None` if it was pruned. A block that is absent for another reason is an error,
+    /// so that no caller mistakes it for checked.
     pub fn read_unless_pruned(&self, number: u64) -> Result<Option<Arc<StoredBlock>>, LedgerError> {
         match self.read(number)? {
             None if !self.is_pruned(number) => Err(LedgerError::NotStored { number, height: self.height() }),
@@ -67,13 +68,13 @@ impl Ledger {
         }
     }
 
-    /// The blocks below the first that are kept, in order.
+    /// The numbers of the blocks below [`Ledger::first`] that pruning has kept, in order.
     #[must_use]
     pub fn kept(&self) -> Vec<u64> {
         self.state().index.kept().collect()
     }
 
-    /// The bytes of those blocks and their certificates.
+    /// The stored size of the blocks that pruning has kept, with their certificates.
     #[must_use]
     pub fn kept_bytes(&self) -> u64 {
         self.state().index.records_in(BASE_SEGMENT).iter().map(|(.., place)| u64::from(place.len)).sum()
@@ -110,15 +111,16 @@ impl Ledger {
         self.rebase(first, |number| self.read(number), statement)
     }
 
-    /// Goes on after the last of these blocks, which a pruned ledger elsewhere has kept. The caller has verified them
-    /// with their certificates. They replace every block up to that one here.
+    /// Makes the ledger continue after the last of `blocks`, which another node's pruned ledger has kept. They replace
+    /// every local block up to that one. The caller has verified them with their certificates.
     pub fn begin_after(&self, blocks: &[Bytes], statement: &[u8]) -> Result<(), PruneError> {
         let mut given = BTreeMap::new();
         for encoded in blocks {
             let block = StoredBlock::decode_new(encoded);
             let block = block.map_err(|source| LedgerError::Malformed { number: self.height(), source })?;
             check_size(block.number, encoded.len())?;
-            // Block 0 has no signatures, and its holder knows it byte for byte.
+            // Prefer our own copy of block 0: it has no signatures by which another node's copy could be verified byte
+            // for byte.
             let own =
                 if block.number == 0 { self.read_if_intact(0)?.filter(|own| own.header == block.header) } else { None };
             given.insert(block.number, own.unwrap_or(block));

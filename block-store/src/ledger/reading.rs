@@ -30,7 +30,7 @@ impl Ledger {
                 if !read.as_ref().is_err_and(LedgerError::is_damage) {
                     return read;
                 }
-                // Whether this call corrects it or another one has, the second reading counts.
+                // Read again in any case: this call or a concurrent one may have repaired a flipped bit.
                 self.correct(number, &mut self.state());
                 self.read_from_files(number).inspect_err(|error| self.note_damage(number, error, &mut self.state()))
             }
@@ -62,9 +62,9 @@ impl Ledger {
             None => None,
         };
         let block = assemble(number, &encoded, slot0)?;
-        // A disk may fail to read a sector only for a while.
+        // The read succeeded, so the block is not lost: a disk may fail to read a sector only for a while.
         self.flaws().lost.remove(&number);
-        // An uncertified block is not cached: it could replace the form that is being certified right now.
+        // An uncertified block is not cached: it could replace the certified form that another thread is inserting.
         if !block.certified {
             return Ok(Some(block));
         }
@@ -76,7 +76,7 @@ impl Ledger {
         Ok(Some(block))
     }
 
-    /// Accepts a block under a used number only if its header is the stored one, or that one is pruned.
+    /// Accepts a block under a used number only if its header equals the stored block's, or the stored block is pruned.
     pub(super) fn accept_again(&self, block: &StoredBlock) -> Result<(), LedgerError> {
         let stored = self.read(block.number);
         if self.is_mending && stored.as_ref().is_err_and(LedgerError::is_damage) {
@@ -90,7 +90,7 @@ impl Ledger {
         }
     }
 
-    /// Reads a block under the lock, as certifying needs it.
+    /// Reads a block without its certificate while the caller holds the state lock, as `certify` must.
     pub(super) fn read_entry(
         &self,
         state: &mut State,

@@ -50,7 +50,8 @@ pub(super) fn recover(disk: Arc<dyn Disk>, dir: &Path, segment_bytes: u64) -> Re
     Ok((Files::new(disk, dir.to_owned(), segment_bytes, tail)?.after(base, lengths), index, statement))
 }
 
-/// Nothing is appended to this segment any more, so it is read once and gets a summary. Returns its length.
+/// Indexes a full segment, from its summary if possible, and returns its length. A segment without a valid summary is
+/// read and gets one.
 fn recover_full(disk: &dyn Disk, dir: &Path, number: u32, index: &mut Index) -> Result<u64, LedgerError> {
     let file = disk.open(&segment::segment_name(number))?;
     let (path, len) = (dir.join(segment::segment_name(number)), file.len()?);
@@ -96,7 +97,7 @@ pub(super) fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut
     // The segment is appended to again, so a summary from when it was full is stale.
     summary::forget(disk, number)?;
     write_again(&*file, (synced, end))?;
-    // Its name may be as new as what is in it.
+    // The segment's directory entry may not be durable either.
     disk.sync_names()?;
     Ok(Tail { head, file, len: end, summary })
 }
@@ -114,7 +115,7 @@ pub(super) fn is_begun_only(file: &dyn DiskFile, len: u64) -> Result<bool, DiskE
 struct Scan {
     /// The end of the last valid record.
     end: u64,
-    /// A `Synced` record shows that the file was durable up to here.
+    /// The offset up to which a `Synced` record shows that the file was durable.
     synced: u64,
     /// The invalid record at `end`, if any.
     bad: Option<BadRecord>,
@@ -174,7 +175,7 @@ fn take(index: &mut Index, record: Record, position: Position) -> Result<(), &'s
     }
 }
 
-/// The greatest number of a segment; those from `first` up to it must all be there.
+/// The highest segment number. Fails unless all segments from `first` up to that one exist.
 fn last_segment(disk: &dyn Disk, dir: &Path, first: u32) -> Result<Option<u32>, LedgerError> {
     let mut numbers: Vec<u32> = disk.list()?.iter().filter_map(|name| segment::segment_number(name)).collect();
     numbers.retain(|number| *number >= first);

@@ -1,8 +1,8 @@
 //! Keeps a damaged ledger in use, and repairs it record by record (docs/internals/damage.md).
 //!
-//! Nothing is discarded before its replacement is here. A single changed bit is set back, because the checksum says
+//! Nothing is discarded before its replacement is here. A single flipped bit is corrected, because the checksum says
 //! which one it is. Any other damage costs the blocks that it has hit: they are [lost](Ledger::lost), all others are
-//! served, and [`Ledger::mend`] takes them back. A repaired ledger has the formats of one that never was damaged.
+//! served, and [`Ledger::mend`] stores replacements. A repaired ledger has the formats of one that never was damaged.
 
 mod bit;
 pub(super) mod flaws;
@@ -26,14 +26,15 @@ use super::{Ledger, LedgerError, LedgerOptions, PruneError, State, open_dir, rec
 use crate::limits::LEDGER_SEGMENT_BYTES;
 
 impl Ledger {
-    /// Opens the ledger in `dir` with every block that is intact, whatever lies between them.
+    /// Opens the possibly damaged ledger in `dir` with every intact block, including those behind damage.
     pub fn open_mending(dir: &Path) -> Result<Self, LedgerError> {
         let ledger = Self::open_mending_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())?;
         ledger.take_back_set_aside()?;
         Ok(ledger)
     }
 
-    /// The same on any disk, as with [`Ledger::open_on`]. It leaves `damaged-*` files alone.
+    /// Opens a possibly damaged ledger on any disk, with every intact block. Unlike [`Ledger::open_mending`], it takes
+    /// no blocks back from `damaged-*` files.
     pub fn open_mending_on(disk: Arc<dyn Disk>, dir: &Path, options: LedgerOptions) -> Result<Self, LedgerError> {
         let (segment_bytes, mut flaws) = (options.segment_bytes.min(LEDGER_SEGMENT_BYTES), Flaws::default());
         disk.remove(rewrite::NEW)?;
@@ -47,7 +48,8 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// Opens the ledger after reading every byte of it. The disk should be one that keeps changes to itself.
+    /// Opens the ledger after reading every byte of it. Removes the summaries to force that, so `disk` should be an
+    /// overlay that keeps changes in memory.
     pub fn open_thoroughly(disk: Arc<dyn Disk>, dir: &Path) -> Result<Self, LedgerError> {
         for number in disk.list()?.iter().filter_map(|name| super::segment::segment_number(name)) {
             summary::forget(&*disk, number)?;
@@ -68,8 +70,8 @@ impl Ledger {
         self.flaws().repairs += 1;
     }
 
-    /// Counts a repair if the ledger is below a height that it has had: nothing in it shows that its end is gone. One
-    /// with a backlog was being filled.
+    /// Counts a repair if the ledger is below `former`, a height that it once had: the ledger's own files cannot show
+    /// that their end is gone. A ledger with a backlog does not count, because it was still being filled.
     pub fn note_former_height(&self, former: u64) {
         let state = self.state();
         let (height, dir) = (state.index.height(), state.files.place().1);
@@ -79,63 +81,68 @@ impl Ledger {
         }
     }
 
-    /// Notes that a join has begun this ledger, so that former heights were those of another.
+    /// Notes that joining the channel has created this ledger, so that any recorded former height belongs to an earlier
+    /// ledger.
     pub fn note_begun_anew(&self) {
         self.flaws().is_begun_anew = true;
     }
 
-    /// Is a file damaged?
+    /// Is any file of the ledger known to be damaged?
     #[must_use]
     pub fn needs_repair(&self) -> bool {
         !self.flaws().files.is_empty()
     }
 
-    /// The height at the opening, if damage lay behind the last intact block. It may have cost any number of blocks.
+    /// The height at which the ledger was opened, if damage lay behind its last intact block. Such damage may have cost
+    /// any number of blocks.
     #[must_use]
     pub fn cut_at(&self) -> Option<u64> {
         self.flaws().cut_at
     }
 
-    /// Reports that the ledger has lost its newest blocks, with cause and remedy, until it has all that it expects.
+    /// Makes the damage report say that the ledger has lost its newest blocks, until it has all that it expects. `why`
+    /// gives cause and remedy.
     pub fn note_shortfall(&self, why: String) {
         self.flaws().shortfall = Some(why);
     }
 
-    /// Does the report of [`Ledger::note_shortfall`] stand?
+    /// Is a shortfall from [`Ledger::note_shortfall`] still being reported?
     #[must_use]
     pub fn has_shortfall(&self) -> bool {
         self.flaws().shortfall.is_some()
     }
 
-    /// A ledger in memory that takes block `first` next.
+    /// An in-memory copy of this ledger that is pruned below block `first`, and takes that block next.
     pub fn copy_below(&self, first: u64) -> Result<Self, PruneError> {
         let copy = Self::open_on(Arc::new(MemDisk::default()), Path::new("memory"), LedgerOptions::default())?;
         copy.rebase(first, |number| self.read(number), b"")?;
         Ok(copy)
     }
 
-    /// Says in the report why the repair does not advance.
+    /// Adds to the damage report why the repair makes no progress.
     pub fn note_obstacle(&self, obstacle: String) {
         self.flaws().obstacle = Some(obstacle);
     }
 
-    /// The runs of blocks from the first one on that cannot be read, or whose certificates cannot.
+    /// The ranges of blocks, from [`Ledger::first`] on, whose block or certificate record cannot be read.
     #[must_use]
     pub fn lost(&self) -> Vec<Range<u64>> {
         flaws::runs(self.flaws().lost.range(self.first()..).copied())
     }
 
-    /// If what is kept below the first block is damaged: the first block of a sound ledger, for
-    /// [`Ledger::begin_after`]. No block is dropped by that.
+    /// If the file with the blocks that pruning has kept is damaged: the first block that the ledger will have once
+    /// [`Ledger::begin_after`] has replaced that file. No block is dropped by the replacement.
     #[must_use]
     pub fn first_after_repair(&self) -> Option<u64> {
         let state = self.state();
         let (first, is_damaged) = (state.index.first(), self.flaws().files.contains_key(&BASE_SEGMENT));
-        // Other nodes need not have the block before ours, so our first block takes its place.
+        // If the block before our first is lost, other nodes need not have it either. Our first block then takes its
+        // place in the base.
         is_damaged.then(|| first + u64::from(state.index.find(first.saturating_sub(1)).is_none()))
     }
 
-    /// The header hash of a block, which the next block gives if this one is damaged. `None` if neither is here.
+    /// The header hash of block `number`. If that block is damaged, the hash comes from the tip or from the next
+    /// block's header. `None` if there is no source.
     pub fn header_hash(&self, number: u64) -> Result<Option<[u8; 32]>, LedgerError> {
         match self.read(number) {
             Err(error) if error.is_damage() => {}
@@ -147,7 +154,7 @@ impl Ledger {
         Ok(self.read_if_intact(number + 1)?.and_then(|next| next.header.previous_hash[..].try_into().ok()))
     }
 
-    /// Like [`Ledger::read`], with `None` for a damaged block too.
+    /// Reads block `number`. `None` if it is not stored or is damaged.
     pub fn read_if_intact(&self, number: u64) -> Result<Option<Arc<super::StoredBlock>>, LedgerError> {
         match self.read(number) {
             Err(error) if error.is_damage() => Ok(None),
@@ -157,9 +164,9 @@ impl Ledger {
 }
 
 impl Ledger {
-    /// Sets back a changed bit in a record of this block.
+    /// Repairs a single flipped bit, if there is one, in the block or certificate record of block `number`.
     pub(super) fn correct(&self, number: u64, state: &mut State) {
-        // The search takes long, and a client may ask for a lost block again and again.
+        // Skip blocks known to be lost: the search takes long, and a client may ask for such a block again and again.
         if !self.is_mending || self.flaws().lost.contains(&number) {
             return;
         }
@@ -175,8 +182,8 @@ impl Ledger {
         }
     }
 
-    /// The place to read a record of this block from. A [lost](Position::lost) one has none, so it gets the offset for
-    /// its error to name: that of the first damage behind the intact block before it.
+    /// The position from which to read a record of block `number`. A [lost](Position::lost) record has none, so it gets
+    /// an offset for the error message: that of the first damage after the preceding intact block.
     pub(super) fn locate(&self, number: u64, place: Position, state: &State) -> Position {
         if place.len > 0 {
             return place;
@@ -215,5 +222,6 @@ fn places(state: &State, number: u64) -> Vec<Position> {
     state.index.find(number).iter().flat_map(|entry| std::iter::once(entry.block).chain(entry.certificate)).collect()
 }
 
-/// The search holds the ledger's lock. Deeper in a run of lost blocks, an error names the first damage of the file.
+/// How far `locate` searches for an intact block, since it holds the ledger's lock. Deeper in a run of lost blocks, an
+/// error names the file's first damage.
 const LOOK_BACK_BLOCKS_MAX: usize = 1024;

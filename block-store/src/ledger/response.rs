@@ -1,4 +1,4 @@
-//! The message in which a block leaves: a gRPC frame around `DeliverResponse{block}`.
+//! The message in which a block is delivered: a gRPC frame around `DeliverResponse{block}`.
 //!
 //! The head of the message directly precedes the block in one buffer, so all streams send the same bytes and no block
 //! is encoded twice. `block` is field 2 of `DeliverResponse` (fabric-channel/CONTRACT.md#field-numbers).
@@ -17,7 +17,7 @@ pub(super) fn block_message(pieces: &[&[u8]]) -> Bytes {
     out.freeze()
 }
 
-/// The bytes that precede a block of this length.
+/// The bytes of the gRPC message that precede a block of this length.
 pub(super) fn message_head(block_len: usize) -> Bytes {
     let mut out = BytesMut::with_capacity(HEAD_BYTES_MAX);
     put_head(&mut out, block_len);
@@ -26,7 +26,7 @@ pub(super) fn message_head(block_len: usize) -> Bytes {
 
 fn put_head(out: &mut BytesMut, block_len: usize) {
     out.put_u8(NOT_COMPRESSED);
-    // A record is far below 4 GiB, see the limits.
+    // The length fits into `u32`: `LEDGER_RECORD_BYTES_MAX` is far below 4 GiB.
     out.put_u32((1 + encoded_len_varint(block_len as u64) + block_len) as u32);
     out.put_u8(BLOCK_KEY);
     encode_varint(block_len as u64, out);
@@ -34,7 +34,7 @@ fn put_head(out: &mut BytesMut, block_len: usize) {
 
 /// gRPC's flag for a message that is not compressed.
 const NOT_COMPRESSED: u8 = 0;
-/// The flag and a length of four bytes, the key and the length of the block.
+/// The most bytes before the block: gRPC's flag and four-byte length, then the protobuf key and varint length.
 const HEAD_BYTES_MAX: usize = 5 + 1 + 5;
 /// Field 2, length-delimited.
 const BLOCK_KEY: u8 = 0x12;

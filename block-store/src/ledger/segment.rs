@@ -27,7 +27,8 @@ pub(super) struct Head {
     pub number: u32,
     /// Random, so that no client can forge a `Synced` record inside a block.
     pub salt: [u8; SALT_BYTES],
-    /// May the segment hold packed blocks? Its version is 2 then, so that a release without them stops at the head.
+    /// Whether the segment may hold packed blocks. It then has version 2, so that a release without packing stops at
+    /// the head.
     pub is_packed: bool,
 }
 
@@ -44,7 +45,7 @@ impl Head {
         self.encode_as(if self.is_packed { FORMAT_VERSION } else { PLAIN_VERSION })
     }
 
-    /// The same with this format version.
+    /// Encodes the head with the given format version.
     pub fn encode_as(&self, version: u32) -> Vec<u8> {
         let mut out = Vec::with_capacity(HEAD_BYTES);
         out.put_slice(MAGIC);
@@ -59,7 +60,7 @@ impl Head {
     pub fn decode(bytes: &[u8; HEAD_BYTES]) -> Result<Self, HeadError> {
         let (content, mut checksum) = bytes.split_at(HEAD_BYTES - 4);
         let mut rest = content.strip_prefix(MAGIC).ok_or(HeadError::NotASegment)?;
-        // First: a flipped bit must not pass for another program's version.
+        // Check the checksum before the version: a flipped bit must not pass for another release's version.
         if checksum.get_u32() != crc32c::crc32c(content) {
             return Err(HeadError::Checksum);
         }
@@ -91,18 +92,18 @@ pub(super) enum HeadError {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
-    /// `number` and the encoded block.
+    /// The record's number is the block's, and its payload is the encoded block.
     Block = 1,
-    /// `number` of the block and the content of its slot SIGNATURES.
+    /// The record's number is the block's, and its payload is the content of the block's SIGNATURES slot.
     Certificate = 2,
-    /// The offset up to which the file is durable, in place of a number, and the salt.
+    /// The record's number is the offset up to which the file is durable, and its payload is the segment's salt.
     Synced = 3,
 }
 
-/// In place of the kind: a record of [`Kind::Block`] whose payload is [`packed`]. Readers get the block itself.
+/// The tag of a [`Kind::Block`] record whose payload is [`packed`]. Readers get the unpacked block.
 pub(super) const PACKED_BLOCK: u8 = 4;
 
-/// A record with its payload; `number` as [`Kind`] says.
+/// A record of a segment. The meaning of `number` and `payload` depends on the [`Kind`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Record {
     pub kind: Kind,
@@ -119,7 +120,7 @@ pub(super) struct Position {
 }
 
 impl Position {
-    /// Stands for a record that belongs in this segment, and is not in it.
+    /// A placeholder for a record that belongs in this segment but is lost.
     pub const fn lost(segment: u32) -> Self {
         Self { segment, offset: HEAD_BYTES as u32, len: 0 }
     }
@@ -148,7 +149,7 @@ fn record_head(tag: u8, number: u64, payload: &[u8]) -> [u8; RECORD_OVERHEAD_BYT
     let (mut fields, mut content) = head.split_at_mut(LENGTH_AND_CHECKSUM_BYTES);
     content.put_u8(tag);
     content.put_u64(number);
-    // The ledger bounds its records, see the limits.
+    // The length fits into `u32`, because the ledger limits records to `LEDGER_RECORD_BYTES_MAX`.
     fields.put_u32((CONTENT_HEAD_BYTES + payload.len()) as u32);
     let checksum = crc32c::crc32c_append(crc32c::crc32c(&head[LENGTH_AND_CHECKSUM_BYTES..]), payload);
     head[4..LENGTH_AND_CHECKSUM_BYTES].copy_from_slice(&checksum.to_be_bytes());
@@ -192,7 +193,8 @@ pub(super) fn declared_len(bytes: &[u8]) -> Option<usize> {
         .then_some(len)
 }
 
-/// The same if kind and number are possible too, which few places in a block pass.
+/// The whole length that the record at the start of `bytes` claims, if its kind and number are plausible too. Few
+/// places inside a block pass this test.
 pub(super) fn plausible_len(bytes: &[u8]) -> Option<usize> {
     declared_len(bytes).filter(|_| matches!(bytes[LENGTH_AND_CHECKSUM_BYTES..], [1..=PACKED_BLOCK, 0, 0, ..]))
 }
@@ -249,15 +251,16 @@ impl<R: Read> Scanner<R> {
     }
 }
 
-/// Reads the records of a segment file of so many bytes.
+/// Reads the records of a segment file of `len` bytes.
 pub(super) fn scanner(file: Arc<dyn DiskFile>, len: u64) -> Scanner<impl Read> {
     scanner_from(file, HEAD_BYTES as u64, len)
 }
 
-/// The same from the record at this offset on.
+/// Reads the records of a segment file of `len` bytes, starting with the record at `offset`.
 pub(super) fn scanner_from(file: Arc<dyn DiskFile>, offset: u64, len: u64) -> Scanner<impl Read> {
     let input = Input { file, offset, end: len };
-    // Most ledgers of a node with many channels are small, and a buffer is cleared before its first use.
+    // Allocate no more than the file's length: the buffer is zeroed before use, and most ledgers of a node with many
+    // channels are small.
     let buffer = READ_BYTES.min(len as usize);
     Scanner { offset, ..Scanner::new(BufReader::with_capacity(buffer, input), len) }
 }
@@ -326,7 +329,7 @@ pub(super) fn segment_number(name: &str) -> Option<u32> {
 /// Creates a segment whose head is durable, and the directory entry with it.
 pub(super) fn create_segment(disk: &dyn Disk, head: &Head) -> Result<Arc<dyn DiskFile>, DiskError> {
     let name = segment_name(head.number);
-    // A crash may have left its beginning.
+    // A crash may have left an incomplete file of this name.
     disk.remove(&name)?;
     let file = disk.create(&name)?;
     file.write_at(0, &head.encode())?;
@@ -359,7 +362,7 @@ const SUFFIX: &str = ".seg";
 const MAGIC: &[u8; 8] = b"ordblock";
 /// The file with what a pruned ledger keeps of its dropped segments.
 pub(super) const BASE_NAME: &str = "pruned";
-/// Stands for that file in a [`Position`].
+/// The pseudo segment number of the base file in a [`Position`].
 pub(super) const BASE_SEGMENT: u32 = u32::MAX;
 /// The version of the head that replaces segment 0, at which releases without pruning stop.
 pub(super) const PRUNED_VERSION: u32 = 3;
@@ -369,10 +372,10 @@ const FORMAT_VERSION: u32 = 2;
 const PLAIN_VERSION: u32 = 1;
 /// Length of [`Head::salt`].
 pub(super) const SALT_BYTES: usize = 16;
-/// Magic, version, number, salt, checksum.
+/// The size of a segment head: magic, version, number, salt, checksum.
 pub(super) const HEAD_BYTES: usize = 8 + 4 + 4 + SALT_BYTES + 4;
 pub(super) const LENGTH_AND_CHECKSUM_BYTES: usize = 8;
-/// Kind and number.
+/// The size of a record's kind and number.
 const CONTENT_HEAD_BYTES: usize = 9;
 /// What a record takes beside its payload.
 pub(super) const RECORD_OVERHEAD_BYTES: usize = LENGTH_AND_CHECKSUM_BYTES + CONTENT_HEAD_BYTES;

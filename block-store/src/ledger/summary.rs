@@ -33,7 +33,7 @@ struct Ends {
 }
 
 impl Summary {
-    /// Takes the next record of the segment.
+    /// Adds the next record of the segment.
     pub fn note(&mut self, record: &Record, position: Position) {
         if record.kind == Kind::Synced {
             return;
@@ -42,15 +42,15 @@ impl Summary {
             && let Ok(header) = decode_header(&record.payload)
         {
             let last_hash = header.hash();
-            // Block 0 names nothing before it.
+            // Block 0 has no previous hash, and gets zeros.
             let previous_hash = || header.previous_hash[..].try_into().unwrap_or_default();
             self.blocks.get_or_insert_with(|| Ends { previous_hash: previous_hash(), last_hash }).last_hash = last_hash;
         }
         self.records.push((record.kind, record.number, position));
     }
 
-    /// Enters the records into the index. False, and nothing is changed, if they do not follow from what is there.
-    /// Those of pruned blocks are passed over.
+    /// Adds the summarised records to `index`, except those of pruned blocks. Returns false, and changes nothing, if
+    /// they do not continue the index.
     pub fn enter(&self, index: &mut Index) -> bool {
         let (first, mut height) = (index.first(), index.height());
         let records = || self.records.iter().filter(|(_, number, _)| *number >= first);
@@ -163,5 +163,6 @@ const VERSION: u32 = 1;
 const HEAD_BYTES: usize = 8 + 4 + SALT_BYTES + 8;
 const ENDS_BYTES: usize = 1 + 2 * 32;
 const ENTRY_BYTES: usize = 1 + 8 + 4 + 4;
-/// More than the records of the fullest segment can take: even the smallest has more bytes than its entry.
+/// The most bytes of a summary file. Enough for the fullest segment, since even the smallest record is longer than its
+/// entry.
 const BYTES_MAX: usize = 2 * crate::limits::LEDGER_SEGMENT_BYTES as usize;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use super::budget::MEMORY;
 use crate::limits::HELD_BLOCKS_BYTES_MAX;
 
-/// Counts a block until it is dropped.
+/// Counts a block's memory towards the process's total, until dropped.
 #[derive(Debug)]
 pub(super) struct Weight(usize);
 
@@ -39,5 +39,5 @@ pub fn is_too_much_held() -> bool {
 
 static IN_MEMORY: AtomicUsize = AtomicUsize::new(0);
 
-/// Decoded header, positions, counters and the entry in a map, rounded up.
+/// A block's memory beyond its bytes: decoded header, positions, counters and the entry in a map, rounded up.
 const BLOCK_OVERHEAD_BYTES: usize = 512;

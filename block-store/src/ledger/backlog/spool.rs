@@ -1,8 +1,8 @@
 //! The file `backlog`, which holds the blocks that wait behind missing ones.
 //!
-//! It is a sequence of the records of a segment, without a head. Of two records with one number the later one counts.
-//! It is removed once the ledger is durable beyond all of them. An end that the disk fails to read may hold any block,
-//! and the next start may read it, so it is neither overwritten nor removed.
+//! The file is a sequence of segment records, without a segment head. Of two records with one number the later counts.
+//! The file is removed once the ledger is durable beyond all its blocks. An end that the disk fails to read may hold
+//! any block, and the next start may succeed in reading it, so such an end is neither overwritten nor removed.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -41,7 +41,8 @@ pub(in crate::ledger) struct Spooled {
 }
 
 impl Spool {
-    /// Finds the intact blocks, if there is a file. They are written again, since no sync is known to have covered them.
+    /// Indexes the intact blocks of the backlog file, if there is one. Writes them again, since no sync is known to
+    /// have covered them.
     pub fn open(disk: Arc<dyn Disk>) -> Result<Self, LedgerError> {
         let file = match disk.open(NAME) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
@@ -83,7 +84,8 @@ impl Spool {
         }
     }
 
-    /// How many places the opening has found that cannot be a torn end: unreadable, or with intact blocks behind them.
+    /// How many damaged places `open` found that cannot be a torn end: they are unreadable, or intact blocks follow
+    /// them.
     pub const fn gaps(&self) -> u64 {
         self.gaps
     }
@@ -96,7 +98,8 @@ impl Spool {
         self.blocks.get(&number).copied()
     }
 
-    /// Writes a block, unless it is here. It is durable once the file of [`Spool::take_dirty`] is synced.
+    /// Writes a block, unless the spool has it already. The block is durable once the file from [`Spool::take_dirty`]
+    /// is synced.
     pub fn keep(&mut self, header: &BlockHeader, encoded: &[u8]) -> Result<(), DiskError> {
         if self.find(header.number).is_some_and(|known| known.header_hash == header.hash()) {
             return Ok(());
@@ -116,7 +119,7 @@ impl Spool {
         Ok(())
     }
 
-    /// A block, unless it is absent or damaged.
+    /// The encoded block `number`, unless it is absent or damaged.
     pub fn read(&self, number: u64) -> Option<Bytes> {
         let (Spooled { offset, len, .. }, file) = self.find(number).zip(self.file.as_ref())?;
         let log = |bad: &BadRecord| {
@@ -125,7 +128,7 @@ impl Spool {
         Some(segment::read_record(&**file, offset, len).inspect_err(log).ok()?.payload)
     }
 
-    /// The file, if it has been written since the last call.
+    /// The backlog file, if it has been written since the last call and so needs a sync.
     pub fn take_dirty(&mut self) -> Option<Arc<dyn DiskFile>> {
         self.file.clone().filter(|_| std::mem::take(&mut self.is_dirty))
     }
@@ -146,7 +149,7 @@ impl Spool {
     }
 }
 
-/// The first intact record in these bytes, with its offset and length. Behind damage it is searched for.
+/// The offset, length and block header of the first intact record in the range `bytes`. Scans past damage.
 fn next_block(
     file: &dyn DiskFile,
     bytes: Range<u64>,
@@ -175,7 +178,8 @@ fn next_block(
     })
 }
 
-/// The whole length of a block's record that begins with these bytes. No block's number needs its first two bytes.
+/// The whole length of the block record that begins with `head`, if plausible. The top two bytes of a block number are
+/// always zero.
 fn declared_len(head: &[u8]) -> Option<usize> {
     let len = LENGTH_AND_CHECKSUM_BYTES + u32::from_be_bytes(*head.first_chunk()?) as usize;
     let possible = RECORD_OVERHEAD_BYTES..=RECORD_OVERHEAD_BYTES + crate::limits::LEDGER_RECORD_BYTES_MAX;
@@ -186,7 +190,7 @@ fn declared_len(head: &[u8]) -> Option<usize> {
 const HEAD_BYTES: usize = RECORD_OVERHEAD_BYTES;
 const PAGE_BYTES: u64 = 4096;
 
-/// Each false start may cost the reading of a whole block.
+/// How many apparent record starts one scan tries. Each false one may cost the reading of a whole block.
 const CANDIDATES_MAX: usize = 64;
 
 const NAME: &str = "backlog";

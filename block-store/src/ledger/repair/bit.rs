@@ -1,6 +1,6 @@
-//! Sets back the [one bit](flipped_bit) that has changed in a record or a head.
+//! Corrects a [single flipped bit](flipped_bit) in a record or a segment head.
 //!
-//! Wider damage may look like that, so a block must also match its data hash.
+//! Wider damage may look like one flipped bit, so a corrected block must also match its data hash.
 
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
@@ -12,7 +12,7 @@ use crate::ledger::segment::{
     self, HEAD_BYTES, Head, HeadError, Kind, LENGTH_AND_CHECKSUM_BYTES, RECORD_OVERHEAD_BYTES,
 };
 
-/// Sets back the one changed bit of the record at the start of `bytes`, and returns the offset of its byte. Changes
+/// Corrects the one flipped bit of the record at the start of `bytes`, and returns the offset of its byte. Changes
 /// nothing if the record is intact, or one bit does not explain its damage.
 pub(super) fn correct(bytes: &mut [u8]) -> Option<usize> {
     if bytes.len() < RECORD_OVERHEAD_BYTES || is_sound(bytes) {
@@ -22,7 +22,7 @@ pub(super) fn correct(bytes: &mut [u8]) -> Option<usize> {
     flipped_bit::set_back(bytes, suspects, is_sound)
 }
 
-/// The same for the head of a file.
+/// Corrects the one flipped bit of the segment head at the start of `bytes`, and returns the offset of its byte.
 pub(super) fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     let is_sound = |bytes: &[u8]| {
         bytes.first_chunk().is_some_and(|head| matches!(Head::decode(head), Ok(_) | Err(HeadError::Version(_))))
@@ -33,7 +33,7 @@ pub(super) fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     flipped_bit::set_back(bytes, flipped_bit::all_of(HEAD_BYTES), is_sound)
 }
 
-/// The bit of its content that would explain the record's checksum.
+/// The bit of the record's content whose flip would explain the checksum mismatch.
 fn by_checksum(bytes: &[u8]) -> Option<Bit> {
     let content = LENGTH_AND_CHECKSUM_BYTES..segment::declared_len(bytes)?;
     let difference = u32::from_be_bytes(*bytes[4..].first_chunk()?) ^ crc32c::crc32c(&bytes[content.clone()]);

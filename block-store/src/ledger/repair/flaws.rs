@@ -9,23 +9,24 @@ use replica_host::disk::{DiskError, DiskFile};
 /// What is damaged in a ledger, and what has been repaired since it was opened.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DamageReport {
-    /// The blocks and files that are damaged, and what keeps them so; `None` if nothing is known to be.
+    /// Describes the damaged blocks and files, and what prevents their repair. `None` if no damage is known.
     pub damage: Option<String>,
     /// How many blocks cannot be read.
     pub lost: u64,
-    /// Bits that were set back, and files that were made whole.
+    /// How many flipped bits were corrected and how many files were repaired, added up.
     pub repairs: u64,
-    /// Where the last bit was.
+    /// The file and offset of the last corrected bit.
     pub last_bit: Option<String>,
 }
 
 #[derive(Debug, Default)]
 pub(in crate::ledger) struct Flaws {
-    /// By the number of the segment.
+    /// The damaged files, by segment number.
     pub files: BTreeMap<u32, Flaw>,
     /// Blocks that cannot be read, or whose certificates cannot.
     pub lost: BTreeSet<u64>,
-    /// The height of a ledger whose damage lies behind its last intact block, so that nobody knows what it has cost.
+    /// The ledger's height at opening, if damage lay behind its last intact block, so that the number of lost blocks is
+    /// unknown.
     pub cut_at: Option<u64>,
     pub obstacle: Option<String>,
     /// Why the ledger may never reach the height that it once had.
@@ -41,9 +42,9 @@ pub(in crate::ledger) struct Flaws {
 /// The damage of one file.
 #[derive(Clone, Debug)]
 pub(in crate::ledger) struct Flaw {
-    /// What was found first.
+    /// A description of the first damage found in the file.
     what: String,
-    /// Bytes that are no records.
+    /// The byte ranges that hold no intact record.
     pub gaps: Vec<Range<u64>>,
 }
 
@@ -67,7 +68,8 @@ impl Flaws {
         Ok(())
     }
 
-    /// Forgets the damage of files that are whole or gone.
+    /// Forgets the damage of the segments for which `is_whole` holds, because they are repaired or gone. Counts each as
+    /// a repair.
     pub fn clear(&mut self, is_whole: impl Fn(u32) -> bool) {
         let before = self.files.len();
         self.files.retain(|segment, _| !is_whole(*segment));
@@ -95,7 +97,7 @@ impl Flaws {
     }
 }
 
-/// Rising numbers as runs of consecutive ones.
+/// Groups ascending numbers into ranges of consecutive ones.
 pub(super) fn runs(numbers: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
     let mut runs: Vec<Range<u64>> = Vec::new();
     for number in numbers {
@@ -109,7 +111,7 @@ pub(super) fn runs(numbers: impl Iterator<Item = u64>) -> Vec<Range<u64>> {
 
 /// The numbers that are in one of `all` and in none of `without`, as rising runs.
 pub(super) fn difference(all: Vec<Range<u64>>, without: Vec<Range<u64>>) -> Vec<Range<u64>> {
-    // How many runs of either kind begin at a number, less those that end there.
+    // For each number, and separately for `all` and `without`: how many ranges begin there, minus how many end there.
     let mut steps = BTreeMap::<u64, [i64; 2]>::new();
     for (kind, runs) in [all, without].into_iter().enumerate() {
         for run in runs {
@@ -129,7 +131,7 @@ pub(super) fn difference(all: Vec<Range<u64>>, without: Vec<Range<u64>>) -> Vec<
     rest
 }
 
-/// "block 3", or "blocks 3, 7 to 9".
+/// Formats ranges of block numbers as "block 3" or "blocks 3, 7 to 9".
 pub(super) fn name_blocks(runs: &[Range<u64>]) -> String {
     let name = |run: &Range<u64>| match run.end - run.start {
         1 => run.start.to_string(),

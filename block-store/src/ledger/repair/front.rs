@@ -15,7 +15,7 @@ use crate::ledger::{Ledger, LedgerError, LedgerOptions, open_dir, summary};
 /// What a damaged ledger lost when it was opened.
 #[derive(Debug)]
 pub struct Damage {
-    /// The first damage that was met.
+    /// The first damage that was found.
     pub found: LedgerError,
     /// The name prefix of the files that were set aside.
     pub set_aside: String,
@@ -28,7 +28,8 @@ impl Ledger {
         Self::open_front_on(Arc::new(open_dir(dir)?), dir, LedgerOptions::default())
     }
 
-    /// The same on any disk, as with [`Ledger::open_on`].
+    /// Opens a ledger on any disk. If the ledger is damaged, keeps the blocks before the damage and sets the rest
+    /// aside.
     pub fn open_front_on(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -53,7 +54,8 @@ impl Ledger {
     }
 }
 
-/// No block can be verified without the configurations in the base. It goes last, so that a crash changes nothing.
+/// Sets aside all segments and the base, because no block can be verified without the base's configurations. The base
+/// is renamed last, so that the start after a crash finds the same damage.
 pub(super) fn set_aside_all(disk: &dyn Disk, prefix: &str) -> Result<(), DiskError> {
     set_aside_from(disk, prefix, 0, 0)?;
     if disk.list()?.iter().any(|name| name == BASE_NAME) {
@@ -69,7 +71,7 @@ fn set_aside_from(disk: &dyn Disk, prefix: &str, segment: u32, offset: u64) -> R
     behind.retain(|name| segment::segment_number(name).is_some_and(|number| number >= segment));
     behind.sort_unstable();
     let front = if offset > HEAD_BYTES as u64 { Some(copy_front(disk, &name, offset)?) } else { None };
-    // Last segment first: a gap in the middle would count as damage there.
+    // Rename the last segment first: after a crash, a missing segment in the middle would count as further damage.
     for name in behind.iter().rev() {
         disk.rename(name, &format!("{prefix}{name}"))?;
     }

@@ -54,9 +54,9 @@ struct Opening<'a> {
     dir: &'a Path,
     flaws: &'a mut Flaws,
     index: Index,
-    /// The segments in which something is missing since the last intact block, and the height then.
+    /// The segments with a gap since the last intact block, each with the height at which the gap was found.
     since_block: Vec<(u32, u64)>,
-    /// Certificates since that block whose own blocks have not come.
+    /// Certificates found since the last intact block whose own blocks have not been seen.
     early: Vec<Found>,
 }
 
@@ -78,7 +78,8 @@ struct Read {
 }
 
 impl Opening<'_> {
-    /// Enters what a pruned ledger has kept. `None` if its base is damaged and no block is intact.
+    /// Finds where the ledger begins, and indexes the blocks that pruning has kept. `None` if the base is damaged and
+    /// no block is intact.
     fn start(&mut self) -> Result<Option<Start>, LedgerError> {
         let mut remains = self.read(BASE_NAME, BASE_SEGMENT)?;
         let what = match Base::load(self.disk, self.dir) {
@@ -104,7 +105,7 @@ impl Opening<'_> {
         kept.retain(|number, entry| *number == 0 || entry.certificate.is_some());
         let (segment, last) = match self.first_block()? {
             Some(Found { number: 0, position, .. }) => {
-                // The segments have every block that it had.
+                // The segments begin at block 0, so they hold every block that the damaged base had.
                 tracing::warn!("a ledger has its blocks from block 0 on, and goes on without a file: {what}");
                 self.disk.remove(BASE_NAME)?;
                 self.flaws.repairs += 1;
@@ -140,7 +141,7 @@ impl Opening<'_> {
         Ok(None)
     }
 
-    /// Enters a segment that takes no more records, and returns its length.
+    /// Indexes a full segment, and returns its length.
     fn full(&mut self, number: u32) -> Result<u64, LedgerError> {
         let name = segment::segment_name(number);
         if self.since_block.is_empty()
@@ -156,7 +157,8 @@ impl Opening<'_> {
         Ok(len)
     }
 
-    /// Enters the last segment and returns its length, unless it is sound and can take further records.
+    /// Indexes the last segment and returns its length if it is damaged. `None` if it is intact and can take further
+    /// records.
     fn last(&mut self, number: u32) -> Result<Option<u64>, LedgerError> {
         let name = segment::segment_name(number);
         let Read { file, mut len, mut salvage, unreadable_until } = self.read(&name, number)?;
@@ -167,7 +169,8 @@ impl Opening<'_> {
         if recovery::is_begun_only(&*file, len)? {
             return Ok(None);
         }
-        // Without the salt nothing shows where the durable part ends. Nor does a page that cannot be read.
+        // Cut off a torn tail only if the head is intact and the tail readable: without the head's salt, or in an
+        // unreadable page, a `Synced` record cannot be recognised.
         let torn = salvage.gaps.iter().map(|gap| gap.start).find(|start| *start >= salvage.synced);
         if let Some(torn) = torn.filter(|torn| salvage.head.is_ok() && *torn >= unreadable_until) {
             tracing::warn!(file = name, offset = torn, "cut off the torn tail that a crash left in a ledger");
@@ -180,7 +183,7 @@ impl Opening<'_> {
             return Ok(None);
         }
         self.enter(number, &salvage)?;
-        // The bytes before that may be unreadable, and are durable.
+        // Rewrite only from `salvage.synced` on: earlier bytes are durable, and may be unreadable.
         match write_again(&*file, (salvage.synced.min(len), len)).map_err(LedgerError::from) {
             Err(error) if error.is_damage() => file.sync()?,
             written => written?,
@@ -199,7 +202,7 @@ impl Opening<'_> {
         })
     }
 
-    /// Searches a file, and sets its changed bits back.
+    /// Reads a file, finds its intact records, and corrects single flipped bits on the disk.
     fn read(&mut self, name: &str, segment: u32) -> Result<Read, LedgerError> {
         let file = match self.disk.open(name) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
@@ -276,7 +279,7 @@ impl Opening<'_> {
             if missing > segments * SEGMENT_BLOCKS_MAX {
                 return Err(damaged("a block whose number is far beyond those before it"));
             }
-            // Evenly, so that no segment gets the blocks of several.
+            // Spread the lost blocks evenly over the damaged segments, so that no segment gets the blocks of several.
             for at in 0..missing {
                 self.index.push(Position::lost(self.since_block[(at * segments / missing) as usize].0));
             }
@@ -292,7 +295,8 @@ impl Opening<'_> {
         Ok(())
     }
 
-    /// Certificates come nearly in order, so one that is absent below a later one is taken for lost.
+    /// Completes the index. Certificates are written nearly in order, so one that is absent below a later one is marked
+    /// as lost.
     fn finish(self) -> Index {
         let Self { mut index, flaws, since_block, .. } = self;
         flaws.cut_at = since_block.first().map(|(_, height)| *height).filter(|height| *height == index.height());
@@ -315,5 +319,5 @@ fn numbers(disk: &dyn Disk) -> Result<Vec<u32>, LedgerError> {
     Ok(numbers)
 }
 
-/// No block is as small as the head of a segment.
+/// An upper bound on the blocks in one segment, since no block is as small as a segment head.
 const SEGMENT_BLOCKS_MAX: u64 = crate::limits::LEDGER_SEGMENT_BYTES / HEAD_BYTES as u64;

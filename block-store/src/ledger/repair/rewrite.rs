@@ -1,8 +1,8 @@
 //! Puts replacements for lost records into a ledger.
 //!
-//! A damaged segment is written anew beside the old one, which stays until a rename replaces it. A crash leaves either.
-//! Its damaged bytes go along while a record of it is lost, or nobody knows what they have cost, so that every start finds
-//! the damage again.
+//! A damaged segment is written anew beside the old file, which stays until a rename replaces it. A crash leaves either
+//! the old or the new. The damaged bytes are copied into the new file while a record of the segment is still lost, or
+//! while it is unknown what the damage has cost, so that every start finds the damage again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -26,7 +26,7 @@ type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 struct Old<'a> {
     bytes: &'a [u8],
     gaps: &'a [Range<u64>],
-    /// May its damage have cost the newest blocks of the ledger?
+    /// Whether the segment's damage may have cost the newest blocks of the ledger.
     is_cut: bool,
 }
 
@@ -37,13 +37,13 @@ struct Rewritten {
     places: Vec<(Kind, u64, Position)>,
     summary: Summary,
     lost: BTreeSet<u64>,
-    /// Where the damaged bytes are, if they went along.
+    /// Where the damaged bytes are in the new file, if they were copied.
     remains: Option<Range<u64>>,
 }
 
 impl Ledger {
-    /// Replaces what is lost of these blocks. The caller has verified their certificates, and that their headers are
-    /// those of this chain, as is the data of block 0. Appends and reads go on meanwhile.
+    /// Replaces the lost records of these blocks. The caller has verified their certificates, that their headers belong
+    /// to this chain, and the data of block 0. Appends and reads go on meanwhile.
     pub fn mend(&self, blocks: &[Bytes]) -> Result<(), LedgerError> {
         let mut given = Replacements::new();
         for encoded in blocks {
@@ -99,8 +99,9 @@ impl Ledger {
         Ok(())
     }
 
-    /// Sets single bits of these records back in `old`. One that is damaged otherwise, and that nobody has looked for a
-    /// replacement of, is noted as lost. The old file must stay then: the next read may succeed.
+    /// Corrects single flipped bits of `records` in `old`, and marks as lost any record with other damage and no
+    /// replacement in `given`. Returns true if that damage is new. The old file must then stay, because the next read
+    /// may succeed.
     fn finds_more_damage(
         &self,
         segment: u32,
@@ -137,7 +138,8 @@ impl Ledger {
         let height = state.index.height();
         let is_cut = self.flaws().cut_at == Some(height) && state.index.first_in(segment + 1) == height;
         drop(state);
-        // What has replaced blocks behind the last intact one must be durable before their remains go.
+        // The blocks that replace those lost at the ledger's end must be durable before the damaged bytes are
+        // discarded.
         self.sync_files()?;
         let loaded = old.map(|file| salvage::load_and_tell(&*file, file.len()?)).transpose()?;
         let (mut old, unreadable_until) = loaded.unwrap_or_default();
@@ -236,7 +238,7 @@ fn write(
     Ok(new)
 }
 
-/// Zeros before and behind them keep them from passing for records.
+/// Appends the damaged bytes of the old segment, between zeros so that they cannot pass for records.
 fn append_remains<'a>(
     file: &dyn DiskFile,
     start: u64,
@@ -250,5 +252,5 @@ fn append_remains<'a>(
     Ok(start..end)
 }
 
-/// The name of a segment until it is complete.
+/// The name of a rewritten segment until it is complete.
 pub(super) const NEW: &str = "repair.new";

@@ -1,9 +1,9 @@
 //! Finds the intact records in the bytes of a damaged segment.
 //!
-//! Behind a record whose length is destroyed, the next one must be searched for, and an envelope may hold bytes that look
-//! like one. Such a forgery ends in the middle of the block around it. So a run of records is certain if it begins where
-//! a record is known to end, or reaches a `Synced` record with the salt or the end of the file. Any other run counts
-//! only if the blocks behind it bear it out.
+//! Behind a record whose length is destroyed, the next record must be searched for, and an envelope may hold bytes that
+//! look like one. Such a forgery ends in the middle of the block around it. So a run of records is certain if it begins
+//! where a record is known to end, or reaches a `Synced` record with the salt or the end of the file. Any other run
+//! counts only if its blocks fit before those that follow.
 
 use std::ops::Range;
 use std::path::Path;
@@ -16,17 +16,17 @@ use crate::ledger::block::decode_header;
 use crate::ledger::files::explain;
 use crate::ledger::segment::{self, BadRecord, HEAD_BYTES, Head, HeadError, Kind, PRUNED_VERSION, Position, Record};
 
-/// What a segment holds.
+/// The intact records and the damage that were found in a segment.
 #[derive(Debug)]
 pub(super) struct Salvage {
     pub head: Result<Head, HeadError>,
     /// Blocks and certificates, in the order of the file.
     pub records: Vec<Found>,
-    /// What is no record, in order.
+    /// The byte ranges that hold no intact record, in order.
     pub gaps: Vec<Range<u64>>,
     /// The offsets of bytes in which one bit had changed, with their true values.
     pub corrected: Vec<(u64, u8)>,
-    /// The file is known to have been durable up to here.
+    /// The offset up to which the file is known to have been durable.
     pub synced: u64,
 }
 
@@ -36,7 +36,7 @@ pub(super) struct Found {
     pub kind: Kind,
     pub number: u64,
     pub position: Position,
-    /// Of a block: the hash that it names, which is zero in block 0, and that of its own header.
+    /// For a block: its previous hash, which is zero in block 0, and its own header hash.
     pub hashes: ([u8; 32], [u8; 32]),
 }
 
@@ -53,7 +53,8 @@ pub(super) fn load(file: &dyn DiskFile, len: u64) -> Result<Vec<u8>, LedgerError
     load_and_tell(file, len).map(|(bytes, _)| bytes)
 }
 
-/// The same, and where the last page ends that the disk cannot read; 0 if there is none.
+/// Reads the first `len` bytes of a file, with zeros for unreadable pages. Also returns where the last unreadable page
+/// ends, or 0 if there is none.
 pub(super) fn load_and_tell(file: &dyn DiskFile, len: u64) -> Result<(Vec<u8>, u64), LedgerError> {
     let (mut bytes, mut unreadable_until) = (vec![0; len as usize], 0);
     if file.read_at(0, &mut bytes).is_ok() {
@@ -72,10 +73,10 @@ pub(super) fn load_and_tell(file: &dyn DiskFile, len: u64) -> Result<(Vec<u8>, u
 }
 
 impl Salvage {
-    /// Searches the bytes of this segment, and sets single bits back in them.
+    /// Finds the intact records in the bytes of a segment, and corrects single flipped bits in `bytes`.
     ///
     /// # Errors
-    /// They are those of a later release.
+    /// A later release has written the segment.
     pub fn of(bytes: &mut [u8], segment: u32, path: &Path) -> Result<Self, LedgerError> {
         let corrected = bit::correct_head(bytes).map(|at| (at as u64, bytes[at])).into_iter().collect();
         let head = bytes.first_chunk().map_or(Err(HeadError::NotASegment), Head::decode);
@@ -102,7 +103,7 @@ impl Salvage {
         Ok(salvage)
     }
 
-    /// What is wrong with the file, if it should be this segment.
+    /// Describes the damage of the file, which should be segment number `segment`. `None` if the file is intact.
     pub fn flaw(&self, segment: u32, path: &Path) -> Option<String> {
         let (offset, what) = match self.gaps.first() {
             Some(gap) => (gap.start, "there is no intact record"),
@@ -174,7 +175,7 @@ fn resume(bytes: &[u8], run: &Run, budget: &mut usize) -> Option<(usize, bool)> 
     (bad + 1..bytes.len()).find(is_record).map(|at| (at, false))
 }
 
-/// The runs that are certain, and those whose blocks fit before the next one that counts.
+/// Keeps the runs that are certain, and those whose last block fits before the next kept run. Empties the others.
 fn borne_out(mut runs: Vec<Run>) -> Vec<Run> {
     let mut next: Option<Found> = None;
     for run in runs.iter_mut().rev() {
@@ -193,9 +194,10 @@ fn borne_out(mut runs: Vec<Run>) -> Vec<Run> {
     runs
 }
 
-/// What a disk loses at once.
+/// The unit in which a disk fails to read.
 const PAGE_BYTES: usize = 4096;
 
-/// A search checksums at most so many times the file, whatever an envelope holds. Then it tries only the small records.
+/// The search for records checksums at most this multiple of the file's size, whatever an envelope holds. After that it
+/// tries only records of up to `CHEAP_BYTES`.
 const SEARCH_FACTOR: usize = 16;
 const CHEAP_BYTES: usize = 64;

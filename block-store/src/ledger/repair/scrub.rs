@@ -1,6 +1,6 @@
-//! Reads the files of an open ledger round and round, so that damage is found before a reader meets it.
+//! Reads the files of an open ledger over and over, so that damage is found before a reader meets it.
 //!
-//! It goes past the ledger's cache and its open files, and leaves only the last segment in the page cache.
+//! The scrub bypasses the ledger's cache and open files, and leaves only the last segment in the page cache.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, PoisonError, Weak};
@@ -12,32 +12,34 @@ use super::salvage::{self, Salvage};
 use crate::ledger::segment::{self, BASE_NAME, BASE_SEGMENT, HEAD_BYTES};
 use crate::ledger::{Ledger, LedgerError, summary};
 
-/// How far the reading of one ledger has come.
+/// The progress of one round of checking a ledger's files for damage.
 #[derive(Clone, Copy, Debug)]
 pub struct Scrub {
-    /// Files are taken in a circle, from this one. The base follows the last segment.
+    /// Selects the file at which the round starts. Files are taken cyclically, with the base after the last segment.
     start: u32,
-    /// The first and the last segment when the round began. If the circle grew, the round would pass over files.
+    /// The first and the last segment when the round began. Fixed for the round, because a growing cycle would skip
+    /// files.
     ends: Option<(u32, u32)>,
-    /// How many of them are done.
+    /// How many files of this round have been checked.
     done: u32,
-    /// The segment that is being read, the salt that tells it from its replacement, and the offset of its next record.
+    /// The segment that is being read, its salt (which shows whether the file was replaced), and the offset of its next
+    /// record.
     within: Option<(u32, [u8; segment::SALT_BYTES], u64)>,
 }
 
 impl Scrub {
-    /// A round that begins with a file of chance, so that a node which restarts often still reads them all.
+    /// Starts a round at a random file, so that a node which restarts often still reads all files.
     #[must_use]
     pub fn begin() -> Self {
         let mut start = [0; 4];
-        // Any number will do.
+        // A failure is harmless: any starting number will do.
         let _ = aws_lc_rs::rand::fill(&mut start);
         Self { start: u32::from_be_bytes(start), ends: None, done: 0, within: None }
     }
 
     /// Reads these ledgers at this pace, for ever. They take turns, so a large one holds up no other.
     pub async fn run(ledgers: impl Fn() -> Vec<Arc<Ledger>>, bytes_per_second: u64) {
-        // Each with the time at which its round has begun, or will.
+        // Each ledger with its progress, and the time at which its round began or will begin.
         let mut rounds: Vec<(Weak<Ledger>, Self, Instant)> = Vec::new();
         if bytes_per_second == 0 {
             return;
@@ -70,8 +72,8 @@ impl Scrub {
 }
 
 impl Ledger {
-    /// Verifies about so many further bytes. Returns how many it has read, or `None` when the round is over. What it
-    /// finds is in the [report](Ledger::damage_report).
+    /// Verifies about `bytes_max` further bytes. Returns how many were read, or `None` when the round is over. Findings
+    /// go into the [damage report](Ledger::damage_report).
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Result<Option<u64>, LedgerError> {
         let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
         let state = self.state();
@@ -112,7 +114,7 @@ impl Ledger {
 }
 
 impl Ledger {
-    /// Notes all damage of a file that should have so many bytes, and returns how many it has read.
+    /// Records all damage of a segment that should have `len` bytes, and returns how many bytes were read.
     fn examine(&self, segment: u32, len: Option<u64>) -> Result<u64, LedgerError> {
         let (disk, dir) = self.state().files.place();
         let path = dir.join(name(segment));
@@ -154,14 +156,15 @@ fn name(segment: u32) -> String {
     if segment == BASE_SEGMENT { BASE_NAME.to_owned() } else { segment::segment_name(segment) }
 }
 
-/// What one step reads, and what it counts for at least: opening a file has its price too.
+/// How many bytes one step of a scrub reads. For pacing, a step counts as at least `STEP_BYTES_MIN`, because opening a
+/// file costs time too.
 const STEP_BYTES: u64 = 4 << 20;
 const STEP_BYTES_MIN: u64 = 64 << 10;
 
-/// A start has other uses for the disk.
+/// The delay before a ledger's first scrub, since a starting node needs the disk for other work.
 const FIRST_ROUND_AFTER: Duration = Duration::from_secs(5);
 
-/// Between two rounds over one ledger.
+/// The pause between two rounds over one ledger.
 const ROUND_PAUSE: Duration = Duration::from_secs(20);
 
 const IDLE_PAUSE: Duration = Duration::from_secs(1);

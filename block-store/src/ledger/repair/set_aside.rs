@@ -7,7 +7,7 @@ use super::salvage::{self, Found, Salvage};
 use crate::ledger::segment::{self, Kind, Position};
 use crate::ledger::{Ledger, LedgerError, Tip};
 
-/// How the records of those files enter a ledger.
+/// How the records of `damaged-*` files enter a ledger: as copies, or as index positions that point into those files.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Taking {
     Copies,
@@ -27,13 +27,13 @@ impl Ledger {
         self.flaws().set_aside.values().flatten().map(|run| run.end - 1).max()
     }
 
-    /// Appends the blocks of those files that continue the chain. The files stay.
+    /// Appends those blocks of the `damaged-*` files that continue the chain. The files stay.
     pub fn take_back_set_aside(&self) -> Result<(), LedgerError> {
         self.take_set_aside(Taking::Copies)
     }
 
-    /// Gives the same blocks, but reads each from its file when it is asked for. The ledger must only be read
-    /// afterwards, on a disk that keeps changes to itself: its segments lack those blocks.
+    /// Indexes those blocks of the `damaged-*` files that continue the chain, without copying them. Afterwards the
+    /// ledger must only be read, on a disk that keeps changes in memory: its segments lack those blocks.
     pub fn read_set_aside_in_place(&self) -> Result<(), LedgerError> {
         self.take_set_aside(Taking::Positions)
     }
@@ -49,7 +49,8 @@ impl Ledger {
         names.retain(|name| name.ends_with(".seg"));
         let incident = |name: &String| name.split('-').nth(1).map(str::to_owned);
         for files in names.chunk_by(|one, other| incident(one) == incident(other)) {
-            // From the end, so that a start reads one file if the ledger has all their blocks.
+            // Search from the last file backwards, so that a start reads only one file if the ledger has all the
+            // blocks.
             let mut from = files.len();
             while from > 0 {
                 from -= 1;
@@ -63,7 +64,7 @@ impl Ledger {
                 let (bytes, salvage) = self.read_set_aside(name)?;
                 let in_place = (taking == Taking::Positions).then(|| self.state().files.number_set_aside(name));
                 for found in &salvage.records {
-                    // A bit that was set back is still wrong in the file, so such a record is copied.
+                    // A corrected bit is still wrong in the file, so such a record is copied instead of read in place.
                     let range = found.position.range();
                     let is_intact = !salvage.corrected.iter().any(|(offset, _)| range.contains(offset));
                     let place = in_place.filter(|_| is_intact).map(|segment| Position { segment, ..found.position });
@@ -85,7 +86,7 @@ impl Ledger {
         unread.map(|name| Ok(self.read_set_aside(&name)?.0.len() as u64)).transpose()
     }
 
-    /// Names the blocks that are intact in the files that have been read, and not in the ledger.
+    /// Describes the blocks that are intact in the `damaged-*` files read so far, but missing from the ledger.
     pub(super) fn set_aside_report(&self) -> Option<String> {
         if self.flaws().set_aside.is_empty() {
             return None;
@@ -119,8 +120,9 @@ impl Ledger {
         Ok((bytes, salvage))
     }
 
-    /// The files and the ledger have the same blocks below `shared`. Above it they may differ, after a disaster recovery.
-    /// A record without a `place` is copied.
+    /// Takes one record of a `damaged-*` file if the ledger needs it: by its position if `place` is given, or else as a
+    /// copy. The files and the ledger have equal blocks below `shared`; above, they may differ after a disaster
+    /// recovery.
     fn take_back(
         &self,
         found: &Found,
