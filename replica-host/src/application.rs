@@ -13,8 +13,8 @@ use crate::replica::task::ReplicaStatus;
 
 /// A deterministic state machine behind the total order.
 ///
-/// One task owns it and calls one method at a time. Equal decisions must lead to equal snapshots on every replica.
-/// After a restart the decisions since the newest checkpoint are delivered again.
+/// One task owns the application and calls one method at a time. Equal decisions must lead to equal snapshots on every
+/// replica. After a restart the decisions since the newest checkpoint are delivered again.
 pub trait Application: Send + 'static {
     /// Why this replica cannot go on. The first such error stops it.
     type Fault: From<HostFault> + std::error::Error + Send + Sync + 'static;
@@ -25,25 +25,27 @@ pub trait Application: Send + 'static {
     /// Whether [`Self::on_accepting`] is called. An ACCEPT then waits until the earlier decisions are executed.
     const WATCHES_ACCEPTS: bool = true;
 
-    /// Whether it can restart from a checkpoint of any age. One with storage of its own may not.
+    /// Whether the application can restart from a checkpoint of any age. One with storage of its own may be unable to.
     const RESTARTS_FROM_ANY_CHECKPOINT: bool = false;
 
     /// Executes the next decision.
     fn deliver(&mut self, decision: Decision) -> impl Future<Output = Result<(), Self::Fault>> + Send;
 
     /// Says whether the batch that is executed next, decided or tentative, is *timely*: this replica has just voted on
-    /// it, so its clock tells when the group ordered it. Not called during replay. The state must not depend on it.
+    /// it, so the local clock tells when the group ordered it. Not called during replay. The replicated state must not
+    /// depend on this flag.
     fn set_timely(&mut self, _is_timely: bool) {}
 
-    /// This replica is about to send an ACCEPT, so the others may decide that instance before it does. A read that is
-    /// not ordered must wait for its delivery. Votes from before a restart are not all reported.
+    /// Called before this replica sends an ACCEPT, after which the others may decide that instance before this replica
+    /// does. A read that is not ordered must wait for the instance's delivery. Votes from before a restart are not all
+    /// reported.
     fn on_accepting(&mut self, _instance: InstanceId) {}
 
-    /// The application has been made from a checkpoint that this replica took. So what [`Application::flush`] waited
-    /// for then was durable, and is damaged if it is missing.
+    /// Called if the application was restored from a checkpoint that this replica took itself. Whatever
+    /// [`Application::flush`] waited for at that checkpoint was durable, so its absence is damage.
     fn on_own_checkpoint(&self) {}
 
-    /// Whether it has the state after the last decision. If not, a checkpoint that is due is left out.
+    /// Whether the application can give its state after the last decision. If not, a checkpoint that is due is skipped.
     fn has_snapshot(&self) -> bool {
         true
     }
@@ -51,11 +53,15 @@ pub trait Application: Send + 'static {
     /// The whole replicated state.
     fn snapshot(&self) -> Bytes;
 
-    /// The same bytes as pieces that may share memory with the state, which checkpoints use. If they are cut
-    /// [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory is not hashed or written
-    /// at each checkpoint. Equal states must then have equal pieces, also after [`Self::restore`]. Without pieces,
-    /// checkpoints use [`Self::snapshot`]. A start without a checkpoint calls it too, so that a state transfer can take
-    /// pieces from the initial state.
+    /// The bytes of [`Self::snapshot`] as pieces that may share memory with the state. Checkpoints use these if given,
+    /// and [`Self::snapshot`] otherwise.
+    ///
+    /// If the pieces are chunked [by piece](mod_smart::checkpoint::Chunking::ByPiece), a piece that stays in its memory
+    /// is not hashed or written at each checkpoint. Equal states must then have equal pieces, also after
+    /// [`Self::restore`].
+    ///
+    /// A start without a checkpoint calls this method too, so that a state transfer can take pieces from the initial
+    /// state.
     fn shared_snapshot(&self) -> Option<Snapshot> {
         None
     }
@@ -66,9 +72,9 @@ pub trait Application: Send + 'static {
     /// This version of the application cannot go on from that snapshot.
     fn restore(&mut self, snapshot: Bytes) -> Result<(), Self::Fault>;
 
-    /// Like [`Self::restore`], from the concatenation of these pieces, which may be cut anywhere. The state may keep
-    /// them: after a state transfer the unchanged ones are the memory of its own earlier pieces. With `None`, the host
-    /// concatenates them and calls [`Self::restore`]. See also
+    /// Replaces the state by the concatenation of these pieces, which may be cut anywhere. The state may keep the
+    /// pieces: after a state transfer the unchanged ones are the memory of its own earlier pieces. If this returns
+    /// `None`, the host concatenates them and calls [`Self::restore`]. See also
     /// [`crate::replica::ReplicaBuilder::start_from_pieces`].
     fn restore_pieces(&mut self, _pieces: &[Bytes]) -> Option<Result<(), Self::Fault>> {
         None
@@ -93,8 +99,8 @@ pub trait Application: Send + 'static {
         None
     }
 
-    /// The body of a request without effect. In an idle group these test a silent leader, and readmit a replica that lost
-    /// its disk.
+    /// The body of a request without effect. In an idle group such requests test a silent leader, and readmit a replica
+    /// that lost its disk.
     fn no_op(&self) -> Bytes {
         Bytes::new()
     }
@@ -126,15 +132,16 @@ pub trait Validator: Send + Sync + 'static {
 
 /// Why a [`Validator`] does not accept requests.
 pub enum Rejection {
-    /// No correct member passes this on, so the sender is reported.
+    /// No correct member forwards such a request, so the sender is reported.
     Malformed(String),
-    /// The state here does not permit it. The sender may be correct and at another point of the order.
+    /// This replica's state does not permit the request. The sender may be correct and at another point of the order.
     NotPermitted(String),
-    /// It depends on a state that this replica has not reached. If the future yields `true`, it is validated again.
+    /// The request depends on a state that this replica has not reached. If the future yields `true`, the request is
+    /// validated again.
     Early(BoxFuture<'static, bool>),
 }
 
-/// The way back to the clients that are connected to this replica.
+/// Sends answers to the clients that are connected to this replica.
 pub trait Clients: Debug + Send + Sync + 'static {
     /// Tells a client whether its request is held. Must not block: a client that misses an answer asks again.
     fn answer(&self, id: RequestId, digest: Digest, answer: Answer);

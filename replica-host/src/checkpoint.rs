@@ -6,8 +6,8 @@
 //! journal was truncated for it, and the group may need a joining replica before a newer one can become stable.
 //!
 //! A state that is cut by piece takes unchanged chunks from older files, which stay as long as a kept state needs them.
-//! It shares no file with the state before it, so one damaged file never costs both of the newest two. The price is
-//! that each chunk is written twice. Each saving also verifies a few reused chunks, so that damage does not add up.
+//! A state shares no file with the state before it, so one damaged file never costs both of the newest two. The price
+//! is that each chunk is written twice. Each saving also verifies a few reused chunks, so that damage does not add up.
 //!
 //! # What a loss of power leaves behind
 //!
@@ -49,7 +49,7 @@ use crate::disk::{Disk, DiskError, DiskFile};
 /// The state of a replica after an instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Checkpoint {
-    /// The instance after which it was taken.
+    /// The last instance that the state includes.
     pub instance: InstanceId,
     /// The replicated part of the protocol core: the session windows.
     pub sessions: Bytes,
@@ -60,7 +60,7 @@ pub struct Checkpoint {
 /// A [`Checkpoint`] that shares its memory with the application.
 #[derive(Clone, Debug)]
 pub struct SharedCheckpoint {
-    /// The instance after which it was taken.
+    /// The last instance that the state includes.
     pub instance: InstanceId,
     /// The session windows.
     pub sessions: Bytes,
@@ -82,11 +82,12 @@ pub struct CheckpointStore {
     /// Held while files are written and removed.
     changing: Mutex<()>,
     kept: Mutex<Retained>,
-    /// The last state, if it was cut by piece. It holds memory of its own only where the application has changed since.
+    /// The last state with its chunk digests, if it was cut by piece. Shares memory with the application, except where
+    /// that has changed since.
     hashed: Mutex<Option<ChunkedState>>,
-    /// See [`Self::begin_with`].
+    /// The application's initial state, from which a state transfer may take chunks. See [`Self::begin_with`].
     initial: Mutex<Option<Snapshot>>,
-    /// See [`Self::outgrown_at`].
+    /// The instance of the last state, if that state was too large to be saved.
     outgrown: Mutex<Option<InstanceId>>,
 }
 
@@ -105,28 +106,19 @@ pub enum CheckpointError {
     Disk(#[from] DiskError),
     /// The state is larger than a checkpoint may be.
     #[error("a state of {bytes} bytes is larger than a checkpoint may be")]
-    TooLarge {
-        /// The state's size in bytes.
-        bytes: usize,
-    },
+    TooLarge { bytes: usize },
     /// The file is another group's.
     #[error("{file} belongs to ordering group {found}, not to {expected}")]
     OtherGroup {
-        /// The name of the file.
         file: String,
-        /// The group it names.
+        /// The group that the file names.
         found: GroupId,
-        /// The group it was opened for.
+        /// The group that the store was opened for.
         expected: GroupId,
     },
     /// A state that verified earlier has changed on the disk.
     #[error("{file} is damaged in chunk {index}; nothing of it was given away")]
-    Damaged {
-        /// The name of the file.
-        file: String,
-        /// The number of the chunk.
-        index: u32,
-    },
+    Damaged { file: String, index: u32 },
     /// A state was to be installed under a certificate for another one.
     #[error("the state after instance {0} is not the one that its certificate names")]
     OtherState(InstanceId),
@@ -135,20 +127,17 @@ pub enum CheckpointError {
 /// A file that does not verify. It stays on the disk until newer ones replace it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedFile {
-    /// The name of the file.
     pub file: String,
-    /// What is wrong with it.
     pub reason: String,
 }
 
 /// A checkpoint that can be recovered from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Found {
-    /// The state.
     pub checkpoint: Checkpoint,
-    /// Its manifest.
+    /// The size and the chunk digests of the state.
     pub manifest: Manifest,
-    /// Where it comes from.
+    /// Whether this replica took the state itself or received it.
     pub origin: StateSource,
     /// The certificate of the newest stable state that is kept, else the newest that is known.
     pub stable: Option<StableCheckpoint>,
@@ -161,7 +150,7 @@ pub struct Found {
 pub struct Opened {
     /// The newest checkpoint that verifies.
     pub newest: Option<Found>,
-    /// States and certificates that do not, without the files that only remain as sources of chunks.
+    /// States and certificates that do not verify, except for files that only remain as sources of chunks.
     pub damaged: Vec<DamagedFile>,
 }
 
@@ -179,7 +168,7 @@ impl CheckpointStore {
     /// next saving: a piece that the application keeps is not hashed again, nor read again for a state transfer.
     ///
     /// # Errors
-    /// As for [`CheckpointStore::open`].
+    /// The disk fails, or the checkpoints are another group's or a later release's.
     pub fn open_shared(disk: Arc<dyn Disk>, group: GroupId) -> Result<(Self, Opened, Vec<Bytes>), CheckpointError> {
         Self::load(disk, group, Loading::Pieces)
     }
@@ -206,7 +195,8 @@ impl CheckpointStore {
                 None => store.load_newest(instance, loading).map(|(state, found)| (state, Some(found))),
                 Some(_) => store.load_state(instance, Loading::Verify).map(|(state, ..)| (state, None)),
             };
-            // A file that stays for its chunks outlives the files that its own state needs.
+            // A file that is kept only for its chunks may outlive the files that its own state needs. That is no
+            // damage.
             let is_only_donor = matches!(loaded, Err(Unusable::Defect(Defect::Chunk { .. })))
                 && newer >= KEPT
                 && !store.kept().certificates.contains_key(&instance);
@@ -230,21 +220,24 @@ impl CheckpointStore {
         Ok((store, opened, pieces))
     }
 
-    /// Lets a state transfer take chunks from the state with which the application has begun, until another is saved.
-    /// Only a transfer hashes it, so that a start does not wait for that.
+    /// Lets a state transfer take chunks from the application's initial state, until another state is saved. Only a
+    /// transfer hashes the initial state, so that a start does not wait for the hashing.
     pub(crate) fn begin_with(&self, application: Snapshot) {
         *lock(&self.initial) = (application.chunking == Chunking::ByPiece).then_some(application);
     }
 
-    /// Makes a state of our own durable, then forgets those that are needed no more. Gives its manifest.
+    /// Makes a state of our own durable, then removes the states that are not needed any more. Returns the state's
+    /// manifest.
     ///
     /// # Errors
-    /// The disk fails: then the older checkpoints still count, or this one does already. Or it is too large.
+    /// The state is too large, or the disk fails. After a disk failure either the older checkpoints still count, or
+    /// this one does already.
     pub fn save(&self, checkpoint: &Checkpoint) -> Result<Manifest, CheckpointError> {
         self.save_shared(&checkpoint.clone().into())
     }
 
-    /// Like [`CheckpointStore::save`]. Of a state that is cut by piece, it hashes and writes what is new.
+    /// Saves a state like [`CheckpointStore::save`]. If the state is cut by piece, only new chunks are hashed and
+    /// written.
     ///
     /// # Errors
     /// As for [`CheckpointStore::save`].
@@ -255,10 +248,8 @@ impl CheckpointStore {
         Ok(state.manifest().clone())
     }
 
-    /// Notes durably that the journal that held this checkpoint's mark, if any did, is lost.
-    ///
-    /// # Errors
-    /// As for [`CheckpointStore::save`].
+    /// Durably changes the checkpoint's origin to [`StateSource::Others`], because the journal that held its mark is
+    /// lost.
     pub fn disown(&self, found: &Found) -> Result<(), CheckpointError> {
         if found.origin == StateSource::Others {
             return Ok(());
@@ -283,7 +274,8 @@ impl CheckpointStore {
         self.install_shared(stable, &checkpoint.clone().into())
     }
 
-    /// Like [`CheckpointStore::install`]. The state must be cut as the replicas that signed it have cut it.
+    /// Makes a transferred state durable, with its certificate. The state must be cut into chunks as the replicas that
+    /// signed it have cut it.
     ///
     /// # Errors
     /// As for [`CheckpointStore::install`].
@@ -302,9 +294,6 @@ impl CheckpointStore {
     }
 
     /// Keeps the certificate of a checkpoint that became stable, whether its state is here already or not.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn keep_stable(&self, stable: &StableCheckpoint) -> Result<(), CheckpointError> {
         let _one_at_a_time = lock(&self.changing);
         self.write_certificate(stable)?;
@@ -324,7 +313,7 @@ impl CheckpointStore {
             return Ok(Some(chunk.into()));
         }
         let mut kept = self.kept();
-        // Its files may have been removed meanwhile.
+        // No damage if the state was dropped during the read, together with its files.
         if !kept.states.contains_key(&instance) {
             return Ok(None);
         }
@@ -333,7 +322,7 @@ impl CheckpointStore {
         Err(CheckpointError::Damaged { file: Kind::State.name(place.file), index })
     }
 
-    /// Lets go of the memory that it shares with the last state. The next saving hashes all of its state.
+    /// Releases the memory that the store shares with the last state. The next saving then hashes its whole state.
     pub fn release_memory(&self) {
         *lock(&self.initial) = None;
         *lock(&self.hashed) = None;
@@ -351,7 +340,7 @@ impl CheckpointStore {
         self.kept().certificates.last_key_value().map(|(instance, _)| *instance)
     }
 
-    /// The digests of the kept states after [that instance](Self::stable_instance), oldest first.
+    /// The digests of the kept states that are newer than the [newest stable one](Self::stable_instance), oldest first.
     #[must_use]
     pub fn unconfirmed(&self) -> Vec<(InstanceId, Digest)> {
         let (stable, kept) = (self.stable_instance(), self.kept());
@@ -383,7 +372,7 @@ impl CheckpointStore {
 
     fn write_state(&self, about: (InstanceId, StateSource), state: &ChunkedState) -> Result<(), CheckpointError> {
         let (instance, _) = about;
-        // A newer state is durable and needs the file of this name as it is.
+        // Do not overwrite this instance's file if a newer durable state takes chunks from it.
         if self.kept().states.iter().any(|(at, newer)| *at > instance && newer.layout.files.contains_key(&instance)) {
             return Ok(());
         }
@@ -395,7 +384,7 @@ impl CheckpointStore {
                 (Version::Whole, (layout, content))
             }
         };
-        // On a disk that was full, this state may fit only into the space of the one that did not.
+        // Remove leftovers first: on a full disk, this state may fit only into the space of a saving that failed.
         for name in self.disk.list()?.iter().filter(|name| file::is_left_behind(name)) {
             self.disk.remove(name)?;
         }
@@ -404,7 +393,7 @@ impl CheckpointStore {
         Ok(self.forget_old()?)
     }
 
-    /// Takes chunks from the last state but one, and no file that the last one uses.
+    /// Lays out a state so that it reuses chunks of the last state but one, and no file that the last state uses.
     fn lay_out(&self, instance: InstanceId, state: &ChunkedState) -> Result<(Layout, Vec<Bytes>), CheckpointError> {
         self.scrub();
         let present = self.on_disk(Kind::State)?;

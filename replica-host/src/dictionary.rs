@@ -43,7 +43,7 @@ pub struct Unpacker {
 /// Why bytes cannot be unpacked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum UnpackError {
-    /// No packer writes this.
+    /// No packer writes such bytes.
     #[error("packed bytes are malformed: {0}")]
     Malformed(&'static str),
     /// No certificate has this number.
@@ -99,8 +99,9 @@ impl Unpacker {
         self.unpack_from_file(packed, position, output, |number| Err(UnpackError::Undefined(number)))
     }
 
-    /// The same in any order. `read` gives the [`DEFINITION_BYTES_MAX`] bytes at a position of the file, or those up to
-    /// its end.
+    /// Unpacks `packed`, which begins at `position` of a file, without needing what precedes it. `read` fetches
+    /// definitions: it returns the [`DEFINITION_BYTES_MAX`] bytes at a position of the file, or those up to the file's
+    /// end.
     ///
     /// # Errors
     /// The bytes are not what a packer wrote there, or `read` fails.
@@ -159,9 +160,6 @@ pub fn pack_as_it_is(input: &[u8], output: &mut Vec<u8>) {
 }
 
 /// The length that packed bytes announce for their original: at most [`UNPACKED_BYTES_MAX`].
-///
-/// # Errors
-/// They announce none, or a longer one.
 pub fn unpacked_length(mut packed: &[u8]) -> Result<usize, UnpackError> {
     take_length(&mut packed)
 }
@@ -169,7 +167,8 @@ pub fn unpacked_length(mut packed: &[u8]) -> Result<usize, UnpackError> {
 #[derive(Debug, Default)]
 struct Dictionary<K> {
     entries: HashMap<K, Known>,
-    /// All that was inserted since it was last empty. Replaced entries count, because only a packer replaces any.
+    /// The bytes inserted since the dictionary was last empty. Replaced entries still count, because only a packer
+    /// replaces any and both ends must count alike.
     bytes: usize,
 }
 
@@ -190,23 +189,23 @@ impl<K: Hash + Eq> Dictionary<K> {
     }
 }
 
-/// The end of a certificate's signature. Hashing all of it would cost more than the rest of the packing. Of two
-/// certificates with one key, the later replaces the earlier.
+/// A certificate's look-up key: the last bytes of its signature. Hashing the whole certificate would cost more than the
+/// rest of the packing. Of two certificates with one key, the later replaces the earlier.
 type Key = [u8; 32];
 
 fn key_of(certificate: &[u8]) -> Key {
     certificate[..certificate.len() - END.len()].last_chunk().copied().unwrap_or_default()
 }
 
-/// The next certificate from `from` on. Every attempt moves on by about [`CERTIFICATE_BYTES_MIN`] or more, so that
-/// many beginnings cost no more than few.
+/// Finds the next PEM certificate at or after offset `from`. Every failed attempt advances by about
+/// [`CERTIFICATE_BYTES_MIN`] or more, so that many BEGIN markers cost no more than few.
 fn find_certificate(input: &[u8], mut from: usize) -> Option<Range<usize>> {
     static FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(BEGIN));
     loop {
         let start = from + FINDER.find(input.get(from..)?)?;
         let earliest = start + CERTIFICATE_BYTES_MIN - END.len();
         let window = input.get(earliest..input.len().min(start + CERTIFICATE_BYTES_MAX))?;
-        // Base64 has no dash.
+        // Base64 has no dash, so the first dash must begin the END marker.
         let dash = memchr(b'-', window).unwrap_or(window.len());
         if window[dash..].starts_with(END) {
             return Some(start..earliest + dash + END.len());
@@ -274,7 +273,8 @@ pub const DEFINITION_BYTES_MAX: usize = DEFINITION_HEAD_BYTES + CERTIFICATE_BYTE
 
 const DEFINITION_HEAD_BYTES: usize = 6;
 
-/// Shorter and longer ones stay as they are. The lower bound limits the look-ups for each byte, and the entries.
+/// Certificates shorter than this or longer than `CERTIFICATE_BYTES_MAX` are not replaced. The lower bound limits the
+/// look-ups for each byte, and the dictionary's entries.
 ///
 /// Both are part of the stored formats and of the link protocol: readers refuse a definition of another length.
 const CERTIFICATE_BYTES_MIN: usize = 384;

@@ -26,50 +26,29 @@ pub use self::overlay::OverlayDisk;
 /// One flat directory of named files. Names never contain a slash.
 pub trait Disk: fmt::Debug + Send + Sync {
     /// The names that exist, in order.
-    ///
-    /// # Errors
-    /// The directory cannot be read.
     fn list(&self) -> Result<Vec<String>, DiskError>;
 
     /// Makes an empty file under a name that does not exist yet.
-    ///
-    /// # Errors
-    /// The name exists, or the file cannot be made.
     fn create(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError>;
 
     /// Opens a file that exists.
-    ///
-    /// # Errors
-    /// It does not, or may not be opened.
     fn open(&self, name: &str) -> Result<Arc<dyn DiskFile>, DiskError>;
 
     /// Renames a file, replacing any that has the new name.
-    ///
-    /// # Errors
-    /// There is no such file, or the directory cannot be written.
     fn rename(&self, from: &str, to: &str) -> Result<(), DiskError>;
 
-    /// Removes a name. That it does not exist is fine.
-    ///
-    /// # Errors
-    /// The directory cannot be written.
+    /// Removes a name. Succeeds if the name does not exist.
     fn remove(&self, name: &str) -> Result<(), DiskError>;
 
     /// Makes creations, renames and removals durable.
-    ///
-    /// # Errors
-    /// The directory cannot be synced.
     fn sync_names(&self) -> Result<(), DiskError>;
 
-    /// Do names still lead into the directory that was opened? In doubt they do not.
+    /// Whether the path still leads to the directory that was opened. False if that cannot be determined.
     fn is_in_place(&self) -> bool {
         true
     }
 
     /// Gives a file this content, durably, through a temporary one. After a crash it has the old content or the new.
-    ///
-    /// # Errors
-    /// The disk fails.
     fn replace(&self, name: &str, temporary: &str, bytes: &[u8]) -> Result<(), DiskError> {
         self.remove(temporary)?;
         let file = self.create(temporary)?;
@@ -83,15 +62,8 @@ pub trait Disk: fmt::Debug + Send + Sync {
 /// An open file. Reading at a position needs no lock against writing elsewhere.
 pub trait DiskFile: fmt::Debug + Send + Sync {
     /// Bytes in the file.
-    ///
-    /// # Errors
-    /// The file cannot be examined.
     fn len(&self) -> Result<u64, DiskError>;
 
-    /// Is nothing in the file?
-    ///
-    /// # Errors
-    /// The file cannot be examined.
     fn is_empty(&self) -> Result<bool, DiskError> {
         Ok(self.len()? == 0)
     }
@@ -103,29 +75,17 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> Result<(), DiskError>;
 
     /// Writes all of `bytes` at `offset`. After an error any part of them may have been written.
-    ///
-    /// # Errors
-    /// The disk is full, or cannot be written.
     fn write_at(&self, offset: u64, bytes: &[u8]) -> Result<(), DiskError>;
 
     /// Writes all of these, consecutively, from `offset` on. After an error any part of them may have been written.
-    ///
-    /// # Errors
-    /// The disk is full, or cannot be written.
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
         self.write_at(offset, &parts.concat())
     }
 
     /// Cuts the file off at `bytes`.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     fn truncate(&self, bytes: u64) -> Result<(), DiskError>;
 
-    /// Makes what was written durable, with the length. After an error it is unknown what is.
-    ///
-    /// # Errors
-    /// The disk did not confirm.
+    /// Makes the written bytes and the file's length durable. After an error it is unknown which bytes are durable.
     fn sync(&self) -> Result<(), DiskError>;
 
     /// Advises that these bytes need not stay in memory.
@@ -143,9 +103,6 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
 /// Readable bytes need not be on the disk. After a failed sync the page cache still shows them but marks them clean, so
 /// another sync does nothing. Some disks that fill up fail without an error at first. Writing the same bytes again
 /// repairs both, as long as they are still cached. The first error may be an unreported one of an earlier attempt.
-///
-/// # Errors
-/// The disk fails.
 pub fn write_again(file: &dyn DiskFile, range: (u64, u64)) -> Result<(), DiskError> {
     write_once_more(file, range).or_else(|_| write_once_more(file, range))
 }
@@ -162,7 +119,8 @@ fn write_once_more(file: &dyn DiskFile, (from, to): (u64, u64)) -> Result<(), Di
     file.sync()
 }
 
-/// See [`write_again`]. Far more than is written between the moment when a disk is full and the first error.
+/// The least that [`write_again`] rewrites. Far more than is written between the moment when a disk is full and the
+/// first error.
 pub const REWRITTEN_BYTES: u64 = 1024 * 1024;
 
 /// An I/O failure, with the operation and the path.
@@ -171,9 +129,7 @@ pub const REWRITTEN_BYTES: u64 = 1024 * 1024;
 pub struct DiskError {
     /// What was tried, as a verb.
     pub operation: &'static str,
-    /// The file or directory.
     pub path: PathBuf,
-    /// The system's error.
     pub source: io::Error,
 }
 
@@ -190,7 +146,8 @@ impl DiskError {
         self.source.kind() == io::ErrorKind::PermissionDenied
     }
 
-    /// Would the next start meet it too? Not a lack of descriptors, for example.
+    /// Would this error occur again after a restart? A lost or forbidden file would; a lack of file descriptors would
+    /// not.
     pub(crate) fn outlasts_a_restart(&self) -> bool {
         self.is_loss() || self.is_denial()
     }

@@ -28,12 +28,12 @@ use mod_smart::{Client, Digest, Epoch, InstanceId, Keyring, Message, ReplicaId, 
 pub use self::detector::{DOUBLE_VOTES_MAX, DoubleVotes};
 use crate::keys::{BindingReject, PinnedKey, VoteBinding, VotePublicKey};
 
-/// Two votes of one member, and what ties them to it. Only [`DoubleVote::verify`] tells whether they prove anything.
+/// Two votes of one member, and the binding of the key that signed them. Only [`DoubleVote::verify`] tells whether they
+/// prove anything.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DoubleVote {
     /// Names the group, the member and its vote key.
     pub binding: VoteBinding,
-    /// The votes.
     pub ballots: [Ballot; 2],
 }
 
@@ -44,7 +44,7 @@ pub struct Ballot {
     pub subject: Subject,
     /// The batch or state that is voted for.
     pub digest: Digest,
-    /// By the voter's vote key.
+    /// The signature of the voter's vote key.
     pub signature: Signature,
 }
 
@@ -66,10 +66,10 @@ pub enum DoubleVoteReject {
     /// The vote key did not sign this vote, counted from 1, for this group.
     #[error("vote {0} is not signed by the accused member's vote key for this group")]
     Signature(usize),
-    /// A correct replica may cast both.
+    /// The votes have different subjects, so a correct replica may cast both.
     #[error("the votes do not contradict each other: one is the {0}, the other the {1}")]
     Subjects(Subject, Subject),
-    /// They are one vote.
+    /// The votes are for the same digest, so they do not conflict.
     #[error("the votes do not contradict each other: both are for the same digest")]
     Digests,
 }
@@ -77,9 +77,6 @@ pub enum DoubleVoteReject {
 impl DoubleVote {
     /// Verifies that the holder of `pinned` has signed both votes in the group of `view`, and that they contradict each
     /// other.
-    ///
-    /// # Errors
-    /// [`DoubleVoteReject`].
     pub fn verify(&self, view: &View, pinned: &PinnedKey) -> Result<(), DoubleVoteReject> {
         let Self { binding, ballots: [first, second] } = self;
         binding.verify(view.group(), binding.replica, pinned)?;
@@ -92,23 +89,19 @@ impl DoubleVote {
         if first.digest == second.digest { Err(DoubleVoteReject::Digests) } else { Ok(()) }
     }
 
-    /// Appends it to a file's content.
     pub fn encode(&self, writer: &mut Writer) {
         self.binding.encode(writer);
         self.ballots.iter().for_each(|ballot| ballot.encode(writer));
     }
 
-    /// Takes one out of a file's content. It is not verified by that.
-    ///
-    /// # Errors
-    /// The bytes are not one.
+    /// Decodes a double vote without verifying it.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         Ok(Self { binding: VoteBinding::decode(reader)?, ballots: [Ballot::decode(reader)?, Ballot::decode(reader)?] })
     }
 }
 
 impl Ballot {
-    /// The vote that a message is, if it is one.
+    /// The vote that `message` carries, if it is a WRITE, an ACCEPT or a checkpoint vote.
     #[must_use]
     pub const fn of(message: &Message) -> Option<Self> {
         match message {
@@ -182,7 +175,8 @@ impl fmt::Display for Subject {
     }
 }
 
-/// Not [`crate::keys::VoteKeys`], which takes any signature for that of a member with two vote keys.
+/// A keyring with exactly one vote key. [`crate::keys::VoteKeys`] would not do: it accepts any signature for a member
+/// that has two vote keys.
 struct OneKey(VotePublicKey);
 
 impl Keyring for OneKey {

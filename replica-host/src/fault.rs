@@ -45,7 +45,6 @@ pub enum StartError<E> {
     Folder {
         /// The folder of the journal or of the checkpoints.
         path: PathBuf,
-        /// What was tried.
         cause: DiskError,
     },
     /// The journal is that of another member of the group.
@@ -56,7 +55,7 @@ pub enum StartError<E> {
     OtherMember {
         /// The folder of the journal.
         path: PathBuf,
-        /// Who has written it.
+        /// The member that wrote the journal.
         owner: ReplicaId,
     },
     /// The stored vote keys of the members cannot be read.
@@ -89,7 +88,7 @@ pub enum StartError<E> {
 }
 
 impl StartError<anyhow::Error> {
-    /// The error inside, for callers that look for its type in a chain of causes.
+    /// Unwraps the underlying error, for callers that look for its type in a chain of causes.
     #[must_use]
     pub fn into_cause(self) -> anyhow::Error {
         match self {
@@ -115,7 +114,7 @@ impl StartError<anyhow::Error> {
 pub struct Faults<F>(mpsc::Sender<F>);
 
 impl<F> Faults<F> {
-    /// A place to report to, and the receiver of the report.
+    /// Creates the reporting end and the receiver of the first fault.
     #[must_use]
     pub fn channel() -> (Self, mpsc::Receiver<F>) {
         let (sender, receiver) = mpsc::channel(1);

@@ -42,13 +42,13 @@ impl Distribution {
         self.buckets.iter().sum()
     }
 
-    /// How many of them were at most `bound_micros` long. Exact for the bounds in [`BOUNDS_MICROS`].
+    /// How many observed durations were at most `bound_micros` long. Exact for the bounds in [`BOUNDS_MICROS`].
     #[must_use]
     pub fn count_up_to(&self, bound_micros: u64) -> u64 {
         self.buckets[..BOUNDS_MICROS.partition_point(|bound| *bound <= bound_micros)].iter().sum()
     }
 
-    /// Their sum, in seconds.
+    /// The sum of the observed durations, in seconds.
     #[must_use]
     pub fn sum_s(&self) -> f64 {
         self.sum_micros as f64 / 1e6
@@ -59,7 +59,7 @@ impl Distribution {
 pub const BOUNDS_MICROS: [u64; 12] =
     [5_000, 10_000, 15_000, 25_000, 50_000, 100_000, 250_000, 500_000, 1_000_000, 2_500_000, 5_000_000, 10_000_000];
 
-/// One for each bound, and one for longer durations.
+/// One bucket for each bound, and one for longer durations.
 const BUCKETS: usize = BOUNDS_MICROS.len() + 1;
 
 #[cfg(test)]

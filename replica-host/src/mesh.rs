@@ -55,23 +55,22 @@ use crate::tls::identity::TlsIdentity;
 /// What a mesh is made of.
 #[derive(Debug)]
 pub struct MeshSetup {
-    /// The ordering group.
     pub group: GroupId,
     /// The handshake parameters: the group's members and settings.
     pub terms: HandshakeParameters,
     /// This replica.
     pub me: ReplicaId,
-    /// What this node shows to its peers.
+    /// The TLS certificate and key that this node presents to its peers.
     pub identity: TlsIdentity,
     /// Our own vote key binding; it enters the keyring too.
     pub binding: VoteBinding,
     /// The other replicas.
     pub peers: Vec<ReplicaId>,
-    /// How they are reached and known.
+    /// The peers' addresses and TLS keys.
     pub directory: Arc<Directory>,
-    /// The mesh adds the peers' bindings to it.
+    /// The group's vote keys. The mesh adds the peers' bindings.
     pub keyring: Arc<VoteKeys>,
-    /// What else members tell each other.
+    /// The application's credentials and control messages, which the mesh carries between members.
     pub announcements: Arc<dyn Announcements>,
     /// Bounds and timeouts.
     pub limits: MeshLimits,
@@ -90,7 +89,7 @@ pub enum MeshEvent {
         from: ReplicaId,
         /// The bytes, for `Sealed::<Message>::open`.
         message: Bytes,
-        /// To be kept until the message has been dealt with.
+        /// The sender's flow-control credit. Keep it until the message has been processed.
         credit: Credit,
     },
 }
@@ -121,16 +120,13 @@ pub struct MeshHandle {
     _until_last: Arc<DropGuard>,
 }
 
-/// Starting a mesh.
+/// The namespace of [`Mesh::start`].
 #[derive(Debug)]
 pub struct Mesh;
 
 impl Mesh {
     /// Starts dialling the peers. Links that peers dial are taken once [`MeshAcceptor::open`] has been given the
     /// handle. Must be called inside a tokio runtime.
-    ///
-    /// # Errors
-    /// See [`MeshError`].
     pub fn start(setup: MeshSetup) -> Result<(MeshHandle, mpsc::Receiver<MeshEvent>), MeshError> {
         setup.keyring.bind(&setup.binding)?;
         let (events, receiver) = mpsc::channel(setup.limits.events_max(setup.peers.len()));
@@ -173,11 +169,12 @@ impl MeshHandle {
         self.shared.group
     }
 
-    /// Sends a message of the core to one peer. Never waits and never fails; see the module. To ourselves: does
-    /// nothing.
+    /// Sends a message of the core to one peer. Never waits and never fails, but the message may be lost. Does nothing
+    /// if `to` is this replica.
     ///
     /// # Panics
-    /// The message is longer than a frame can be, which the bounds of the core exclude; so does the next.
+    /// The message is longer than a frame can be, which the bounds of the core exclude. [`Self::send_others`] panics
+    /// likewise.
     pub fn send(&self, to: ReplicaId, message: &[u8]) {
         if let Some(peer) = self.shared.peers.get(&to) {
             peer.push(frame::consensus(self.shared.group, message));
@@ -219,7 +216,8 @@ impl MeshHandle {
         self.shared.peers.get(&peer)?.meter.round_trips().shortest()
     }
 
-    /// The members that may run twice at present, this one included, each with the sign of it and the remedy.
+    /// The members, this one included, that seem to run as two processes at present. Each comes with a message that
+    /// gives the evidence and the remedy.
     #[must_use]
     pub fn doubled(&self) -> Vec<(ReplicaId, String)> {
         let peers = self.shared.peers.values().filter_map(|peer| Some((peer.replica, peer.twins().sign_of_peer()?)));
@@ -247,7 +245,7 @@ impl MeshHandle {
         &self.shared.keyring
     }
 
-    /// A key by which this peer is known in other groups too. Every peer that has sent something has one.
+    /// A key that identifies this peer across groups. Every peer that has sent something has one.
     pub(crate) fn key_of(&self, peer: ReplicaId) -> Option<crate::tls::Spki> {
         let directory = &self.shared.peers.get(&peer)?.directory;
         let of_tls = || directory.contacts(peer).into_iter().next().map(|contact| contact.client_key);
@@ -264,7 +262,7 @@ impl MeshHandle {
         self.shared.stop.is_cancelled()
     }
 
-    /// Lets work end with the mesh.
+    /// Runs `work` until the mesh ends. Yields `None` if the mesh ends first.
     pub fn until_closed<F: Future>(&self, work: F) -> impl Future<Output = Option<F::Output>> + use<F> {
         self.shared.stop.clone().run_until_cancelled_owned(work)
     }
@@ -274,12 +272,13 @@ impl MeshHandle {
         self.shared.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 
-    /// Notes a request for the group of a closed mesh. The acceptor does this for members.
+    /// Notes that somebody has asked for this group although its mesh is closed. The acceptor does so when a member
+    /// dials.
     pub fn knock(&self) {
         self.shared.is_wanted.store(true, Ordering::Relaxed);
     }
 
-    /// Was the group requested since the last call?
+    /// Has somebody asked for the group of this closed mesh since the last call?
     #[must_use]
     pub fn take_knock(&self) -> bool {
         self.shared.is_wanted.swap(false, Ordering::Relaxed)
@@ -303,7 +302,7 @@ struct Shared {
     stop: CancellationToken,
     /// Was the group requested after the mesh was closed?
     is_wanted: AtomicBool,
-    /// Is it of no concern that peers are gone?
+    /// Whether the group is out of work, so that absent peers deserve no warning.
     is_quiescent: AtomicBool,
     /// Rate-limits the log lines about a second process of this replica.
     twin_pace: LogPace,
@@ -327,23 +326,23 @@ struct PeerState {
     directory: Arc<Directory>,
     outbox: Outbox,
     meter: Meter,
-    /// Rate-limits the log lines about dialling it.
+    /// Rate-limits the log lines about failed dials of this peer.
     dial_pace: LogPace,
     /// Rate-limits the log lines about a link that comes up and goes down.
     link_pace: LogPace,
-    /// Rate-limits the log lines about links that are closed for its garbage.
+    /// Rate-limits the log lines about links that are closed because this peer sent garbage.
     garbage_pace: LogPace,
-    /// Rate-limits the log lines about its gossip that is not believed.
+    /// Rate-limits the log lines about rejected credentials and vote keys from this peer.
     gossip_pace: LogPace,
-    /// Rate-limits the log lines about a setting in which it differs.
+    /// Rate-limits the log lines about a setting in which this peer differs.
     setting_pace: LogPace,
-    /// Rate-limits the log lines about a second process of it.
+    /// Rate-limits the log lines about a second process of this peer.
     twin_pace: LogPace,
     twins: Mutex<Twins>,
-    /// What of its messages may be in flight, in bytes.
+    /// How many more bytes of this peer's messages may be in flight between its socket and the core.
     inflight: Arc<Semaphore>,
     inbound: Mutex<Inbound>,
-    /// Counts the links with it that came up.
+    /// Counts the links with this peer that came up, in either direction.
     up: watch::Sender<u64>,
 }
 
@@ -379,19 +378,20 @@ impl PeerState {
         self.directory.ids.of(self.replica)
     }
 
-    /// Where it is reached now, for display.
+    /// The peer's current addresses, for display.
     fn addresses(&self) -> String {
         self.directory.addresses(self.replica)
     }
 
-    /// A link with it has come up.
+    /// Signals that a link with this peer has come up.
     fn show_up(&self) {
         self.up.send_modify(|links| *links += 1);
     }
 
     fn push(&self, frame: Bytes) {
-        // A peer behind a slow link asks again while the answer waits, and votes would queue behind all the copies.
-        // Chunks are the only answers of one length of which a correct peer awaits several.
+        // Drop a large frame if the outbox holds it already. A peer behind a slow link asks again while the answer
+        // waits, and votes would queue behind all the copies. Chunks are the only answers of one length of which a
+        // correct peer awaits several.
         if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame, CHUNKS_ASKED_PER_HELPER_MAX) {
             return;
         }
@@ -427,7 +427,7 @@ impl PeerState {
         inbound.banned_until.is_some_and(|until| Instant::now() < until)
     }
 
-    /// The peer sent what no correct replica sends.
+    /// Closes the peer's inbound link and bans the peer for `penalty`, because it sent what no correct replica sends.
     fn reject_garbage(&self, reason: &'static str, why: &str, penalty: Duration) {
         self.meter.on_reject(reason);
         let mut inbound = self.inbound.lock().unwrap_or_else(PoisonError::into_inner);

@@ -95,9 +95,9 @@ pub struct ReplicaSetup<F> {
     pub clients: Arc<dyn Clients>,
     /// The pool in which the caller verifies its clients' requests. Leader timeouts stretch while it is overloaded.
     pub client_pool: WorkPool,
-    /// Verifies the members' messages. It needs threads of its own: a proposal that waits behind the requests of
-    /// clients makes a group slower the more it has to do. One member gets all of them but one, so give it one thread
-    /// more than there are processors.
+    /// Verifies the members' messages. This pool needs threads of its own: a proposal that waits behind the requests of
+    /// clients makes a group slower the more it has to do. One member may use all its threads but one, so give the pool
+    /// one thread more than there are processors.
     pub member_pool: WorkPool,
     /// Gets the first fault, after which the caller must stop.
     pub faults: Faults<F>,
@@ -122,11 +122,11 @@ pub struct ReplicaHandle<C> {
     pub disk: Arc<DiskMetrics>,
     /// The checkpoints on disk.
     pub checkpoints: Arc<CheckpointStore>,
-    /// Damage that the start has found in the journal or a checkpoint, or a read for another member.
+    /// Damage to the journal or a checkpoint that was found at the start, or by a read for another member.
     pub damage: Arc<DamageSeen>,
 }
 
-/// Starts a replica. It takes what every replica needs, and has a method for each option.
+/// Starts a replica. Takes what every replica needs, and has a method for each option.
 pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
@@ -165,7 +165,8 @@ impl<F> ReplicaBuilder<F> {
         self
     }
 
-    /// The replica votes for [large batches](LargeBatches), and proposes them once this flag says that all members do.
+    /// Makes the replica vote for [large batches](LargeBatches), and propose them once this flag says that all members
+    /// vote for them.
     #[must_use]
     pub fn enlarging_batches_once(mut self, may_enlarge: Arc<AtomicBool>) -> Self {
         self.may_enlarge = Some(may_enlarge);
@@ -218,7 +219,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
-    // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
+    // Store the vote keys before the journal exists: a journal without the replica's own binding is taken for one of
+    // the first release.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).map_err(StartError::VoteKeys)?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
@@ -333,7 +335,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     Ok(handle)
 }
 
-/// The fault is reported before the queues close, so that it comes before the faults that follow from it.
+/// Runs the executor, and reports its fault before its queues close, so that the fault comes before those that follow
+/// from it.
 async fn execute<A: Application>(mut executor: Executor<A>, faults: Faults<A::Fault>) {
     if let Err(fault) = executor.run().await {
         faults.report(fault);
@@ -380,8 +383,8 @@ const INBOX_MAX: usize = 1024;
 
 /// Events that a replica may have queued for itself: two votes per open instance in a regency, one STOPDATA per
 /// regency, one checkpoint with its vote per interval, and the requests from the application's timers. After a restart
-/// it gets its votes of all open instances again.
+/// the replica gets its votes of all open instances again.
 const OWN_MAX: usize = 4096;
 
-/// Batches that may wait on either side of the disk.
+/// Batches that may wait before the disk thread, and as many after it.
 const BATCHES_MAX: usize = 256;

@@ -1,5 +1,5 @@
 //! Numbers of a client's sessions.
-//! Frontends use them, and so do nodes as clients of their own.
+//! Frontends use these numbers, and so do nodes as clients of their own.
 //!
 //! A session is numbered by its start time, so that it is above those of every earlier run. Nodes forget clients that
 //! are silent for long, and then accept no number at or below theirs, nor one far ahead. So a client whose session has

@@ -10,8 +10,8 @@ pub use mod_smart::settings::{
     Difference, FaultModel, GroupSettings, Misfit, PLAIN, SettingKey, SettingsFlaw, Settled, WrittenSettings,
 };
 
-/// Where and how these lines of [`GroupSettings::lines`] are written, in both kinds of file. The text may be read at another
-/// process, whose kind is not known here.
+/// Says where and how to write these lines of [`GroupSettings::lines`], both in `orderer.yaml` and in a TOML file. The
+/// text may be read at another process, whose kind of file is not known here.
 #[must_use]
 pub fn as_written(lines: &[String]) -> String {
     let in_yaml = |line: &String| {

@@ -48,19 +48,21 @@ pub use crate::tls::trusted_clients::TrustedClients;
 /// gRPC, over HTTP/2.
 pub const ALPN_GRPC: &[u8] = b"h2";
 
-/// Between replicas of a group.
+/// The protocol between the replicas of a group.
 pub const ALPN_MESH: &[u8] = b"ordering-mesh/1";
 
-/// The same, with control messages. The dialer offers [`ALPN_MESH`] too, for nodes of the first release.
+/// The protocol between replicas, with control messages. The dialer offers [`ALPN_MESH`] too, for nodes of the first
+/// release.
 pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
 
-/// Between a frontend and a node.
+/// The protocol between a frontend and a node.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
-/// The same, with control messages.
+/// The protocol between a frontend and a node, with control messages.
 pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 
-/// The same, with a hello that proves an enrolment identity. The dialer offers both earlier versions too.
+/// The protocol between a frontend and a node, with control messages and a hello that proves an enrolment identity. The
+/// dialer offers both earlier versions too.
 pub const ALPN_FRONTEND_3: &[u8] = b"ordering-frontend/3";
 
 /// What a node accepts from replicas and frontends, each protocol with its newest version first.
@@ -165,7 +167,7 @@ pub async fn dial(
     dial_via(address, address, config).await
 }
 
-/// The same for the server of `address` that is reached at `dialled`.
+/// Connects to `dialled` within [`HANDSHAKE_TIMEOUT`], but uses the server name of `address` in the handshake.
 pub async fn dial_via(
     address: &str,
     dialled: &str,
@@ -180,7 +182,7 @@ pub async fn dial_via(
 /// Completes the handshake with a client within [`HANDSHAKE_TIMEOUT`].
 ///
 /// # Errors
-/// It does not speak TLS, speaks no protocol of ours, or is not trusted.
+/// The client does not speak TLS, speaks no protocol of ours, or is not trusted.
 pub async fn accept<IO>(stream: IO, config: Arc<ServerConfig>) -> Result<tokio_rustls::server::TlsStream<IO>, TlsError>
 where
     IO: AsyncRead + AsyncWrite + Unpin,
@@ -230,7 +232,7 @@ fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
     ServerName::try_from(host.to_owned()).or_else(unnamed).map_err(|_| wrong())
 }
 
-/// tokio-rustls wraps rustls errors in I/O errors. The log should show which kind it is.
+/// Separates TLS errors from real I/O errors, for the log. tokio-rustls wraps both in `io::Error`.
 fn told_apart(error: io::Error) -> TlsError {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(inner) => TlsError::Protocol(inner.clone()),

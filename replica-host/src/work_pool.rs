@@ -40,7 +40,7 @@ type Worker = Option<Spki>;
 
 type Job = Box<dyn FnOnce() + Send>;
 
-/// Why there is no pool.
+/// Why a pool could not be started.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot start the {name} threads: {source}")]
 pub struct PoolError {
@@ -50,9 +50,6 @@ pub struct PoolError {
 
 impl WorkPool {
     /// Starts the threads. At most `jobs_max` jobs have [room](Self::room) at any time.
-    ///
-    /// # Errors
-    /// The system gives no threads.
     pub fn start(name: &'static str, threads: usize, jobs_max: usize) -> Result<Self, PoolError> {
         let threads = WorkThreads::start(name, threads).map_err(|source| PoolError { name, source })?;
         let clients = Arc::new(Clients::new(threads.count()));
@@ -60,13 +57,13 @@ impl WorkPool {
         Ok(Self { threads, quota, turns: Arc::default(), clients })
     }
 
-    /// The owner of this key as a client of the pool.
+    /// The share of the pool for the client that owns this key.
     #[must_use]
     pub fn client(&self, owner: Spki) -> ClientWork {
         ClientWork::new(self.clone(), owner)
     }
 
-    /// For how long, all in all, its work was late: see [`WorkThreads::time_in_arrears`].
+    /// For how long, in total, the pool was overloaded: see [`WorkThreads::time_in_arrears`].
     #[must_use]
     pub fn time_in_arrears(&self) -> Duration {
         self.threads.time_in_arrears()

@@ -33,12 +33,11 @@ pub(super) enum Version {
     Listed = 3,
 }
 
-/// Where a state comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateSource {
-    /// This replica took it, when the checkpoint's mark was durable in its journal.
+    /// This replica took the state itself, after the checkpoint's mark was durable in its journal.
     Ours,
-    /// It came by state transfer, or the journal that it belongs to is lost.
+    /// The state came by state transfer, or the journal that it belongs to is lost.
     Others,
 }
 
@@ -83,7 +82,7 @@ pub(super) enum Unusable {
     Disk(DiskError),
     OtherGroup(GroupId),
     Defect(Defect),
-    /// Its checksum is right, but this release does not know this part of it.
+    /// The file's checksum is right, but this release does not know the part of its format that is described here.
     Unknown(String),
 }
 
@@ -251,7 +250,7 @@ pub(super) fn is_left_behind(file: &str) -> bool {
     kinds.iter().any(|kind| file.strip_suffix(TEMPORARY).is_some_and(|name| kind.parse(name).is_some()))
 }
 
-/// Where the content begins.
+/// The size of a checkpoint file's head, after which the content begins.
 pub(super) const HEAD_BYTES: usize = 8 + 4 + 32 + 8 + 4 + 8;
 
 pub(super) const OVERHEAD_BYTES: u64 = HEAD_BYTES as u64 + 4;

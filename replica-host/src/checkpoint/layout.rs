@@ -95,7 +95,8 @@ impl Layout {
         Ok(Self { manifest, places, files: BTreeMap::new() })
     }
 
-    /// The chunks that are worth taking from here for another state, and the sizes of their files.
+    /// The chunks of this layout that a state with the manifest `wanted` should reuse, and the sizes of their files. A
+    /// file qualifies only if at least half of it is needed.
     fn offer(
         &self,
         wanted: &Manifest,

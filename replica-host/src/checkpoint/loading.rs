@@ -16,9 +16,9 @@ use crate::disk::{DiskError, DiskFile, unknown_format};
 /// What a stored state is loaded for.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Loading {
-    /// Into one buffer.
+    /// To be returned in one buffer.
     Whole,
-    /// Each chunk into memory of its own, if the state was cut by piece.
+    /// To be returned with each chunk in memory of its own, if the state was cut by piece.
     Pieces,
     Verify,
 }
@@ -52,8 +52,8 @@ impl CheckpointStore {
         found
     }
 
-    /// Checks a kept state and its certificate as a start would, and returns the bytes of the state. `None` if fewer
-    /// are kept.
+    /// Checks the `nth` kept state and its certificate as a start would, and returns the state's size in bytes. `None`
+    /// if there is no such state.
     pub(crate) fn verify(&self, nth: usize) -> Option<Result<Result<u64, DamagedFile>, CheckpointError>> {
         let kept = self.kept();
         let (instance, bytes) = kept.states.iter().nth(nth).map(|(at, state)| (*at, state.layout.manifest.bytes()))?;
@@ -67,9 +67,9 @@ impl CheckpointStore {
         let is_kept =
             kept.states.contains_key(&instance) && kept.certificates.contains_key(&instance) == has_certificate;
         match &loaded {
-            // Its files may have been removed meanwhile.
+            // No damage if the state was dropped during the check, together with its files.
             Err(_) if !is_kept => return Some(Ok(Ok(0))),
-            // Another state than the quorum's is reported where the votes are compared.
+            // A state that differs from the quorum's is reported elsewhere, where the checkpoint votes are compared.
             Err(Unusable::Defect(Defect::NotTheQuorums)) => return Some(Ok(Ok(bytes))),
             Err(Unusable::Defect(Defect::Chunk { file, .. })) => _ = kept.spoiled.insert(*file),
             _ => {}
@@ -92,8 +92,8 @@ impl CheckpointStore {
                 let mut layout = Layout::decode(instance, bytes)?;
                 layout.files.insert(instance, file.len()?);
                 self.measure_files(&mut layout)?;
-                // Reserved once, because growing would hold a large state twice. Places may overlap, so the list alone
-                // could claim any size.
+                // Reserve the buffer once, because growing it would hold a large state twice. The files' sizes cap the
+                // reservation: places may overlap, so the manifest alone could claim any size.
                 let capacity = layout.manifest.bytes().min(layout.files.values().sum());
                 let mut whole = Vec::with_capacity(if loading == Loading::Whole { capacity as usize } else { 0 });
                 let mut chunks = Vec::new();
@@ -132,7 +132,8 @@ impl CheckpointStore {
         Ok(())
     }
 
-    /// With [`Loading::Pieces`] the application's snapshot is returned apart, and is empty in the checkpoint.
+    /// Loads the state that recovery starts from. With [`Loading::Pieces`] the application's snapshot is returned
+    /// separately, and is empty in the checkpoint.
     pub(super) fn load_newest(
         &self,
         instance: InstanceId,

@@ -24,7 +24,8 @@ pub(super) struct Retained {
 }
 
 impl CheckpointStore {
-    /// Removes what is neither kept nor newer than what is kept, and what an interrupted saving left behind.
+    /// Deletes the files that no kept state needs, unless they are newer than all kept states, and the leftovers of
+    /// interrupted savings.
     pub(super) fn forget_old(&self) -> Result<(), DiskError> {
         let mut kept = self.kept();
         kept.forget_old();
@@ -68,21 +69,22 @@ impl CheckpointStore {
 }
 
 impl Retained {
-    /// The certificate of the newest state that is a quorum's.
+    /// The certificate of the newest kept state whose digest a quorum has signed.
     pub(super) fn base(&self) -> Option<&StableCheckpoint> {
         self.states.iter().rev().find_map(|(instance, state)| {
             self.certificates.get(instance).filter(|stable| stable.digest() == state.layout.manifest.digest())
         })
     }
 
-    /// Whether a state that is older than all of these would be kept. If not, its file is at most a source of chunks.
+    /// Whether the state after `instance`, which is older than all kept ones, would be kept too. If not, its file is at
+    /// most a source of chunks.
     pub(super) fn would_keep_older(&self, instance: InstanceId) -> bool {
         let may_be_base = self.states.len() < UNSTABLE_KEPT || self.certificates.contains_key(&instance);
         self.states.len() < KEPT || may_be_base && self.base().is_none()
     }
 
-    /// The next chunks that kept states take from older files. They take turns in the order of their digests, because
-    /// numbers shift from state to state, and in the order of files the turn might never return to the oldest.
+    /// The next reused chunks to verify. They take turns in the order of their digests: chunk numbers shift from state
+    /// to state, and in the order of files the turn might never return to the oldest.
     fn next_to_scrub(&mut self) -> Vec<(Arc<Layout>, u32)> {
         let mut reused = BTreeMap::new();
         for (instance, StateFile { layout, .. }) in &self.states {
@@ -116,8 +118,8 @@ impl Retained {
     }
 }
 
-/// How many are kept that are newer than any stable one. More, because states are saved while a certificate is on its
-/// way here.
+/// How many states newer than the newest stable one are kept. More than `KEPT`, because further states are saved while
+/// a certificate is on its way here.
 const UNSTABLE_KEPT: usize = KEPT + 2;
 
 /// How many reused chunks each saving verifies: at most 1 MiB to read and hash.

@@ -20,14 +20,17 @@ use crate::work_pool::ongoing::Ongoing;
 #[derive(Debug)]
 pub struct DirDisk {
     root: PathBuf,
-    /// Kept open, so that a sync cannot fail for lack of file descriptors. Locked as long as this lives: two processes
-    /// with one journal would vote twice. It is released first, so whoever gets the file's lock finds it free.
+    /// The directory, kept open so that a sync cannot fail for lack of file descriptors. Locked as long as this disk
+    /// lives: two processes with one journal would vote twice. Declared before `_lock` and thus released first, so
+    /// whoever gets the lock file finds the directory free.
     folder: Lock,
-    /// A file may be deleted, but only its lock is known to earlier releases, and to other machines on a file server.
+    /// The lock file. It may be deleted, unlike the directory, but is the only lock that earlier releases and other
+    /// machines on a file server see.
     _lock: Option<Lock>,
 }
 
-/// Closing the file is not enough to release it: a child process has a copy from its fork to its exec.
+/// Unlocks a file when dropped. Closing the file is not enough: a child process has a copy of the descriptor from its
+/// fork to its exec.
 #[derive(Debug)]
 struct Lock(File);
 
@@ -41,14 +44,15 @@ impl DirDisk {
     /// Opens the directory, after making it if need be, locks it against other processes, and closes it to other users.
     ///
     /// # Errors
-    /// It cannot be made or written, or another process holds it.
+    /// The directory cannot be made or written, or another process holds it.
     pub fn open(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         let Self { root, folder, .. } = Self::open_shared(root)?;
-        // A link may have hidden it from `private::tighten`. Not every volume lets a mode be changed.
+        // A symbolic link may have hidden the directory from `private::tighten`. Failure is ignored, because not every
+        // volume lets a mode be changed.
         drop(call("change the mode of", &root.as_path().into(), || private::close(&folder.0)));
         let path: Arc<Path> = root.join(LOCK_NAME).into();
         let lock = call("open", &path, || private::options().create(true).truncate(false).write(true).open(&path))?;
-        // A file server may never answer.
+        // Even `try_lock` goes through `call`, which tracks long waits: a file server may never answer.
         call("lock", &path, || Ok(lock.try_lock()))?.map_err(|error| match error {
             TryLockError::WouldBlock => busy(&path),
             TryLockError::Error(error) => fault("lock", &path)(error),
@@ -56,18 +60,13 @@ impl DirDisk {
         Self { root, folder, _lock: Some(Lock(lock)) }.with_folder_locked(File::try_lock)
     }
 
-    /// The same without the lock, for writers that never use each other's names.
-    ///
-    /// # Errors
-    /// It cannot be made or read.
+    /// Opens the directory, after making it if need be, without locking it. For writers that never use each other's
+    /// names.
     pub fn open_shared(root: impl Into<PathBuf>) -> Result<Self, DiskError> {
         Self::open_creating(root.into(), private::create_folder)
     }
 
-    /// The same, and `create` makes the directory.
-    ///
-    /// # Errors
-    /// It cannot be made or read.
+    /// Opens the directory without locking it. `create` makes the directory if need be.
     pub fn open_creating(root: PathBuf, create: fn(&Path) -> io::Result<()>) -> Result<Self, DiskError> {
         let watched: Arc<Path> = root.as_path().into();
         let absent = call("create", &watched, || {
@@ -81,7 +80,8 @@ impl DirDisk {
         Ok(Self { root, folder: Lock(folder), _lock: None })
     }
 
-    /// Opens a directory that exists, without writing to it. It keeps writers out, and only [`Self::read`] may be used.
+    /// Opens an existing directory without writing to it, under a shared lock that keeps writers out. Only
+    /// [`Self::read`] may be used to open its files.
     pub(super) fn open_to_read(root: &Path) -> Result<Self, DiskError> {
         let folder = call("open", &root.into(), || File::open(root))?;
         let path: Arc<Path> = root.join(LOCK_NAME).into();
@@ -173,9 +173,9 @@ struct DirFile {
 }
 
 impl DirFile {
-    /// Gives the page cache back what is durable, except the end of the file. It is seldom read again, and the next
-    /// write is cheaper into a page that was just in use than into a new one. Each part is dropped once, so what a
-    /// reader brings back stays.
+    /// Drops the durable part of the file from the page cache, except for the file's end. That part is seldom read
+    /// again, and the next write is cheaper into a page that was just in use than into a new one. Each part is dropped
+    /// once, so what a reader brings back stays.
     fn uncache(&self) {
         let Ok(len) = self.len() else { return };
         let end = len.saturating_sub(CACHED_TAIL_BYTES) / UNCACHED_STEP_BYTES * UNCACHED_STEP_BYTES;
@@ -199,7 +199,7 @@ impl DiskFile for DirFile {
         call("write", &self.path, || self.file.write_all_at(bytes, offset))
     }
 
-    /// Parts can have megabytes, so only the kernel copies them.
+    /// Uses a vectored write instead of concatenating the parts, which can have megabytes.
     fn write_parts_at(&self, offset: u64, parts: &[&[u8]]) -> Result<(), DiskError> {
         let slices: Vec<IoSlice<'_>> = parts.iter().map(|part| IoSlice::new(part)).collect();
         call("write", &self.path, || {
@@ -265,9 +265,11 @@ fn fault(operation: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Disk
 
 const LOCK_NAME: &str = "lock";
 
-/// [`write_again`](super::write_again) repairs only what is still cached.
+/// How much of a file's end stays in the page cache, because [`write_again`](super::write_again) repairs only what is
+/// still cached.
 const CACHED_TAIL_BYTES: u64 = 2 * REWRITTEN_BYTES;
-/// The largest unit of the page cache. One that is cut by the range is not dropped.
+/// Ranges dropped from the page cache are aligned to this, its largest unit. A unit that a range covers only in part is
+/// not dropped.
 const UNCACHED_STEP_BYTES: u64 = 2 << 20;
 
 #[cfg(test)]

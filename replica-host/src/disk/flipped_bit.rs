@@ -6,7 +6,8 @@
 /// A byte's offset, and a mask with one bit.
 pub type Bit = (usize, u8);
 
-/// The bit among these last bytes under a checksum that would change it by `difference`.
+/// The bit whose flip would change a checksum by `difference` (an XOR). Searches `bytes`, which must be the last bytes
+/// that the checksum covers.
 #[must_use]
 pub fn explaining(difference: u32, bytes: std::ops::Range<usize>) -> Option<Bit> {
     // The checksum is linear: a changed bit adds what the register makes of a lone 1 in the steps that follow it.
@@ -20,7 +21,7 @@ pub fn explaining(difference: u32, bytes: std::ops::Range<usize>) -> Option<Bit>
     None
 }
 
-/// Every bit of the first so many bytes.
+/// Every bit of the first `bytes` bytes.
 pub fn all_of(bytes: usize) -> impl Iterator<Item = Bit> {
     (0..8 * bytes).map(|bit| (bit / 8, 1 << (bit % 8)))
 }
@@ -41,5 +42,5 @@ pub fn set_back(
     None
 }
 
-/// That of CRC-32C, lowest bit first.
+/// The CRC-32C polynomial, lowest bit first.
 const POLYNOMIAL: u32 = 0x82F6_3B78;

@@ -23,7 +23,7 @@ pub struct MemDisk {
 /// Something that was not synced when the power failed, and may have reached the disk all the same.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unsynced<'a> {
-    /// That this name was created, removed or given to another file.
+    /// The creation or removal of this name, or its passing to another file.
     Name(&'a str),
     /// The 512 bytes of this file from this offset on.
     Sector(&'a str, u64),
@@ -51,14 +51,13 @@ impl MemDisk {
         }
     }
 
-    /// Lets so many changes (creations, writes, truncations, syncs, renames, removals) succeed and fails all after
-    /// them, until [`MemDisk::heal`] or a crash. A write that fails leaves half of its bytes
-    /// behind.
+    /// Lets `changes` changes (creations, writes, truncations, syncs, renames, removals) succeed and fails all after
+    /// them, until [`MemDisk::heal`] or a crash. A write that fails leaves half of its bytes behind.
     pub fn fail_after(&self, changes: u64, kind: io::ErrorKind) {
         self.state().failure = Some(Failure { changes_left: changes, kind, lasts: true });
     }
 
-    /// Lets so many changes succeed and fails the one after them, like [`MemDisk::fail_after`], and none later.
+    /// Lets `changes` changes succeed, fails the next one, and lets all later ones succeed.
     pub fn fail_once_after(&self, changes: u64, kind: io::ErrorKind) {
         self.state().failure = Some(Failure { changes_left: changes, kind, lasts: false });
     }
@@ -75,12 +74,12 @@ impl MemDisk {
         }
     }
 
-    /// Opens and makes no more files, as when a process has too many open. Those that are open work on.
+    /// Makes opening and creating files fail, as when a process has too many open. Files that are open keep working.
     pub fn run_out_of_descriptors(&self) {
         self.state().lacks_descriptors = true;
     }
 
-    /// Opens the file that has this name no more, as if it were another user's.
+    /// Makes opening this file fail with `PermissionDenied`, as if it were another user's.
     #[cfg(test)]
     pub(crate) fn deny(&self, name: &str) {
         let mut state = self.state();
@@ -257,7 +256,7 @@ impl State {
     }
 }
 
-/// What a reader sees and what would survive.
+/// A file's bytes as a reader sees them, and as they would survive a crash.
 #[derive(Debug, Default)]
 struct Content {
     live: Vec<u8>,
@@ -336,7 +335,7 @@ impl Content {
     }
 }
 
-/// Fills only a hole with zeros, not what it then writes.
+/// Writes `bytes` at `offset`. Zero-fills only a hole before `offset`, not the range that is then overwritten.
 fn write_into(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     file.resize(file.len().max(offset), 0);
     let (over, beyond) = bytes.split_at(bytes.len().min(file.len() - offset));
@@ -351,7 +350,7 @@ struct MemFile {
     name: String,
     id: u64,
     generation: u64,
-    /// The failures that were reported to this handle.
+    /// How many background write-back failures have been reported to this handle.
     reported: AtomicU64,
 }
 

@@ -27,10 +27,10 @@ struct OverlayFile {
 }
 
 impl OverlayDisk {
-    /// Shows a directory that exists, and keeps a process that would write to it out.
+    /// Opens an existing directory, and locks it against processes that would write to it.
     ///
     /// # Errors
-    /// It cannot be read, or another process holds it.
+    /// The directory cannot be read, or another process holds it.
     pub fn open(root: &Path) -> Result<Self, DiskError> {
         let below = Arc::new(DirDisk::open_to_read(root)?);
         let untouched = Arc::new(Mutex::new(below.list()?.into_iter().collect()));

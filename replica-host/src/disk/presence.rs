@@ -1,5 +1,5 @@
-//! Whether something is on the disk. [`Path::exists`] and its kin answer no if they cannot look, and whoever then goes
-//! on without it may lose data or vote twice.
+//! Whether something is on the disk, with an error if that cannot be determined. [`Path::exists`] and similar methods
+//! answer no in that case, and a caller that then goes on without the file may lose data or vote twice.
 
 use std::ffi::OsStr;
 use std::fs::{self, Metadata};
@@ -13,24 +13,22 @@ pub fn find(path: &Path) -> Result<Option<Metadata>, DiskError> {
     match fs::metadata(path) {
         Ok(found) => Ok(Some(found)),
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => Ok(None),
-        // Nothing can have so long a name.
+        // The name is too long for any file to have it.
         Err(error) if error.kind() == ErrorKind::InvalidFilename => Ok(None),
         Err(source) => Err(DiskError { operation: "look for", path: path.to_owned(), source }),
     }
 }
 
-/// Is anything there?
 pub fn exists(path: &Path) -> Result<bool, DiskError> {
     Ok(find(path)?.is_some())
 }
 
-/// For a caller whose next step fails safely if nothing is there after all.
+/// True unless the path is known not to exist. For a caller whose next step fails safely if nothing is there after all.
 #[must_use]
 pub fn may_exist(path: &Path) -> bool {
     exists(path).unwrap_or(true)
 }
 
-/// Is a folder there?
 pub fn is_dir(path: &Path) -> Result<bool, DiskError> {
     Ok(find(path)?.is_some_and(|it| it.is_dir()))
 }
@@ -43,7 +41,7 @@ pub fn is_foreign(name: impl AsRef<OsStr>) -> bool {
     name.as_encoded_bytes().starts_with(b".") || name == "lost+found"
 }
 
-/// The names in a folder. One that is not there has none.
+/// The names in a folder. Empty if the folder does not exist.
 pub fn names(folder: &Path) -> Result<Vec<String>, DiskError> {
     let list = || -> std::io::Result<Vec<String>> {
         fs::read_dir(folder)?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect()

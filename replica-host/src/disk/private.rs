@@ -25,7 +25,7 @@ const OTHERS: u32 = 0o007;
 const OTHERS_SEARCH: u32 = 0o001;
 const STICKY: u32 = 0o1000;
 
-/// Options that give a new file its mode.
+/// Open options that create a file without access for other users.
 #[must_use]
 pub fn options() -> OpenOptions {
     let mut options = OpenOptions::new();
@@ -33,51 +33,33 @@ pub fn options() -> OpenOptions {
     options
 }
 
-/// As [`File::create`].
-///
-/// # Errors
-/// That of the system.
+/// Like [`File::create`], but without access for other users.
 pub fn create(path: &Path) -> io::Result<File> {
     options().write(true).create(true).truncate(true).open(path)
 }
 
-/// As [`File::create_new`].
-///
-/// # Errors
-/// That of the system.
+/// Like [`File::create_new`], but without access for other users.
 pub fn create_new(path: &Path) -> io::Result<File> {
     options().read(true).write(true).create_new(true).open(path)
 }
 
 /// A new file for a secret, which the group cannot read either.
-///
-/// # Errors
-/// That of the system.
 pub fn create_secret(path: &Path) -> io::Result<File> {
     options().mode(OWNER_ONLY_MODE).write(true).create_new(true).open(path)
 }
 
-/// As [`fs::write`].
-///
-/// # Errors
-/// That of the system.
+/// Like [`fs::write`], but a new file has no access for other users.
 pub fn write(path: &Path, content: impl AsRef<[u8]>) -> io::Result<()> {
     create(path)?.write_all(content.as_ref())
 }
 
-/// As [`fs::create_dir_all`].
-///
-/// # Errors
-/// That of the system.
+/// Like [`fs::create_dir_all`], but without access for other users.
 pub fn create_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(FOLDER_MODE).create(path)
 }
 
-/// The same for a folder through which another user must reach a folder of its own, as PostgreSQL does when root
-/// starts it. Others cannot list it.
-///
-/// # Errors
-/// That of the system.
+/// Creates a folder that other users can pass through but not list. PostgreSQL needs that to reach a folder of its own
+/// when root starts it.
 pub fn create_searchable_folder(path: &Path) -> io::Result<()> {
     DirBuilder::new().recursive(true).mode(FOLDER_MODE | OTHERS_SEARCH).create(path)
 }
@@ -88,11 +70,11 @@ pub const fn without_others(mode: u32) -> u32 {
     mode & 0o7777 & !OTHERS
 }
 
-/// Takes the access of other users from a data folder, and from those of its entries that `is_ours` names, with all
-/// that is in them. It follows no link in the folder. What cannot be changed is logged, and is no error.
+/// Removes other users' access to a data folder, and to those of its entries that `is_ours` accepts, recursively.
+/// Follows no symbolic link in the folder. What cannot be changed is logged, and is no error.
 ///
-/// A folder is closed before its entries, and one that is closed already is not entered. So only the first call costs
-/// more than a listing of `folder`.
+/// A folder's mode is changed before those of its entries, and a subfolder that others cannot access is not entered. So
+/// only the first call costs more than a listing of `folder`.
 pub fn tighten(folder: &Path, is_ours: impl Fn(&str) -> bool) {
     if !folder.is_dir() {
         return;
@@ -112,7 +94,8 @@ pub fn tighten(folder: &Path, is_ours: impl Fn(&str) -> bool) {
     }
 }
 
-/// Takes the access of other users from an open file or folder. A folder of all users, as `/` and `/tmp` are, stays.
+/// Removes other users' access to an opened file or folder. Leaves folders of all users, such as `/` and `/tmp`,
+/// unchanged.
 pub(super) fn close(opened: &File) -> io::Result<()> {
     let found = opened.metadata()?;
     let is_root = || fs::metadata("/").is_ok_and(|root| (root.dev(), root.ino()) == (found.dev(), found.ino()));
@@ -148,7 +131,7 @@ impl Walk {
     fn visit(&mut self, path: &Path) {
         let is_due = |found: &Metadata| is_open(found) && (found.is_dir() || found.is_file());
         let Some(found) = fs::symlink_metadata(path).ok().filter(is_due) else { return };
-        // A link or a pipe may have taken its place since the look.
+        // A symbolic link or a pipe may have replaced the entry since it was examined.
         let opened = OpenOptions::new().read(true).custom_flags(O_NOFOLLOW | O_NONBLOCK).open(path);
         if opened.is_ok() && found.is_dir() {
             self.folders.push(path.to_owned());
@@ -163,7 +146,7 @@ impl Walk {
     }
 }
 
-/// The most entries that are visited in one folder. An archive has a file for each block, and its closed folder
+/// The most entries that are visited in one folder. An archive has a file for each block, and the folder's own mode
 /// protects the rest.
 const ENTRIES_MAX: usize = 10_000;
 

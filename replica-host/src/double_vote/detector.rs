@@ -3,8 +3,8 @@
 //! The core reports a double vote too, but only in an instance that is still open, and without the signatures. No
 //! decision depends on what is found here.
 //!
-//! It sees only the votes that a member sends directly, and remembers one of each kind for 64 instances. A member that
-//! sends a vote between the two which displaces the first is not caught.
+//! The detector sees only the votes that a member sends directly, and remembers one of each kind for 64 instances. A
+//! member is not caught if, between the two conflicting votes, it sends one that displaces the first.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -18,8 +18,9 @@ use crate::keys::VoteKeys;
 /// The recent votes of a group's members, and the contradictions among them.
 #[derive(Debug)]
 pub struct DoubleVotes {
-    /// Each vote takes the slot of its kind and instance from an older one. About 23 KiB for each member that votes.
-    /// Each has its own lock, because the votes of different members arrive at once and on different threads.
+    /// For each member, a slot for each kind of vote and instance, in which a newer vote replaces an older one. About
+    /// 23 KiB for each member that votes. Each member has its own lock, because the votes of different members arrive
+    /// at once and on different threads.
     recent: [Mutex<Vec<Option<Ballot>>>; REPLICAS_MAX],
     found: watch::Sender<Vec<DoubleVote>>,
 }
@@ -31,14 +32,14 @@ impl Default for DoubleVotes {
 }
 
 impl DoubleVotes {
-    /// Subscribes to the findings. The list only grows, by [`DOUBLE_VOTES_MAX`] for each member, and no two of a
-    /// member have the same subject.
+    /// Subscribes to the double votes found. The list only grows, by at most [`DOUBLE_VOTES_MAX`] for each member, and
+    /// no two of one member have the same subject.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<Vec<DoubleVote>> {
         self.found.subscribe()
     }
 
-    /// Takes a vote that was verified under the voter's only vote key.
+    /// Records a vote that was verified under the voter's only vote key, and reports a conflict with an earlier one.
     pub(crate) fn note(&self, voter: ReplicaId, ballot: Ballot, keys: &VoteKeys) {
         let Some(earlier) = self.replace(voter, ballot) else { return };
         if earlier.subject != ballot.subject || earlier.digest == ballot.digest {
@@ -64,9 +65,9 @@ impl DoubleVotes {
     }
 }
 
-/// Findings that are kept of one member. One is proof enough.
+/// The most double votes that are kept of one member. One is proof enough.
 pub const DOUBLE_VOTES_MAX: usize = 8;
 
-/// The widest window, and the instances that a replica buffers beyond it.
+/// For how many instances votes are remembered: the widest window, plus the instances that a replica buffers beyond it.
 const INSTANCES: usize = 64;
 const KINDS: usize = CHECKPOINT as usize + 1;

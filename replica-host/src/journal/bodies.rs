@@ -9,9 +9,10 @@ use crate::journal::frame::Position;
 /// Positions of bodies that a decision may name. Bounded once [`Bodies::bound`] is called.
 #[derive(Debug, Default)]
 pub(crate) struct Bodies {
-    /// Journalled and not decided.
+    /// Bodies that are journalled and not yet decided.
     waiting: HashMap<Digest, Position>,
-    /// Decided lately: a batch that was bound in an earlier regency may name a request again.
+    /// Recently decided bodies, in two generations. Kept because a batch that was bound in an earlier regency may name
+    /// a request again.
     recent: [HashMap<Digest, Position>; 2],
 }
 
@@ -25,7 +26,7 @@ impl Bodies {
         }
     }
 
-    /// A decision names this request: where is its body? None if it was forgotten.
+    /// Marks a request as decided, and returns the position of its body. `None` if that position was forgotten.
     pub(crate) fn on_decided(&mut self, digest: Digest) -> Option<Position> {
         let Some(position) = self.waiting.remove(&digest) else { return self.recent(digest) };
         self.recent[0].insert(digest, position);

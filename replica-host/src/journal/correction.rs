@@ -1,15 +1,15 @@
-//! Sets single changed bits of a journal back, for a replica that has nobody to repair it.
+//! Corrects single flipped bits in the journal of a group of one, which has no other member to repair it from.
 //!
-//! A member of a larger group does not need this, and would risk a vote on the small chance that wider damage looks
-//! like [one bit](flipped_bit). That chance grows with the record, so large ones are left alone. So is a record that
-//! may be a torn write, which a crash leaves far more often than a disk changes a bit.
+//! A member of a larger group does not need this correction, and would risk a vote on the small chance that wider
+//! damage looks like [one bit](flipped_bit). That chance grows with the record, so large records are left alone. So is
+//! a record that may be a torn write, which a crash leaves far more often than a disk flips a bit.
 
 use super::frame::{HEAD_BYTES, Head, Stamp};
 use super::segment::{self, SEGMENT_HEAD_BYTES};
 use super::start::START_NAME;
 use crate::disk::{Disk, DiskError, flipped_bit};
 
-/// Corrects the journal on this disk, which is not open. Returns where the bits were.
+/// Corrects flipped bits in the journal on this disk, which must not be open. Returns a message for each bit.
 pub(crate) fn set_bits_back(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
     let mut names: Vec<String> = segment::numbers(disk)?.into_iter().map(segment::name).collect();
     let last = names.last().cloned();
@@ -71,7 +71,7 @@ fn intact(stamp: Stamp, offset: usize, frame: &[u8]) -> Option<Head> {
     stamp.is_intact(offset as u32, head, &frame[HEAD_BYTES..len]).then_some(head)
 }
 
-/// Corrects a few bytes that end with their checksum.
+/// Corrects a flipped bit in a segment head or the start file, both of which end with their checksum.
 fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     let is_sound = |bytes: &[u8]| {
         bytes.split_last_chunk().is_some_and(|(content, last)| crc32c::crc32c(content) == u32::from_be_bytes(*last))
@@ -80,5 +80,6 @@ fn correct_head(bytes: &mut [u8]) -> Option<usize> {
     if is_sound(bytes) { None } else { flipped_bit::set_back(bytes, suspects, is_sound) }
 }
 
-/// Wider damage to a payload of this size passes for one bit in one case out of 8,192.
+/// The largest payload that is corrected. Wider damage to a payload of this size passes for one bit in one case out of
+/// 8,192.
 const PAYLOAD_BYTES_MAX: usize = 64 << 10;

@@ -1,4 +1,4 @@
-//! The payload of a frame: one record. That of a decision also locates its bodies.
+//! The payload of a frame: one record, and for a decision the positions of its request bodies.
 //!
 //! ```text
 //! count u32 | count x (segment u32, offset u32, length u32) | mod_smart::Record
@@ -27,15 +27,11 @@ pub(crate) struct Entry {
     pub(crate) record: Record,
     /// For a decision: the position of each request's body, if it was known.
     pub(crate) bodies: Vec<Option<Position>>,
-    /// The length of its payload in the plain format.
+    /// The length of the entry's payload in the unpacked format.
     pub(crate) plain_bytes: usize,
 }
 
 impl Entry {
-    /// Reads a payload.
-    ///
-    /// # Errors
-    /// The bytes are not a valid payload.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload.clone());
         let bodies = reader.list(BATCH_REQUESTS_MAX, POSITION_BYTES, position)?;
@@ -48,7 +44,7 @@ impl Entry {
     }
 }
 
-/// Bytes of the payload of a record with so many positions.
+/// The payload size of an encoded record with `positions` body positions.
 pub(crate) fn size(positions: usize, record: &[Bytes; 2]) -> usize {
     4 + positions * POSITION_BYTES + record[0].len() + record[1].len()
 }
@@ -75,14 +71,14 @@ pub(crate) fn push_packed(buffer: &mut Vec<u8>, packer: &mut Packer, offset: usi
     is_packed
 }
 
-/// Of a packed payload: the beginning of its plain form, and the packed rest.
+/// Splits a packed payload into the beginning of its plain form and the packed rest. `None` if the payload is not
+/// packed.
 pub(crate) fn split_packed(payload: &[u8]) -> Option<(Vec<u8>, &[u8])> {
     let (tag, packed) = payload.strip_prefix(PACKED)?.split_first()?;
     Some((vec![0, 0, 0, 0, *tag], packed))
 }
 
-/// The instance that a record is a step of. Bodies, and what is said about regencies and checkpoints, are steps of
-/// none.
+/// The instance whose consensus a record belongs to. `None` for bodies and for records about regencies and checkpoints.
 pub(crate) fn instance(record: &Record) -> Option<InstanceId> {
     match record {
         Record::Proposed(propose) => Some(propose.instance),

@@ -15,37 +15,28 @@ pub enum JournalError {
     /// Bytes that were durable are not what was written. Nothing was deleted.
     #[error("{} is damaged at byte {offset}: {reason}; nothing was deleted", name(*.segment))]
     Damaged {
-        /// Number of the segment.
         segment: u32,
         /// The offset of the bad record; 0 for the head of the segment.
         offset: u64,
-        /// What is wrong there.
         reason: String,
     },
     /// A segment is not there, although it belongs to the journal and a later one is.
     #[error("{} is missing, although a later segment exists", name(*.segment))]
-    SegmentMissing {
-        /// Number of the segment.
-        segment: u32,
-    },
+    SegmentMissing { segment: u32 },
     /// The file that says where the journal begins is not what was written.
     #[error("journal.start is damaged: {reason}; nothing was deleted")]
-    StartDamaged {
-        /// What is wrong with it.
-        reason: String,
-    },
+    StartDamaged { reason: String },
     /// The file that says where the journal begins was written by another version of this program.
     #[error("journal.start has format version {found}; this program reads version {expected}")]
     StartVersion {
-        /// The version it names.
         found: u32,
-        /// The version of this program.
+        /// The version that this program reads.
         expected: u32,
     },
     /// The file that says where the journal begins is another ordering group's.
     #[error("journal.start does not belong to ordering group {expected}")]
     StartOfOtherGroup {
-        /// The group it was opened for.
+        /// The group that the journal was opened for.
         expected: GroupId,
     },
     /// The requested record was in a truncated part of the journal.
@@ -57,9 +48,7 @@ pub enum JournalError {
     /// The journal was written by another version of this program.
     #[error("{} has format version {found}; this program reads versions 1 to {expected}", name(*.segment))]
     Version {
-        /// Number of the segment.
         segment: u32,
-        /// The version it names.
         found: u32,
         /// The newest version that this program reads.
         expected: u32,
@@ -67,27 +56,18 @@ pub enum JournalError {
     /// The journal belongs to another ordering group.
     #[error("{} belongs to ordering group {found}, not to {expected}", name(*.segment))]
     OtherGroup {
-        /// Number of the segment.
         segment: u32,
-        /// The group it names.
+        /// The group that the segment names.
         found: GroupId,
-        /// The group it was opened for.
+        /// The group that the journal was opened for.
         expected: GroupId,
     },
-    /// A record is larger than a reader would accept, or would make its segment longer than positions can say.
+    /// A record is larger than a reader would accept, or would make its segment longer than a position can address.
     #[error("a record of {bytes} bytes is too large for the journal")]
-    TooLarge {
-        /// The record's size in bytes.
-        bytes: usize,
-    },
+    TooLarge { bytes: usize },
     /// A decision names a request whose body was never journalled.
     #[error("instance {instance} names request {digest}, whose body is not in the journal")]
-    BodyMissing {
-        /// The decided instance.
-        instance: InstanceId,
-        /// The digest of the request.
-        digest: Digest,
-    },
+    BodyMissing { instance: InstanceId, digest: Digest },
     /// Every number that a segment can have is used.
     #[error("{} is the last segment there can be", name(u32::MAX))]
     Full,

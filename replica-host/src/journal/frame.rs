@@ -15,11 +15,10 @@ use crate::journal::limits::RECORD_BYTES_MAX;
 /// The position of a record. Ordered as in the journal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Position {
-    /// Number of the segment.
     pub(crate) segment: u32,
-    /// First byte of its frame.
+    /// The offset of the record's frame in the segment.
     pub(crate) offset: u32,
-    /// Bytes of its payload.
+    /// The length of the record's payload.
     pub(crate) length: u32,
 }
 
@@ -32,7 +31,7 @@ pub(crate) struct Head {
     pub(crate) synced: u32,
 }
 
-/// What tells the frames of one segment from those of any other.
+/// The values that distinguish the frames of one segment from those of any other.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Stamp {
     /// First bytes of every frame.
@@ -64,9 +63,6 @@ impl Stamp {
     }
 
     /// Reads a head, whose payload must fit into `space` bytes after it.
-    ///
-    /// # Errors
-    /// Why no frame can begin like this.
     pub(crate) fn head(self, bytes: &[u8], space: u64) -> Result<Head, &'static str> {
         let Some((fields, _)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return Err("a record is cut short") };
         let field = |at: usize| u32::from_be_bytes([fields[at], fields[at + 1], fields[at + 2], fields[at + 3]]);

@@ -1,8 +1,8 @@
 //! The index of committed decisions, which the writer shares with the readers.
 //!
-//! The newest decisions are found in memory. Of the older ones only the range of each segment is kept, and the segment
-//! is read when one of them is asked for: catching up from far behind pays one reading of a segment for all of its
-//! decisions.
+//! The positions of the newest decisions are in memory. For older ones only each segment's range of instances is kept,
+//! and the segment is read when one of them is asked for. A replica that catches up from far behind thus costs one
+//! reading of a segment for all of its decisions.
 
 use std::collections::BTreeMap;
 
@@ -32,13 +32,13 @@ pub(crate) struct Index {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Found {
     At(Position),
-    /// If at all, in this segment, which must be read first.
+    /// The decision may be in this segment, which must be read to find out.
     Within(u32),
     Nowhere,
 }
 
 impl Index {
-    /// Nothing decided, in a journal that begins with segment `first`. Keeps so many positions in memory.
+    /// An empty index for a journal that begins with segment `first`. Keeps at most `decided_max` positions in memory.
     pub(crate) fn new(decided_max: usize, first: u32) -> Self {
         let (decided, ranges, marks) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
         Self { decided, decided_max, ranges, loaded: None, marks, first, committed: (first, 0) }
@@ -67,7 +67,7 @@ impl Index {
         self.marks.range(..=instance).next_back().map(|(_, segment)| *segment)
     }
 
-    /// The journal begins with this segment from now on.
+    /// Forgets everything in the segments below `first`, after a truncation.
     pub(crate) fn forget_before(&mut self, first: u32) {
         self.first = first;
         self.decided.retain(|_, position| position.segment >= first);
@@ -76,7 +76,8 @@ impl Index {
         self.loaded.take_if(|(segment, _)| *segment < first);
     }
 
-    /// Records the position of a decision. An earlier record of it has the same content.
+    /// Records the position of a decision. If the instance has an earlier record, that one stays: both have the same
+    /// content.
     pub(crate) fn on_decided(&mut self, instance: InstanceId, position: Position) {
         let range = self.ranges.entry(position.segment).or_insert((instance, instance));
         *range = (range.0.min(instance), range.1.max(instance));
@@ -86,7 +87,7 @@ impl Index {
         }
     }
 
-    /// The decisions of a segment, read from it.
+    /// Caches the positions of all decisions in a segment that was just read.
     pub(crate) fn on_loaded(&mut self, segment: u32, decided: BTreeMap<InstanceId, Position>) {
         self.loaded = Some((segment, decided));
     }
@@ -102,7 +103,8 @@ impl Index {
         if let Some(position) = self.decided.get(&instance).or(loaded) {
             return Found::At(*position);
         }
-        // What is forgotten is older than everything that is not.
+        // Only the oldest positions are evicted, so an instance at or above the oldest indexed one would have been
+        // found.
         if self.decided.first_key_value().is_some_and(|(first, _)| *first <= instance) {
             return Found::Nowhere;
         }

@@ -15,12 +15,12 @@ pub const BUFFER_BYTES_MAX: usize = 4 << 20;
 /// Bytes read at once when a segment is read from end to end.
 pub const SCAN_BYTES: usize = 1 << 20;
 
-/// Bodies that were journalled and not decided, whose positions are in memory. The oldest beyond are forgotten, and
-/// found by reading the journal if they are decided after all.
+/// The most undecided bodies whose journal positions are in memory. The oldest beyond are forgotten, and found by
+/// reading the journal if they are decided after all.
 pub const BODIES_WAITING_MAX: usize = 1 << 20;
 
-/// Decided bodies whose positions are still in memory, in case another decision names them: at least so many, at most
-/// twice as many. Whatever is older is found by reading the journal.
+/// How many decided bodies keep their positions in memory, in case another decision names them: at least this many, at
+/// most twice as many. Older ones are found by reading the journal.
 pub const BODIES_RECENT_MAX: usize = 1 << 13;
 
 /// Decisions whose positions are in memory. Older ones are found by reading their segment.

@@ -75,31 +75,31 @@ pub struct Journal {
     disk: Arc<dyn Disk>,
     group: GroupId,
     options: JournalOptions,
-    /// Raises the format of `options` once it is set.
+    /// Once this flag is set, the journal switches to [`Format::Packed`].
     may_pack: Option<Arc<AtomicBool>>,
-    /// Becomes the [`owner`] with the next decision.
+    /// The replica to record as the journal's [`owner`] when the next decision is written.
     claimant: Option<ReplicaId>,
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
-    /// The certificates that were written to the segment since it was opened.
+    /// Knows the X.509 certificates that were written to the current segment since it was opened.
     packer: Packer,
     /// By how many bytes packing has shortened the segment.
     saved: usize,
     /// Checksum of the last frame.
     chain: u32,
-    /// How far the segment is synced, committed and written: `synced <= committed <= written`. The first two differ
-    /// only without durability.
+    /// Offsets up to which the current segment is synced, committed and written: `synced <= committed <= written`. The
+    /// first two differ only with [`Durability::None`].
     synced: u32,
     committed: u32,
     written: u32,
-    /// Frames that follow `written`.
+    /// Appended frames that are not written yet. They belong at offset `written`.
     buffer: Vec<u8>,
-    /// What readers learn of at the commit.
+    /// Decisions of the pending commit. They and `marks` enter the readers' index when the commit is done.
     decided: Vec<(InstanceId, Position)>,
     marks: Vec<(InstanceId, u32)>,
     commit: Commit,
-    /// The bytes of `commit` with packed bodies at their full length.
+    /// The size of the pending commit, with packed bodies at their full length.
     uncommitted_bytes: u64,
     is_stopped: bool,
     watch: Watch,
@@ -108,7 +108,7 @@ pub struct Journal {
 /// How a journal is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalOptions {
-    /// Is a commit durable?
+    /// Whether commits are synced.
     pub durability: Durability,
     /// Bytes after which a segment takes no further commit. Packed bodies count with their full length, so that
     /// reading a segment takes no longer in one format than in the other.
@@ -139,7 +139,7 @@ impl Default for JournalOptions {
 /// What a commit promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Everything in it survives a loss of power.
+    /// Everything in a commit survives a loss of power.
     #[default]
     Full,
     /// Nothing is synced: for comparison only. A loss of power can leave a journal that does not open.
@@ -166,16 +166,15 @@ pub struct Summary {
     pub records: u64,
     /// Bytes of records, without frames.
     pub bytes: u64,
-    /// What was cut off at the end.
+    /// The torn tail that was cut off, if any.
     pub torn: Option<Torn>,
 }
 
 /// A tail that was torn by a loss of power. Nothing in it had been acted on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
-    /// Number of the segment.
     pub segment: u32,
-    /// Where it was cut off.
+    /// The offset at which the segment was cut off.
     pub offset: u64,
     /// How many bytes were lost.
     pub bytes: u64,
@@ -201,12 +200,13 @@ impl Journal {
         for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
             match shared.locate(digest, place)? {
                 Some(body) => survey.show_early(body),
-                // The truncated part may have held it. The replica decides whether that matters.
+                // The body may have been in the truncated part of the journal. The replica decides whether that
+                // matters.
                 None if survey.first > 0 => {}
                 None => return Err(JournalError::BodyMissing { instance, digest }),
             }
         }
-        // A restoration that was cut off only takes space.
+        // Remove the leftover of an interrupted segment restoration, which only takes space.
         if disk.open(watch::COPY_NAME).is_ok() {
             drop(disk.remove(watch::COPY_NAME));
         }
@@ -240,7 +240,7 @@ impl Journal {
         Ok((journal, replay))
     }
 
-    /// Goes on in [`Format::Packed`] with the first commit after the flag is set.
+    /// Makes the journal switch to [`Format::Packed`] with the first commit after `may_pack` is set.
     pub(crate) fn packing_once(self, may_pack: Option<Arc<AtomicBool>>) -> Self {
         Self { may_pack, ..self }
     }
@@ -256,13 +256,12 @@ impl Journal {
         JournalReader::new(Arc::clone(&self.shared))
     }
 
-    /// Deletes what is no longer needed.
+    /// A handle that deletes the segments which a checkpoint has made unnecessary.
     #[must_use]
     pub fn truncator(&self) -> Truncator {
         Truncator::new(Arc::clone(&self.shared))
     }
 
-    /// What its commits promise.
     #[must_use]
     pub const fn durability(&self) -> Durability {
         self.options.durability
@@ -316,7 +315,7 @@ impl Journal {
         let requests = if let Record::Decided(decided) = record { &decided.requests[..] } else { &[] };
         let size = entry::size(requests.len(), &encoded);
         let offset = self.written as usize + self.buffer.len();
-        // Packing can make a record a little longer.
+        // Allow for twice the size, because packing can make a record a little longer.
         if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + 2 * size > u32::MAX as usize {
             return Err(JournalError::TooLarge { bytes: size });
         }

@@ -1,18 +1,16 @@
-//! Notes whose journal a folder holds. A replica that started on another's would have forgotten its own votes.
+//! Records which replica's journal a folder holds. A replica that started on another's journal would have forgotten its
+//! own votes.
 //!
 //! The note is the name of an empty file, which no flipped bit in a block can change and earlier releases ignore.
 //!
-//! It is made with a new decision, which shows that the others take the process for that member. A start proves nothing:
-//! it may have another member's keys, and a note from it would lock the true owner out.
+//! The note is made with a new decision, which shows that the others take the process for that member. A start proves
+//! nothing: the process may have another member's keys, and its note would lock the true owner out.
 
 use mod_smart::ReplicaId;
 
 use crate::disk::{Disk, DiskError};
 
-/// None until a decision has been written by a release that makes the note.
-///
-/// # Errors
-/// The disk fails.
+/// The replica that owns this journal. `None` until a release that records owners has written a decision.
 pub fn of(journal: &dyn Disk) -> Result<Option<ReplicaId>, DiskError> {
     Ok(journal.list()?.iter().find_map(|name| name.strip_prefix(PREFIX)?.parse().ok()).map(ReplicaId))
 }

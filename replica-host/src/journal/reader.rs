@@ -58,7 +58,7 @@ impl JournalReader {
         flaws.missing.clone().or_else(|| flaws.damaged.values().next().map(|found| found.what.clone()))
     }
 
-    /// Repeats each verification that has failed, if a segment was restored since it began.
+    /// Verifies again each segment that was found damaged, if any segment was restored since that verification began.
     pub(super) fn verify_outdated_findings(&self) {
         let flaws = self.shared.flaws();
         let outdated = flaws.damaged.iter().filter(|(_, found)| found.restorations < flaws.restorations);
@@ -69,8 +69,8 @@ impl JournalReader {
         }
     }
 
-    /// Checks the committed records of a segment, counted from the first one, and returns their bytes. `None` if there
-    /// are fewer segments.
+    /// Verifies the committed records of the journal's `nth` segment, and returns how many bytes it has checked. `None`
+    /// if there are fewer segments.
     pub(crate) fn verify(&self, nth: u32) -> Option<Result<u64, JournalError>> {
         let first = self.shared.index().first();
         self.verify_segment(first.saturating_add(nth))
@@ -82,13 +82,13 @@ impl JournalReader {
         let (last, committed) = self.shared.index().committed;
         let verify = || {
             self.shared.verify_start()?;
-            // Opened anew, because its head or its name may be what is damaged.
+            // Open the segment anew instead of using a cached handle: its head or its name may be what is damaged.
             let segment = Arc::new(Segment::open(&**disk, number, *group)?);
             let end = if number == last { committed } else { segment.len()? };
             let mut scan = Scan::new(Arc::clone(&segment), end);
             loop {
                 match scan.verify_next()? {
-                    // A segment that was cut between two frames is whole in itself.
+                    // A segment that was cut between two frames looks whole, so check that the next segment follows it.
                     Step::End if number < last && Segment::open(&**disk, number + 1, *group)?.chain != scan.chain() => {
                         return Err(segment.damaged(end, NOT_FOLLOWED));
                     }
@@ -101,7 +101,7 @@ impl JournalReader {
         if number > last {
             return None;
         }
-        // It may have been truncated meanwhile.
+        // An error does not count if a truncation has deleted the segment meanwhile.
         let verified = verify().or_else(|error| self.shared.check_kept(number).map_or(Ok(0), |()| Err(error)));
         match &verified {
             Ok(_) => drop(self.shared.flaws().damaged.remove(&number)),
@@ -113,9 +113,9 @@ impl JournalReader {
         Some(verified)
     }
 
-    /// Committed decisions from `from` on, with their bodies, in order and without a gap. Ends before more than
-    /// `count_max` decisions or `bytes_max` bytes, but gives one decision whatever its size, if `from` is decided here.
-    /// What was truncated is not decided here any more.
+    /// Committed decisions from `from` on, with their bodies, in order and without a gap. Returns at most `count_max`
+    /// decisions and `bytes_max` bytes, but always the first decision, whatever its size. Empty if the journal has no
+    /// decision for `from`, or has truncated it.
     ///
     /// # Errors
     /// The disk fails; what was written is damaged; a body was never written; or a part of the first decision was
@@ -138,7 +138,7 @@ impl JournalReader {
                     batches.push(batch);
                 }
                 Ok(None) => break,
-                // The caller gets the error when it continues from there.
+                // Return what was read so far. The caller gets the error when it asks for the failing instance first.
                 Err(_) if !batches.is_empty() => break,
                 Err(error) => return Err(error),
             }
@@ -164,7 +164,8 @@ impl Truncator {
     /// needs comes after the mark.
     ///
     /// # Errors
-    /// The disk fails. What was to be deleted is then not part of the journal any more, or still is; both are whole.
+    /// The disk fails. The segments are then either still part of the journal or not, and the journal is valid in both
+    /// cases.
     pub fn truncate(&self, mark: InstanceId) -> Result<u32, JournalError> {
         let shared = &self.shared;
         let _one_at_a_time = lock(&shared.truncating);
@@ -194,7 +195,8 @@ pub(crate) struct Shared {
     truncating: Mutex<()>,
     /// Segments that were read lately, the latest last.
     open: Mutex<VecDeque<Arc<Segment>>>,
-    /// What long searches have found, or not found, before a place.
+    /// The cached results of `locate`: for each digest, the position before which it was sought, and where its body was
+    /// found.
     located: Mutex<BTreeMap<Digest, (Position, Option<Position>)>>,
     flaws: Mutex<Flaws>,
 }
@@ -202,7 +204,7 @@ pub(crate) struct Shared {
 /// What is known to be wrong with the files.
 #[derive(Debug, Default)]
 pub(crate) struct Flaws {
-    /// What the writer has missed at its last look.
+    /// The file that the writer found missing at its last check, as a message.
     pub(crate) missing: Option<String>,
     /// What the last verification of each segment has found.
     damaged: BTreeMap<u32, Finding>,
@@ -213,7 +215,7 @@ pub(crate) struct Flaws {
 #[derive(Debug)]
 struct Finding {
     what: String,
-    /// [`Flaws::restorations`] when the verification began.
+    /// The value of [`Flaws::restorations`] when the verification began.
     restorations: u64,
 }
 
@@ -231,7 +233,7 @@ impl Shared {
         lock(&self.truncating)
     }
 
-    /// The segment is in another file from now on.
+    /// Notes that a segment was restored into a new file, and closes the readers' handle of the old one.
     pub(crate) fn on_restored(&self, number: u32) {
         lock(&self.open).retain(|segment| segment.number != number);
         self.flaws().restorations += 1;
@@ -244,17 +246,17 @@ impl Shared {
     /// A segment, opened if it is not open.
     ///
     /// # Errors
-    /// The disk fails, its head is damaged, or it is not kept any more.
+    /// The disk fails, the segment's head is damaged, or the segment was truncated away.
     pub(crate) fn segment(&self, number: u32) -> Result<Arc<Segment>, JournalError> {
         self.check_kept(number)?;
         match self.open_segment(number) {
             Ok(segment) => Ok(segment),
-            // It may have just been truncated, which is more informative than a missing file.
+            // If a truncation has just deleted the segment, say so instead of reporting a missing file.
             Err(error) => Err(self.check_kept(number).err().unwrap_or(error)),
         }
     }
 
-    /// Would the next start begin with the first segment?
+    /// Checks that `journal.start` on the disk does not name an earlier first segment than the running journal has.
     fn verify_start(&self) -> Result<(), JournalError> {
         let _no_truncation = lock(&self.truncating);
         let first = self.index().first();
@@ -344,7 +346,7 @@ impl Shared {
         }
     }
 
-    /// A decision with its bodies, and how many bytes they are; none if these are more than `bytes_max`.
+    /// Reads a decision with its bodies, and returns their size too. `None` if the size exceeds `bytes_max`.
     fn read_batch(
         &self,
         instance: InstanceId,
@@ -406,7 +408,8 @@ impl Shared {
 
     /// Visits every committed record of a segment.
     fn scan(&self, number: u32, mut show: impl FnMut(Position, Entry)) -> Result<(), JournalError> {
-        // In this order, because the writer may go on in a restored copy of the segment.
+        // Read the committed end before opening the segment, because the writer may go on in a restored copy of the
+        // segment.
         let (last, end) = self.index().committed;
         let segment = self.segment(number)?;
         let end = if number == last { end } else { segment.len()? };

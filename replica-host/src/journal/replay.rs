@@ -23,7 +23,7 @@ pub struct Replay {
     shared: Arc<Shared>,
     /// The bodies to replay that precede `from`.
     early: BTreeSet<Position>,
-    /// Every body from here on is replayed; none if there is no such position.
+    /// Every body from this position on is replayed. `None` if no record is about an instance after the checkpoint.
     from: Option<Position>,
     /// What is read next; none at the end.
     scan: Option<Place>,
@@ -46,7 +46,7 @@ impl Replay {
         Self { summary: survey.summary, shared, early, from, scan: Some(Place::Begin(survey.first)), end }
     }
 
-    /// What the first reading found.
+    /// What the first pass over the journal found.
     #[must_use]
     pub const fn summary(&self) -> Summary {
         self.summary

@@ -20,9 +20,9 @@ pub(crate) struct Scan {
     /// Where to stop: the end of the file, or of what is committed.
     end: u32,
     offset: u32,
-    /// The frame before, or the head of the segment.
+    /// The offset of the previous frame, or 0 for the head of the segment.
     before: u32,
-    /// So far the segment was synced, as its frames say.
+    /// The offset up to which the frames read so far say that the segment was synced.
     synced: u32,
     /// The checksum the next frame must follow, if the frame before was read.
     chain: Option<u32>,
@@ -35,9 +35,9 @@ pub(crate) struct Scan {
 pub(crate) enum Step<Payload = Bytes> {
     /// A good frame.
     Frame(Position, Payload),
-    /// The end, exactly behind a frame.
+    /// The end of the scanned range, exactly behind a frame.
     End,
-    /// Something else.
+    /// Bytes that are no good frame: damage, or a torn write.
     Bad(Bad),
 }
 
@@ -46,7 +46,8 @@ pub(crate) enum Step<Payload = Bytes> {
 pub(crate) struct Bad {
     pub(crate) offset: u32,
     pub(crate) reason: &'static str,
-    /// The first byte that may be other than it was written: in a broken chain, the frame before is as suspect.
+    /// The first byte that may differ from what was written. If the checksum chain is broken, that is the start of the
+    /// previous frame.
     suspect: u32,
 }
 
@@ -63,7 +64,7 @@ impl Scan {
         self.offset
     }
 
-    /// Up to where the frames that were read say that the segment was synced before them.
+    /// The offset up to which the frames read so far say that the segment was synced.
     pub(crate) const fn synced(&self) -> u32 {
         self.synced
     }
@@ -78,17 +79,11 @@ impl Scan {
     }
 
     /// Reads the next frame. After anything but a frame, the answer stays the same.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn step(&mut self) -> Result<Step, DiskError> {
         self.advance(Bytes::copy_from_slice)
     }
 
-    /// The same without a copy of the payload.
-    ///
-    /// # Errors
-    /// The disk fails.
+    /// Verifies the next frame without copying its payload.
     pub(crate) fn verify_next(&mut self) -> Result<Step<()>, DiskError> {
         self.advance(|_| ())
     }
@@ -121,10 +116,7 @@ impl Scan {
         Ok(Step::Frame(Position { segment: self.segment.number, offset, length: head.length }, payload))
     }
 
-    /// Was the bad place durable once? True if any frame from there on was written after a sync that covered it.
-    ///
-    /// # Errors
-    /// The disk fails.
+    /// Was the bad place ever durable? True if any frame from there on was written after a sync that covered the place.
     pub(crate) fn was_synced(&mut self, bad: &Bad) -> Result<bool, DiskError> {
         let (end, mark) = (self.end, self.segment.stamp.mark);
         let mut at = bad.offset;
@@ -145,7 +137,8 @@ impl Scan {
         Ok(false)
     }
 
-    /// Is there a good frame at `at`, whatever it follows, that claims that the byte at `suspect` was synced before it?
+    /// Is there an intact frame at `at`, chained or not, which claims that the byte at `suspect` was synced before the
+    /// frame was written?
     fn claims_sync_beyond(&mut self, suspect: u32, at: u32) -> Result<bool, DiskError> {
         let stamp = self.segment.stamp;
         let space = u64::from(self.end - at) - HEAD_BYTES as u64;
@@ -157,7 +150,7 @@ impl Scan {
         Ok(stamp.is_intact(at, head, &frame[HEAD_BYTES..]))
     }
 
-    /// Exactly these bytes, which must lie before the end.
+    /// The `bytes` bytes at `offset`, read through the scan's buffer. They must lie before the end.
     fn view(&mut self, offset: u32, bytes: usize) -> Result<&[u8], DiskError> {
         let held = u64::from(self.window_start)..u64::from(self.window_start) + self.window.len() as u64;
         if !(held.contains(&u64::from(offset)) && u64::from(offset) + bytes as u64 <= held.end) {

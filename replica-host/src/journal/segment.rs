@@ -28,7 +28,7 @@ use crate::journal::segment_name::parse;
 /// The format of a segment. A journal may have segments of both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// Records as they are. Every release reads it.
+    /// Records are stored unpacked. Every release reads this format.
     #[default]
     Plain = 1,
     /// Request bodies may be [packed](crate::dictionary). They refer only to their own segment.
@@ -51,7 +51,7 @@ pub(crate) enum EntryError {
 pub(crate) struct Segment {
     pub(crate) number: u32,
     pub(crate) stamp: Stamp,
-    /// What the first frame must follow.
+    /// The checksum that the first frame names as its predecessor: that of the previous segment's last frame.
     pub(crate) chain: u32,
     pub(crate) file: Arc<dyn DiskFile>,
     pub(crate) format: Format,
@@ -60,9 +60,6 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Makes the file and writes the head. Not durable yet.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn create(
         disk: &dyn Disk,
         number: u32,
@@ -74,9 +71,6 @@ impl Segment {
     }
 
     /// Writes the head into an empty file.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub(crate) fn begin(
         file: Arc<dyn DiskFile>,
         number: u32,
@@ -101,7 +95,7 @@ impl Segment {
     /// Opens a segment and checks its head.
     ///
     /// # Errors
-    /// The disk fails, or the head is damaged or another's.
+    /// The disk fails, or the head is damaged or belongs to another segment, group or version.
     pub(crate) fn open(disk: &dyn Disk, number: u32, group: GroupId) -> Result<Self, JournalError> {
         let file = disk.open(&name(number))?;
         let damaged = |reason: &str| JournalError::Damaged { segment: number, offset: 0, reason: reason.to_owned() };
@@ -153,7 +147,7 @@ impl Segment {
         Ok(Bytes::from(frame).slice(HEAD_BYTES..))
     }
 
-    /// The record in the payload of an intact frame that was read before: anything wrong with it now is damage.
+    /// Decodes the payload of an intact frame that was decoded before, so that any failure is damage.
     ///
     /// # Errors
     /// The disk fails, or the payload or a certificate that it names is damaged.
@@ -165,9 +159,6 @@ impl Segment {
     }
 
     /// The record in the payload of an intact frame.
-    ///
-    /// # Errors
-    /// The disk fails, or the payload makes no sense.
     pub(crate) fn decode(&self, position: Position, payload: Bytes) -> Result<Entry, EntryError> {
         let Some((mut plain, packed)) = entry::split_packed(&payload).filter(|_| self.format == Format::Packed) else {
             return Ok(Entry::decode(payload)?);
@@ -185,10 +176,7 @@ impl Segment {
         Ok(Entry::decode(plain.into())?)
     }
 
-    /// Bytes of the file. A segment longer than positions can say is not ours.
-    ///
-    /// # Errors
-    /// The disk fails, or the file is too long.
+    /// The length of the segment file. One that does not fit into `u32`, like positions, counts as damaged.
     pub(crate) fn len(&self) -> Result<u32, JournalError> {
         let bytes = self.file.len()?;
         u32::try_from(bytes).map_err(|_| self.damaged(u32::MAX, "the segment is longer than any that was written"))
@@ -200,9 +188,6 @@ impl Segment {
 }
 
 /// The numbers of the segments on a disk, whether they belong to the journal or not, in order.
-///
-/// # Errors
-/// The disk fails.
 pub(crate) fn numbers(disk: &dyn Disk) -> Result<Vec<u32>, DiskError> {
     let mut numbers: Vec<u32> = disk.list()?.iter().filter_map(|file| parse(file)).collect();
     numbers.sort_unstable();
@@ -215,10 +200,10 @@ pub(super) fn stamp_of(head: &[u8; SEGMENT_HEAD_BYTES]) -> Stamp {
     Stamp { mark: field(48), seed: u32::from_be_bytes(field(SEGMENT_HEAD_BYTES - 4)) }
 }
 
-/// The numbers of the segments of a journal that begins with segment `first`, without a gap. None if there is none.
+/// The segment numbers of a journal that begins with segment `first`. `None` if it has no segment.
 ///
 /// # Errors
-/// One is missing, or the disk fails.
+/// A segment in the range is missing, or the disk fails.
 pub(crate) fn range(disk: &dyn Disk, first: u32) -> Result<Option<RangeInclusive<u32>>, JournalError> {
     let numbers = numbers(disk)?.into_iter().filter(|number| *number >= first);
     let mut last = None;
@@ -231,7 +216,8 @@ pub(crate) fn range(disk: &dyn Disk, first: u32) -> Result<Option<RangeInclusive
     Ok(last.map(|last| first..=last))
 }
 
-/// It only has to be unknown to clients. The keys of the standard hasher come from the system's randomness.
+/// The marker that begins each frame of a new segment. It only has to be unknown to clients, and the keys of the
+/// standard hasher come from the system's randomness.
 fn random_mark() -> [u8; 4] {
     let random = RandomState::new().build_hasher().finish();
     ((random >> 32) as u32 ^ random as u32).to_be_bytes()

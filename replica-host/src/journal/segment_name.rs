@@ -8,7 +8,7 @@ use crate::disk::DiskError;
 /// Does this folder hold a journal? Takes no lock, and reads no file.
 ///
 /// # Errors
-/// The folder cannot be listed, so it may hold one.
+/// The folder cannot be listed, so it may hold a journal.
 pub fn exists_in(folder: &Path) -> Result<bool, DiskError> {
     let look = || -> io::Result<bool> {
         for entry in std::fs::read_dir(folder)? {

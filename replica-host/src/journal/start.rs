@@ -27,7 +27,7 @@ pub(crate) struct Start {
 }
 
 impl Start {
-    /// The journal begins here, and what lies before it was truncated.
+    /// The start of a journal that begins with segment `first`, after all earlier ones were truncated.
     pub(crate) const fn at(first: u32) -> Self {
         Self { first, aside: first }
     }
@@ -42,7 +42,8 @@ impl Start {
         }
         let file = disk.open(START_NAME)?;
         let damaged = |reason: &str| JournalError::StartDamaged { reason: reason.to_owned() };
-        // That of a later release may have another length. Magic and version come first, and the checksum last.
+        // A later release's start file may have another length. In every version, magic and version come first and the
+        // checksum last.
         let length @ 16..=4096 = file.len()? as usize else { return Err(damaged("it has a wrong length")) };
         let mut bytes = vec![0; length];
         file.read_at(0, &mut bytes)?;
@@ -84,10 +85,8 @@ impl Start {
         disk.replace(START_NAME, TEMPORARY_NAME, &bytes)
     }
 
-    /// Clears away the segments before the first one. May be interrupted anywhere and done again.
-    ///
-    /// # Errors
-    /// The disk fails.
+    /// Deletes the segments before the first one, or renames them if they are set aside. May be interrupted anywhere
+    /// and done again.
     pub(crate) fn clear(self, disk: &dyn Disk) -> Result<(), DiskError> {
         let mut is_changed = false;
         for number in segment::numbers(disk)?.into_iter().filter(|number| *number < self.first) {
@@ -138,7 +137,8 @@ fn prefix(incident: u32) -> String {
     format!("damaged-{incident:06}-")
 }
 
-/// Which damaged journal this file belonged to, named by the segment with which the next one began.
+/// The number of the damaged journal that this set-aside file belonged to: that of the segment with which the next
+/// journal began.
 fn incident(name: &str) -> Option<u32> {
     let (number, rest) = name.strip_prefix("damaged-")?.split_once('-')?;
     segment_name::parse(rest).and(number.parse().ok())

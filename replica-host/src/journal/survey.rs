@@ -21,7 +21,7 @@ use crate::journal::segment::{self, EntryError, Format, SEGMENT_HEAD_BYTES, Segm
 use crate::journal::start::Start;
 use crate::journal::{Durability, JournalOptions, Summary, Torn};
 
-/// What the first reading found.
+/// What the first pass over the journal found.
 #[derive(Debug)]
 pub(crate) struct Survey {
     pub(crate) summary: Summary,
@@ -36,7 +36,7 @@ pub(crate) struct Survey {
     pub(crate) forgotten: Vec<(InstanceId, Digest, Position)>,
     pub(crate) after: InstanceId,
     pub(crate) first: u32,
-    /// So much of the segment that was read last is known to be durable.
+    /// The offset up to which the segment that was read last is known to be durable.
     synced: u32,
     options: JournalOptions,
 }
@@ -53,9 +53,6 @@ pub(crate) struct End {
 
 impl Survey {
     /// Reads the whole journal; begins one if there is none.
-    ///
-    /// # Errors
-    /// The disk fails, or the journal is damaged.
     pub(crate) fn of(
         disk: &dyn Disk,
         group: GroupId,
@@ -119,7 +116,8 @@ impl Survey {
         Ok(())
     }
 
-    /// Reads a segment that others follow: it was durable in full before they were made.
+    /// Reads a segment that is not the last. It was durable in full before the next was made, so any bad frame is
+    /// damage.
     fn read_whole(&mut self) -> Result<(), JournalError> {
         if let Some(bad) = self.read()? {
             return Err(self.end.segment.damaged(bad.offset, bad.reason));
@@ -223,7 +221,7 @@ impl Survey {
 }
 
 impl End {
-    /// The begin of a segment.
+    /// The end of a journal whose last segment, `segment`, has no frames yet.
     pub(crate) fn at_begin(segment: Segment) -> Self {
         let chain = segment.chain;
         Self { segment: Arc::new(segment), offset: SEGMENT_HEAD_BYTES as u32, chain, saved: 0 }
@@ -252,9 +250,6 @@ fn open_last(
 }
 
 /// Makes a segment durable, with its name.
-///
-/// # Errors
-/// The disk fails.
 pub(crate) fn make_durable(disk: &dyn Disk, segment: &Segment, options: JournalOptions) -> Result<(), JournalError> {
     if options.durability == Durability::Full {
         segment.file.sync()?;

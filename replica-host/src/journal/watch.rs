@@ -1,8 +1,9 @@
-//! Notices that files of a running journal are gone, as after a cleaner of logs, and restores its segments.
+//! Notices that files of a running journal were deleted, for example by a log cleaner, and restores its segments.
 //!
-//! The writer goes on into a file without a name and meets no error, and the next start would take the rest for a whole
-//! journal. So the open segment comes first: it is copied back from its descriptor, and the writer goes on in the copy.
-//! If that fails it is closed, because every start sees the flaw of a segment that another follows.
+//! The writer would go on into a file without a name and meet no error, and the next start would take the rest for a
+//! whole journal. So the open segment comes first: it is copied back from its descriptor, and the writer goes on in the
+//! copy. If copying fails, the segment is closed and a new one begun, because every start notices a missing segment
+//! that another follows.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -19,20 +20,23 @@ use crate::journal::{Journal, JournalError};
 /// Closed segments whose descriptors are kept, each with its length.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
-    /// The one that was closed since the last look.
+    /// The segment that was closed since the last check, with its length.
     pub(super) closed: Option<(Arc<Segment>, u32)>,
     held: BTreeMap<u32, (Arc<Segment>, u32)>,
-    /// When the last copy has failed, and the pause after it. Copies take space that other groups may need.
+    /// When the last attempt to restore a segment failed, and the pause before the next. Copies take space that other
+    /// groups may need.
     failed: Option<(Instant, Duration)>,
 }
 
 impl Journal {
-    /// Is a look due, because the next roll would drop a descriptor that may be the last trace of a segment?
+    /// Was a segment closed since the last [`Self::watch_files`]? Then that call is due: the next roll would drop a
+    /// descriptor that may be the last trace of a segment.
     pub(crate) const fn has_rolled(&self) -> bool {
         self.watch.closed.is_some()
     }
 
-    /// Restores what it can, and tells the readers what else the next start would miss. Call it between commits.
+    /// Restores deleted segments where possible, and tells the readers what else the next start would miss. Call it
+    /// between commits.
     ///
     /// # Errors
     /// The disk failed while a segment was begun, and the journal has stopped.
@@ -48,7 +52,8 @@ impl Journal {
             if let Some(copy) = self.try_to_restore(&segment, len, now) {
                 self.watch.held.insert(segment.number, (copy, len));
             } else if let Err(error) = self.check_segment(&segment, len)
-                // A truncation writes the start, then moves `first`, then deletes. So it never looks like a loss.
+                // A truncation writes `journal.start`, then raises `first`, then deletes. So reading `first` after the
+                // check never mistakes a truncation for a loss.
                 && segment.number >= self.shared.index().first()
             {
                 missing = missing.or_else(|| loss(&error));
@@ -82,7 +87,8 @@ impl Journal {
         }
     }
 
-    /// Returns the flaw of the open segment if that stays open.
+    /// Checks that the open segment is still on the disk, and restores or closes it if not. Returns the flaw if neither
+    /// was done.
     fn watch_open_segment(&mut self, now: Instant) -> Result<Option<String>, JournalError> {
         let Err(cause) = self.check_segment(&self.segment, self.committed) else { return Ok(None) };
         let Some(flaw) = loss(&cause) else { return Ok(None) };
@@ -90,14 +96,14 @@ impl Journal {
             self.segment = copy;
             return Ok(None);
         }
-        // Another folder is written to only if a start could take what it holds for this journal.
+        // If the folder was replaced, write a new segment there only if a start could take its files for this journal.
         if !self.disk.is_in_place() && segment::numbers(&*self.disk).unwrap_or_default().is_empty() {
             return Ok(Some(flaw));
         }
         let number = self.segment.number.checked_add(1).ok_or(JournalError::Full)?;
         match self.disk.create(&segment::name(number)) {
             Ok(file) => self.guarded(|journal| journal.roll_into(file, number)).map(|()| None),
-            // A start fails there too, and the journal is whole once it is given back.
+            // Access is denied: a start would fail too, and the journal is whole again once access is restored.
             Err(_) if matches!(cause, JournalError::Disk(error) if error.is_denial()) => Ok(Some(flaw)),
             Err(error) => Ok(Some(format!(
                 "{flaw}. A start might not notice that ({error}), so move the journal's folder away before one"
@@ -105,8 +111,8 @@ impl Journal {
         }
     }
 
-    /// Is the name of the segment gone, or that of an empty file, a stale copy or another user's file? Anything else is
-    /// left alone, and so is another folder.
+    /// Must this segment be restored from its descriptor? True if its name is gone, or belongs to an empty file, a
+    /// stale copy or another user's file. Any other file is left alone, and so is a folder that was replaced.
     fn needs_copy(&self, segment: &Segment, len: u32) -> bool {
         let is_lost = match Segment::open(&*self.disk, segment.number, self.group) {
             Ok(named) => named.stamp.mark == segment.stamp.mark && self.is_stale(&named, len).unwrap_or(false),
@@ -117,7 +123,8 @@ impl Journal {
         is_lost && is_kept && segment.len().is_ok_and(|it| it >= len) && self.disk.is_in_place()
     }
 
-    /// Returns the copy, once it is durable under the segment's name.
+    /// Restores a segment from its descriptor, if that is needed and due. Returns the copy once it is durable under the
+    /// segment's name.
     fn try_to_restore(&mut self, segment: &Segment, len: u32, now: Instant) -> Option<Arc<Segment>> {
         if self.watch.failed.is_some_and(|(at, pause)| now < at + pause) || !self.needs_copy(segment, len) {
             return None;
@@ -166,7 +173,8 @@ impl Journal {
         Ok(())
     }
 
-    /// Even a whole copy of the open segment is stale, because it would lack the next commit.
+    /// Is the file under a segment's name too short, or merely a copy of the open segment? Even a whole copy of that
+    /// one would lack the next commit.
     fn is_stale(&self, named: &Segment, len: u32) -> Result<bool, JournalError> {
         let is_displaced = named.number == self.segment.number
             && named.file.identity().zip(self.segment.file.identity()).is_some_and(|(named, open)| named != open)
@@ -175,7 +183,7 @@ impl Journal {
     }
 
     fn check_names(&self) -> Result<(), JournalError> {
-        // In this order a truncation never looks like a loss.
+        // List the files before reading `first`, so that a concurrent truncation never looks like a loss.
         let present = segment::numbers(&*self.disk)?;
         let first = self.shared.index().first();
         if first > 0 {
@@ -186,7 +194,8 @@ impl Journal {
     }
 }
 
-/// A disk that is only out of descriptors, for example, has lost nothing.
+/// The error's message if it means that data is lost. A process that is only out of descriptors, for example, has lost
+/// nothing.
 fn loss(error: &JournalError) -> Option<String> {
     match error {
         JournalError::Disk(error) if !error.outlasts_a_restart() => None,

@@ -1,6 +1,6 @@
 //! Verification of Ed25519 signatures, with precomputed tables for the clients that sign often.
 //!
-//! What a member has signed goes to [`verify_by_library`]: quorums rest on it, and `f` does not cover a bug that all
+//! Members' signatures always go to [`verify_by_library`]: quorums rest on them, and `f` does not cover a bug that all
 //! nodes share.
 //!
 //! The verdict is that of the library (aws-lc-rs), with or without a table: replicas must agree on every signature,
@@ -36,7 +36,7 @@ pub(super) fn verify_client(key: &[u8; 32], message: &[u8], signature: &Signatur
     VERIFIER.verify(key, message, signature)
 }
 
-/// From now on AWS-LC verifies every Ed25519 signature in this process. That cannot be undone.
+/// Makes AWS-LC verify every further Ed25519 signature in this process, without tables. Cannot be undone.
 pub fn switch_tables_off() {
     VERIFIER.is_off.store(true, Relaxed);
 }
@@ -54,7 +54,7 @@ static VERIFIER: LazyLock<Verifier> = LazyLock::new(Verifier::default);
 struct Verifier {
     keys: FrequentKeys,
     acceptances: AtomicU32,
-    /// By the setting, or after a disagreement.
+    /// Whether tables are disabled: by the setting, or because one disagreed with the library.
     is_off: AtomicBool,
 }
 
@@ -123,7 +123,7 @@ impl FrequentKeys {
         let Some(count) = self.counts.get(key) else {
             return self.counts.insert(*key, Arc::new(AtomicU32::new(1)));
         };
-        // Each count is seen by one thread, so one makes the table.
+        // `fetch_add` gives each count to exactly one thread, so only one thread makes the table.
         let (count, now) = (count.fetch_add(1, Relaxed).wrapping_add(1), self.verifications.load(Relaxed));
         if count.is_multiple_of(SIGNATURES_BEFORE_LARGE_TABLE) && self.large.offer(key, now, || PreparedKey::new(key)) {
             self.small.remove(key);
@@ -133,14 +133,15 @@ impl FrequentKeys {
     }
 }
 
-/// A large table has 296 KiB, and a small one 64 KiB.
+/// The digit width of a large table, which takes 296 KiB. A small table takes 64 KiB.
 const LARGE_BITS: usize = 7;
 const SMALL_BITS: usize = 4;
 const LARGE_TABLES_MAX: usize = 64;
 const SMALL_TABLES_MAX: usize = 2048;
-/// About 100 bytes each.
+/// The most keys whose signatures are counted. Each takes about 100 bytes.
 const COUNTED_KEYS_MAX: usize = 4096;
-/// A large table costs as much as a dozen verifications without one, and a small table as three.
+/// After how many signatures a key gets a large table. Building one costs as much as a dozen verifications without a
+/// table, and building a small one as much as three.
 const SIGNATURES_BEFORE_LARGE_TABLE: u32 = 128;
 const SIGNATURES_BEFORE_SMALL_TABLE: u32 = 16;
 const ACCEPTANCES_PER_CHECK: u32 = 256;

@@ -39,7 +39,7 @@ impl FrontendKey {
         Ok(Self { pair, id: FrontendId(id) })
     }
 
-    /// The frontend it names.
+    /// The id of the frontend, which is the public half of this key.
     #[must_use]
     pub const fn id(&self) -> FrontendId {
         self.id
@@ -60,7 +60,7 @@ impl std::fmt::Debug for FrontendKey {
     }
 }
 
-/// Did this frontend's key sign these bytes? What a node's keyring asks for each request.
+/// Did this frontend's key sign these bytes? A node's keyring calls this for each request.
 #[must_use]
 pub fn verify_frontend(frontend: FrontendId, message: &[u8], signature: &Signature) -> bool {
     ed25519::verify_client(&frontend.0, message, signature)
@@ -92,10 +92,10 @@ pub enum KeyError {
     /// The certificate's key is not ECDSA (P-256, P-384, P-521), Ed25519 or RSA.
     #[error("the credential's certificate has a key of a kind that is not supported")]
     KeyKind,
-    /// The certificate's key did not sign this.
+    /// The certificate's key did not sign the credential.
     #[error("the credential's signature is wrong")]
     Signature,
-    /// Longer than any certificate is.
+    /// The certificate or the signature exceeds its size limit.
     #[error("the credential's certificate or signature is too long")]
     Size,
 }
@@ -104,7 +104,7 @@ impl Credential {
     /// Signs for `frontend` with the key of our own certificate.
     ///
     /// # Errors
-    /// The key is of a kind that cannot.
+    /// The certificate's key is of a kind that cannot sign.
     pub fn issue(group: GroupId, frontend: FrontendId, identity: &TlsIdentity) -> Result<Self, KeyError> {
         let certificate = Bytes::copy_from_slice(identity.certificate());
         let signature = identity.sign(&preimage(group, frontend, &certificate))?.into();
@@ -112,9 +112,6 @@ impl Credential {
     }
 
     /// Did the key of the certificate vouch for the frontend in this group? Says nothing about the certificate itself.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub fn verify(&self, group: GroupId) -> Result<(), KeyError> {
         if self.certificate.len() > CERTIFICATE_BYTES_MAX || self.signature.len() > SIGNATURE_BYTES_MAX {
             return Err(KeyError::Size);
@@ -129,23 +126,19 @@ impl Credential {
         key.verify(&preimage, &self.signature).map_err(|_| KeyError::Signature)
     }
 
-    /// The certificate as TLS knows it.
+    /// The certificate as the type that `rustls` uses.
     #[must_use]
     pub fn certificate_der(&self) -> CertificateDer<'_> {
         CertificateDer::from(&self.certificate[..])
     }
 
-    /// Appends the credential to a message.
     pub fn encode(&self, writer: &mut Writer) {
         writer.raw(&self.frontend.0);
         writer.bytes(&self.certificate);
         writer.bytes(&self.signature);
     }
 
-    /// Takes a credential out of a message. It is not verified by that.
-    ///
-    /// # Errors
-    /// The bytes are not one.
+    /// Decodes a credential without verifying it.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         let frontend = FrontendId(reader.array()?);
         Ok(Self { frontend, certificate: reader.bytes()?, signature: reader.bytes()? })
@@ -180,7 +173,7 @@ fn algorithm_of(spki: &SubjectPublicKeyInfo<'_>) -> Result<&'static dyn Verifica
 }
 
 const CERTIFICATE_BYTES_MAX: usize = 16 << 10;
-/// That of the largest RSA key, of 8192 bits.
+/// The signature size of the largest RSA key, of 8192 bits.
 const SIGNATURE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

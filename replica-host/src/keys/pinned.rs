@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-/// The private half.
+/// The private half of a member's long-term key.
 pub trait MemberKey {
-    /// Signs so that the member's [`PinnedKey`] verifies it.
+    /// Signs `message` so that the member's [`PinnedKey`] verifies the signature.
     fn sign(&self, message: &[u8]) -> Vec<u8>;
 
     /// A secret that depends only on the private key and the label, and reveals nothing about the private key.
@@ -21,14 +21,14 @@ impl<K: MemberKey> MemberKey for Arc<K> {
     }
 }
 
-/// The public half, as the group's configuration names it.
+/// The public half of a member's long-term key, as the group's configuration names it.
 #[derive(Clone)]
 pub struct PinnedKey(Arc<Verify>);
 
 type Verify = dyn Fn(&[u8], &[u8]) -> bool + Send + Sync;
 
 impl PinnedKey {
-    /// From a function that verifies a message and a signature, in this order.
+    /// Wraps a function that takes a message and a signature, in this order, and says whether the signature is valid.
     pub fn new(verify: impl Fn(&[u8], &[u8]) -> bool + Send + Sync + 'static) -> Self {
         Self(Arc::new(verify))
     }

@@ -4,8 +4,8 @@
 //! their keys, none could verify these proofs, and no leader could be replaced. So a key is durable before the replica
 //! receives anything that was verified with it.
 //!
-//! The file is a list of bindings. It needs no checksum: each is signed, and what does not verify is learnt from the
-//! others again.
+//! The file is a list of bindings. It needs no checksum: each binding is signed, and one that does not verify is learnt
+//! from the others again.
 
 use std::fs::File;
 use std::io::{self, ErrorKind, Read as _};
@@ -20,13 +20,13 @@ use crate::disk::{DirDisk, Disk as _, DiskError};
 use crate::keys::VoteKeys;
 use crate::keys::{BindError, VoteBinding, VotePublicKey};
 
-/// The file of one ordering group.
+/// The file with the vote key bindings of one ordering group.
 #[derive(Debug)]
 pub(crate) struct VoteKeyStore {
     folder: PathBuf,
     keyring: Arc<VoteKeys>,
-    /// The valid bindings that the file held at the start. They are written again in that form, because a replica
-    /// signs its own anew at each start, and a start that fails must leave the file as it was.
+    /// The valid bindings that the file held at the start. They are written again byte for byte, because a replica
+    /// signs its own binding anew at each start, and a start that fails must leave the file as it was.
     found: Vec<VoteBinding>,
     /// How many bindings the file holds. A keyring never loses one.
     stored: AtomicUsize,
@@ -34,7 +34,7 @@ pub(crate) struct VoteKeyStore {
 }
 
 impl VoteKeyStore {
-    /// Gives the keyring what is kept in the folder of its group.
+    /// Loads the bindings that are stored in the group's folder into `keyring`.
     pub(crate) fn open(group: &Path, keyring: Arc<VoteKeys>) -> Result<Self, DiskError> {
         let folder = group.join(FOLDER);
         let mut found = Vec::new();
@@ -50,7 +50,8 @@ impl VoteKeyStore {
         store.write().map(|()| store)
     }
 
-    /// Makes what the keyring knows durable. Costs nothing if it is. False if the node is stopping.
+    /// Makes all bindings of the keyring durable. Costs nothing if they are already. Returns false if the node is
+    /// stopping.
     pub(crate) async fn keep(self: &Arc<Self>) -> Result<bool, DiskError> {
         if self.is_kept() {
             return Ok(true);
@@ -79,13 +80,11 @@ impl VoteKeyStore {
     }
 }
 
-/// The vote keys that the pinned key of a replica has bound, according to the folder of any group. A replica that binds
-/// another one counts as faulty for the rest of the group's life, so it should compare them first. Blocks the thread.
-///
-/// # Errors
-/// The folder cannot be read.
+/// The vote keys that the pinned key of `replica` has bound, as stored in the folder `group`, which may be any group's.
+/// A replica that binds another vote key counts as faulty for the rest of the group's life, so it should compare with
+/// these first. Blocks the thread.
 pub fn stored_vote_keys(group: &Path, keyring: &VoteKeys, replica: ReplicaId) -> io::Result<Vec<VotePublicKey>> {
-    // Without the folder's lock, which a running group needs for writing. The file is replaced atomically.
+    // Read without the folder's lock, which a running group needs for writing. The file is replaced atomically.
     let mut bytes = Vec::new();
     match File::open(group.join(FOLDER).join(FILE)) {
         Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => return Ok(Vec::new()),
@@ -115,5 +114,6 @@ const FOLDER: &str = "vote-keys";
 const FILE: &str = "bindings";
 const NEW: &str = "bindings.new";
 
-/// Two bindings for each member of the largest group take a small part of it.
+/// The most bytes that are read of the bindings file. Two bindings for each member of the largest group take a small
+/// part of this.
 const FILE_BYTES_MAX: u64 = 1 << 20;

@@ -1,9 +1,9 @@
 //! The key a replica signs its votes with.
-//! It is Ed25519, because every WRITE and ACCEPT is signed and verified by every replica.
+//! The key is Ed25519, because every WRITE and ACCEPT is signed and verified by every replica.
 //!
-//! It is derived, not stored: the private key that the group's configuration pins gives the same vote key at every
-//! start and after a restore from the operator's backup, and changes exactly when the group does. The vote key does not
-//! reveal the private key it came from.
+//! The vote key is derived, not stored: the private key that the group's configuration pins gives the same vote key at
+//! every start and after a restore from the operator's backup, and changes exactly when the group does. The vote key
+//! does not reveal the private key it came from.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ pub struct VoteKey {
     public: VotePublicKey,
 }
 
-/// What verifies the votes of a replica.
+/// The public key that verifies the votes of a replica.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct VotePublicKey(pub [u8; 32]);
 
@@ -36,7 +36,7 @@ impl VoteKey {
         Self::from_secret(pinned.derive_secret(Self::LABEL))
     }
 
-    /// The same from the pinned key's secret under [`Self::LABEL`].
+    /// Makes the vote key from the secret that the pinned key derives under [`Self::LABEL`].
     ///
     /// # Panics
     /// The system has no memory left.
@@ -48,7 +48,6 @@ impl VoteKey {
         Self { pair, public }
     }
 
-    /// What verifies it.
     #[must_use]
     pub const fn public(&self) -> VotePublicKey {
         self.public

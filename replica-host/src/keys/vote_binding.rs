@@ -1,10 +1,10 @@
 //! The statement that ties a vote key to a member.
 //!
-//! It names group, replica and vote key, and is signed by the member's pinned key (in Fabric, for example, the key of
-//! its enrolment identity or of its server TLS certificate). It is self-contained, so any node can forward it.
+//! A binding names group, replica and vote key, and is signed by the member's pinned key (in Fabric, for example, the
+//! key of its enrolment identity or of its server TLS certificate). It is self-contained, so any node can forward it.
 //!
-//! The vote key does not sign it, so a malicious replica could bind another's vote key as its own. That replica's votes
-//! would then count for both, which gains nothing: a malicious replica can vote as it likes anyway.
+//! The vote key does not sign the binding, so a malicious replica could bind another's vote key as its own. That
+//! replica's votes would then count for both, which gains nothing: a malicious replica can vote as it likes anyway.
 
 use bytes::Bytes;
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -20,7 +20,6 @@ pub struct VoteBinding {
     pub group: GroupId,
     /// The replica that votes.
     pub replica: ReplicaId,
-    /// Its vote key.
     pub vote_key: VotePublicKey,
     /// The pinned key's signature over the other three fields.
     pub signature: Bytes,
@@ -29,20 +28,20 @@ pub struct VoteBinding {
 /// Why a binding is rejected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum BindingReject {
-    /// It was made for another ordering group.
+    /// The binding was made for another ordering group.
     #[error("the vote key binding is for group {0}")]
     Group(GroupId),
-    /// It names another replica.
+    /// The binding names another replica.
     #[error("the vote key binding is of replica {0}")]
     Replica(ReplicaId),
-    /// The pinned key did not sign it.
+    /// The pinned key did not sign the binding.
     #[error("the vote key binding of replica {0} is not signed by the key that the channel configuration names")]
     Signature(ReplicaId),
 }
 
 impl VoteBinding {
-    /// The longest signature that the first release decodes. A [`PinnedKey`] of a kind that it knows must refuse longer
-    /// ones, or the releases would disagree on a binding.
+    /// The longest binding signature that the first release decodes. A [`PinnedKey`] of a kind that the first release
+    /// knows must refuse longer ones, or the releases would disagree on a binding.
     pub const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
 
     /// Binds a vote key with this replica's pinned key.
@@ -53,10 +52,7 @@ impl VoteBinding {
         Self { group, replica, vote_key, signature }
     }
 
-    /// The same with a pinned key that may fail to sign.
-    ///
-    /// # Errors
-    /// That of `sign`.
+    /// Binds a vote key with `sign`, a signing function of the pinned key that may fail.
     pub fn try_sign<E>(
         group: GroupId,
         replica: ReplicaId,
@@ -67,15 +63,12 @@ impl VoteBinding {
         Ok(Self { group, replica, vote_key, signature: sign(&preimage(group, replica, vote_key))?.into() })
     }
 
-    /// Is it too long for the first release to decode? Of valid bindings, only those under RSA keys are.
+    /// Is the signature too long for the first release to decode? Of valid bindings, only those under RSA keys are.
     pub(crate) const fn is_long(&self) -> bool {
         self.signature.len() > Self::SHORT_SIGNATURE_BYTES_MAX
     }
 
-    /// Verifies that the pinned key of `replica` signed this for `group`.
-    ///
-    /// # Errors
-    /// It names another group or replica, or another key signed it.
+    /// Verifies that the pinned key of `replica` signed this binding for `group`.
     pub fn verify(&self, group: GroupId, replica: ReplicaId, pinned: &PinnedKey) -> Result<(), BindingReject> {
         if self.group != group {
             return Err(BindingReject::Group(self.group));
@@ -87,7 +80,6 @@ impl VoteBinding {
         if is_signed { Ok(()) } else { Err(BindingReject::Signature(replica)) }
     }
 
-    /// Appends the binding to a message.
     pub fn encode(&self, writer: &mut Writer) {
         writer.raw(&self.group.0);
         writer.u16(self.replica.0);
@@ -95,10 +87,7 @@ impl VoteBinding {
         writer.bytes(&self.signature);
     }
 
-    /// Takes a binding out of a message. It is not verified by that.
-    ///
-    /// # Errors
-    /// The bytes are not one.
+    /// Decodes a binding without verifying it.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         let group = GroupId(reader.array()?);
         let replica = ReplicaId(reader.u16()?);
@@ -107,7 +96,7 @@ impl VoteBinding {
         if signature.len() > SIGNATURE_BYTES_MAX {
             return Err(CodecError::Count(signature.len() as u64));
         }
-        // Bindings live as long as the node; the frame they came in must not.
+        // Copy the signature: a binding lives as long as the node, and a slice would keep the whole frame in memory.
         Ok(Self { group, replica, vote_key, signature: Bytes::copy_from_slice(&signature) })
     }
 }
@@ -120,7 +109,7 @@ fn preimage(group: GroupId, replica: ReplicaId, vote_key: VotePublicKey) -> Vec<
     preimage
 }
 
-/// That of the largest RSA key, of 8192 bits.
+/// The signature size of the largest RSA key, of 8192 bits.
 const SIGNATURE_BYTES_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -24,17 +24,18 @@ use crate::stages::Stage;
 pub struct VoteKeys {
     group: GroupId,
     pins: Vec<PinnedKey>,
-    /// The same keys, if members also sign with them as clients do. They get no tables.
+    /// The members' long-term keys, if members also sign with them as clients do. Such signatures are verified without
+    /// tables.
     pinned_names: Vec<[u8; 32]>,
     votes: ArcSwap<Vec<Option<Arc<Bound>>>>,
-    /// Held while the vote keys are replaced, so that none is lost.
+    /// Held while `votes` is copied and replaced, so that no concurrent change is lost.
     changing: Mutex<()>,
     changes: watch::Sender<u64>,
 }
 
 struct Bound {
     binding: VoteBinding,
-    /// The binding of another key, which proves the replica faulty.
+    /// A second binding, of another vote key, which proves the replica faulty.
     conflicting: Option<VoteBinding>,
 }
 
@@ -53,7 +54,7 @@ pub enum BindError {
     /// The binding does not verify.
     #[error(transparent)]
     Reject(#[from] BindingReject),
-    /// The vote key is not one.
+    /// The bound bytes are not a valid Ed25519 key.
     #[error("replica {0} binds bytes that are no Ed25519 key")]
     Key(ReplicaId),
     /// The replica has bound another vote key before; no correct replica does that.
@@ -62,14 +63,14 @@ pub enum BindError {
 }
 
 impl VoteKeys {
-    /// No vote key is known yet. `pins` are the members' long-term keys, in the order of the view.
+    /// A keyring that knows no vote key yet. `pins` are the members' long-term keys, in the order of the view.
     #[must_use]
     pub fn new(group: GroupId, pins: Vec<PinnedKey>) -> Self {
         let votes = ArcSwap::from_pointee(vec![None; pins.len()]);
         Self { group, pins, pinned_names: Vec::new(), votes, changing: Mutex::new(()), changes: watch::Sender::new(0) }
     }
 
-    /// The same for members whose long-term keys are Ed25519 keys.
+    /// A keyring that knows no vote key yet, for members whose long-term keys are Ed25519 keys.
     #[must_use]
     pub fn of_ed25519(group: GroupId, keys: Vec<[u8; 32]>) -> Self {
         let pin = |key: [u8; 32]| {
@@ -81,7 +82,6 @@ impl VoteKeys {
         Self { pinned_names: keys, ..Self::new(group, pins) }
     }
 
-    /// The ordering group it serves.
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
@@ -90,7 +90,8 @@ impl VoteKeys {
     /// Verifies a binding and accepts it from now on. Repeating a known binding costs nothing.
     ///
     /// # Errors
-    /// See [`BindError`]. Nothing changes then, but that the first conflict of a replica is remembered.
+    /// See [`BindError`]. The keyring is then unchanged, except that a replica's first conflicting binding is
+    /// remembered.
     pub fn bind(&self, binding: &VoteBinding) -> Result<(), BindError> {
         let replica = binding.replica;
         let pinned = self.pins.get(replica.index()).ok_or(BindError::Unknown(replica))?;
@@ -101,7 +102,7 @@ impl VoteKeys {
         let _changing = self.changing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut votes = Vec::clone(&self.votes.load());
         let (conflicting, verdict) = match &votes[replica.index()] {
-            // Equal statements have different signatures, because ECDSA signatures are random.
+            // The key is known and only the signature differs, which happens because ECDSA signatures are randomised.
             Some(known) if known.binding.vote_key == binding.vote_key => return Ok(()),
             Some(known) if known.conflicting.is_some() => return Err(BindError::Conflict(replica)),
             Some(_) => (Some(binding.clone()), Err(BindError::Conflict(replica))),
@@ -115,7 +116,7 @@ impl VoteKeys {
         verdict
     }
 
-    /// Has the pinned key of this replica signed the binding, for any place in any group?
+    /// Has the pinned key of `replica` signed the binding, whichever group and replica number the binding names?
     pub(crate) fn has_signed(&self, replica: ReplicaId, binding: &VoteBinding) -> bool {
         let pinned = self.pins.get(replica.index());
         pinned.is_some_and(|pinned| binding.verify(binding.group, binding.replica, pinned).is_ok())
@@ -134,7 +135,7 @@ impl VoteKeys {
         self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).cloned().collect()
     }
 
-    /// How many these are.
+    /// How many bindings [`Self::bindings`] would return.
     pub(crate) fn binding_count(&self) -> usize {
         self.votes.load().iter().flatten().flat_map(|bound| bound.bindings()).count()
     }

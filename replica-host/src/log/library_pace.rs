@@ -13,13 +13,13 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::Layer;
 use tracing_subscriber::layer::Context;
 
-/// Says whether an event is written. Also a layer that leaves out what is not.
+/// Rate-limits the log events of libraries. Also a `tracing` layer that drops the events beyond the limit.
 #[derive(Debug, Default)]
 pub struct LibraryPace {
     written: Mutex<HashMap<Identifier, Written>>,
 }
 
-/// How often a line of the code has been written in its interval.
+/// How often one log statement has fired in its current interval.
 #[derive(Debug)]
 struct Written {
     since: Instant,
@@ -27,7 +27,7 @@ struct Written {
 }
 
 impl LibraryPace {
-    /// Is this event written?
+    /// Counts the event, and returns whether it is within the limit and may be written.
     pub fn allows(&self, event: &Event<'_>) -> bool {
         let metadata = event.metadata();
         let library = metadata.target().split("::").next().unwrap_or_default();
@@ -51,10 +51,10 @@ impl<S: Subscriber> Layer<S> for LibraryPace {
     }
 }
 
-/// `log` stands for all that use that crate, `rustls` among them.
+/// The log targets that are rate-limited. `log` stands for all libraries that use the crate `log`, `rustls` among them.
 const LIBRARIES: [&str; 5] = ["h2", "hyper", "log", "rustls", "tonic"];
 
-/// Lines of one place in a library in an [`INTERVAL`].
+/// The most lines that one log statement of a library may write in an [`INTERVAL`].
 const LINES_MAX: u32 = 10;
 const INTERVAL: Duration = Duration::from_secs(10);
 

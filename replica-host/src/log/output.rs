@@ -32,8 +32,8 @@ pub fn say(text: &str) {
     drop(stderr().write_all(text.as_bytes()));
 }
 
-/// Writes the last words of a process, which must be able to end although nobody reads them. They may quote untrusted
-/// text, so every line but the first is indented.
+/// Writes the final message of a process, and waits only a limited time for a reader, so that the process can end. The
+/// message may quote untrusted text, so every line but the first is indented.
 pub fn finish(text: &str) {
     let text = super::printable::in_lines(text).split_inclusive('\n').collect::<Vec<_>>().join("  ");
     let mut output = stderr();
@@ -53,7 +53,7 @@ struct Queue {
     queued: u64,
     written: u64,
     lost: u64,
-    /// Has somebody waited in vain since the queue was last empty?
+    /// Whether a writer has timed out waiting since the queue was last empty. Writers do not wait while this is set.
     is_stalled: bool,
 }
 
@@ -76,7 +76,7 @@ impl Output {
                 // The queue still counts as stalled, so this thread does not wait for itself.
                 tracing::warn!(lost, "lines of the log were dropped, because standard error was not read");
             }
-            // A reader that has gone is no reason to stop either.
+            // Ignore write errors: a reader that has gone is no reason to stop the process.
             drop(sink.write_all(&bytes).and_then(|()| sink.flush()));
             let mut queue = self.queue();
             queue.written = queued;

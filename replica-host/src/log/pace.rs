@@ -16,12 +16,12 @@ pub struct LogPace {
 struct State {
     last: Option<Instant>,
     held_back: u64,
-    /// The hashes of the subjects of the last interval, each with the time of its line. The oldest comes first.
+    /// The hashes of the subjects logged in the last interval, each with the time of its line. The oldest comes first.
     subjects: Vec<(u64, Instant)>,
 }
 
-/// Logs as the macro of `tracing` in it does, but at the pace of the given [`LogPace`], or else of one that all callers
-/// of this place share.
+/// Rate-limits the `tracing` macro call that it wraps, as in `paced!(warn!("..."))`. Uses the given [`LogPace`], or
+/// else a static one for this call site.
 #[macro_export]
 macro_rules! paced {
     ($level:ident!($($line:tt)+)) => {{
@@ -36,18 +36,18 @@ macro_rules! paced {
 }
 
 impl LogPace {
-    /// For a static.
     #[must_use]
     pub const fn new() -> Self {
         Self { state: Mutex::new(State { last: None, held_back: 0, subjects: Vec::new() }) }
     }
 
-    /// Is a line due? If so, how many were held back since the last one.
+    /// If a line may be written now, returns how many were held back since the last one.
     pub fn due(&self) -> Option<u64> {
         self.due_at(Instant::now())
     }
 
-    /// The same, but only a line about the same subject holds one back. Strangers must not be able to vary the subject.
+    /// Like [`Self::due`], but with a separate limit for each `subject`. Strangers must not be able to vary the
+    /// subject.
     pub fn due_about(&self, subject: impl Hash) -> Option<u64> {
         let (subject, now) = (BuildHasherDefault::<DefaultHasher>::default().hash_one(subject), Instant::now());
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
@@ -63,8 +63,8 @@ impl LogPace {
         Some(std::mem::take(&mut state.held_back))
     }
 
-    /// For a line about a state that holds while `lasting` runs. If the line is not due now, it is written later, so
-    /// that the log does not end on the state before. It is left out only if `lasting` ends first.
+    /// Runs `lasting`, and calls `write` to log a state that holds meanwhile. If the line is not due now, it is written
+    /// later, so that the log does not end on an outdated state. It is left out only if `lasting` ends first.
     pub async fn during<T>(&self, lasting: impl Future<Output = T>, write: impl FnOnce(u64)) -> T {
         let writing = async {
             let mut waits = 0;
@@ -98,7 +98,8 @@ impl LogPace {
 
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// Beyond it the oldest is forgotten: a line too many is better than one that is lost.
+/// The most subjects that are remembered. Beyond that the oldest is forgotten: a line too many is better than one that
+/// is lost.
 const SUBJECTS_MAX: usize = 32;
 
 #[cfg(test)]

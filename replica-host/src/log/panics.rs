@@ -1,7 +1,7 @@
 //! Counts the panics of the process, most of which it survives.
 //!
-//! They are caught in many places, and the runtime swallows those of detached tasks, so only a hook sees them all. The
-//! hook belongs to the whole process: a program calls [`count`], and a library never replaces it.
+//! Panics are caught in many places, and the runtime swallows those of detached tasks, so only a hook sees them all.
+//! The hook belongs to the whole process: a program calls [`count`], and a library never replaces it.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ use super::output;
 /// The panics so far.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Panics {
-    /// Caught or not.
+    /// How many panics occurred, caught or not.
     pub count: u64,
-    /// File and line of the first. Its message is not kept, because it may quote what a client has sent.
+    /// File and line of the first panic. Its message is not kept, because it may quote what a client has sent.
     pub first_place: Option<String>,
 }
 
@@ -28,7 +28,7 @@ pub fn count() {
     HOOKED.call_once(|| {
         set_hook(Box::new(|info| {
             let place = info.location().map(|at| format!("{}:{}", at.file(), at.line())).unwrap_or_default();
-            // The lock is free again before the printing, which may wait a moment.
+            // Release the lock before printing, which may wait a moment.
             let is_due = tally().note(place, Instant::now());
             if is_due {
                 print(info);
@@ -37,7 +37,8 @@ pub fn count() {
     });
 }
 
-/// In the form of the standard hook, which would wait for as long as nobody reads the standard error.
+/// Prints a panic in the format of the standard hook. That hook itself would block for as long as nobody reads the
+/// standard error.
 fn print(info: &PanicHookInfo<'_>) {
     let (thread, trace) = (std::thread::current(), Backtrace::capture());
     let trace =
@@ -45,7 +46,7 @@ fn print(info: &PanicHookInfo<'_>) {
     output::say(&format!("\nthread '{}' {info}\n{trace}", thread.name().unwrap_or("<unnamed>")));
 }
 
-/// `None` if the program does not [`count`] them.
+/// The panics so far. `None` if the program has not called [`count`].
 #[must_use]
 pub fn so_far() -> Option<Panics> {
     HOOKED.is_completed().then(|| tally().panics.clone())
@@ -62,7 +63,7 @@ impl Tally {
         Self { panics: Panics { count: 0, first_place: None }, printed: BTreeMap::new() }
     }
 
-    /// Is it to be printed? This must not panic, because a panic in a hook aborts the process.
+    /// Counts a panic, and returns whether to print it. Must not panic, because a panic in a hook aborts the process.
     fn note(&mut self, place: String, now: Instant) -> bool {
         self.panics.count = self.panics.count.saturating_add(1);
         self.panics.first_place.get_or_insert_with(|| place.clone());

@@ -35,7 +35,7 @@ pub fn in_lines(text: &str) -> Cow<'_, str> {
 #[must_use]
 pub fn in_json(json: &str) -> Cow<'_, str> {
     escaped(json.into(), |out, unfit| {
-        // JSON allows these only as white space between values.
+        // Leave control characters alone: in valid JSON they occur only as white space between values.
         if unfit < ' ' {
             return out.push(unfit);
         }
@@ -57,7 +57,7 @@ fn escaped(text: Cow<'_, str>, write: impl Fn(&mut String, char)) -> Cow<'_, str
     out.into()
 }
 
-/// The beginning of a text that is longer than [`TEXT_BYTES_MAX`], and how long it was.
+/// Truncates a text that is longer than [`TEXT_BYTES_MAX`], and appends its original length.
 #[must_use]
 pub fn bounded(text: &str) -> Cow<'_, str> {
     if text.len() <= TEXT_BYTES_MAX {
@@ -66,8 +66,9 @@ pub fn bounded(text: &str) -> Cow<'_, str> {
     format!("{}... ({} bytes)", truncated(text, TEXT_BYTES_MAX), text.len()).into()
 }
 
-/// Controls, white space other than the plain space, Unicode's format characters (category Cf, which has the controls
-/// of direction), its default-ignorable code points, and the blank Braille pattern.
+/// Must this character be escaped? True for controls, white space other than the plain space, Unicode's format
+/// characters (category Cf, which has the controls of direction), its default-ignorable code points, and the blank
+/// Braille pattern.
 fn is_unfit(character: char) -> bool {
     if character.is_ascii() {
         return character.is_ascii_control();
@@ -86,7 +87,7 @@ fn is_unfit(character: char) -> bool {
 /// Most bytes of one message or value in a log line. Container runtimes break lines at 16 KiB.
 pub const TEXT_BYTES_MAX: usize = 8 << 10;
 
-/// The longest beginning of a text that has at most so many bytes.
+/// The longest prefix of `text` that has at most `bytes_max` bytes and ends at a character boundary.
 #[must_use]
 pub fn truncated(text: &str, bytes_max: usize) -> &str {
     let mut end = text.len().min(bytes_max);

@@ -5,12 +5,13 @@ use std::io;
 use nix::sys::signal::Signal::{SIGALRM, SIGHUP, SIGIO, SIGUSR1, SIGUSR2, SIGVTALRM, SIGXCPU, SIGXFSZ};
 use tokio::signal::unix::{SignalKind, signal};
 
-/// Ignores them for good, and SIGHUP too if there is no terminal. Must be called inside a tokio runtime.
+/// Ignores signals such as SIGUSR1 for the life of the process, and SIGHUP too if there is no terminal. Must be called
+/// inside a tokio runtime.
 ///
-/// It sets handlers that do nothing, so a program that this one starts has the defaults again.
+/// Installs handlers that do nothing, so a program that this one starts has the defaults again.
 ///
 /// # Errors
-/// The system does not let this process listen.
+/// A signal handler cannot be installed.
 pub fn ignore() -> io::Result<()> {
     let hang_up = std::fs::File::open("/dev/tty").is_err().then_some(SIGHUP);
     for ignored in [SIGUSR1, SIGUSR2, SIGALRM, SIGVTALRM, SIGIO, SIGXCPU, SIGXFSZ].into_iter().chain(hang_up) {

@@ -39,7 +39,7 @@ struct Inner {
     meshes: Mutex<BTreeMap<GroupId, Arc<Shared>>>,
     /// Permits for connections that have not sent their Hello, per known key. Only those in use are kept.
     places: Mutex<BTreeMap<Spki, Arc<Semaphore>>>,
-    /// Log lines about strangers must not crowd out those about members.
+    /// Separate from `member_pace`, so that log lines about strangers do not crowd out those about members.
     stranger_pace: LogPace,
     member_pace: LogPace,
     tally: Tally,
@@ -52,7 +52,7 @@ pub struct MeshAcceptorCounters {
     pub accepted: u64,
     /// Connections with a certificate that no group names.
     pub strangers: u64,
-    /// Connections that were one too many, or sent no Hello in time, or sent something else.
+    /// Connections beyond the limit for one key, or that sent no Hello in time, or sent something else.
     pub garbled: u64,
     /// Hellos of another version of the protocol.
     pub versions: u64,
@@ -79,7 +79,6 @@ struct Tally {
 }
 
 impl MeshAcceptor {
-    /// An acceptor without meshes.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -223,7 +222,7 @@ impl Inner {
             GreetingReject::Group(_) | GreetingReject::Settings(..) => &self.tally.groups,
             GreetingReject::Replica(_) | GreetingReject::Pin(_) => &self.tally.pins,
             GreetingReject::Binding(_) => &self.tally.bindings,
-            // Members do not end at the same moment.
+            // Neither counted nor logged: members do not end a group at the same moment.
             GreetingReject::Ended(_) => return,
             GreetingReject::Banned => &self.tally.banned,
         };
@@ -245,7 +244,8 @@ async fn read_hello(reader: &mut Reader) -> Result<Hello, GreetingReject> {
 
 /// Sends the reason for the refusal, best effort.
 async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reject: &GreetingReject) {
-    // The dialler cannot decode a longer reason, as the settings of a large group would give.
+    // Truncate the reason: the dialler cannot decode a longer one, and the settings of a large group could exceed the
+    // limit.
     let reason = truncated(&reject.to_string(), REASON_BYTES_MAX).to_owned();
     let refusal = Refusal { version: MESH_VERSION, reason };
     let saying = async {

@@ -25,7 +25,7 @@ pub trait Announcements: Debug + Send + Sync + 'static {
     /// Takes a credential that a member has passed on.
     ///
     /// # Errors
-    /// Why it is refused. That is counted and logged, and the link stays.
+    /// The reason for refusing the credential. The refusal is counted and logged, and the link stays.
     fn on_credential(&self, _credential: &Credential) -> Result<(), String> {
         Ok(())
     }
@@ -41,7 +41,8 @@ pub trait Announcements: Debug + Send + Sync + 'static {
         None
     }
 
-    /// Takes a control message of another member. Returns a setting that must be equal at both and is not, for the log.
+    /// Takes a control message of another member. If it shows that a setting which must be equal at both members
+    /// differs, returns a description for the log.
     ///
     /// # Errors
     /// The control message is malformed, which closes the link. One of an unknown kind is no error.

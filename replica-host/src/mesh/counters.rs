@@ -18,7 +18,7 @@ use crate::net::outbox::Outbox;
 pub struct PeerCounters {
     /// The peer's replica number.
     pub replica: u16,
-    /// Where it is dialled.
+    /// The address at which the peer is dialled.
     pub address: String,
     /// Is the outbound link up?
     pub connected: bool,
@@ -26,15 +26,15 @@ pub struct PeerCounters {
     pub heard: bool,
     /// Outbound links that came up.
     pub links: u64,
-    /// Attempts to dial it that failed, refusals included.
+    /// Failed attempts to dial the peer, refusals included.
     pub dials_failed: u64,
     /// Consensus frames written.
     pub frames_out: u64,
-    /// Their bytes.
+    /// Bytes of consensus frames written.
     pub bytes_out: u64,
     /// Consensus frames read.
     pub frames_in: u64,
-    /// Their bytes.
+    /// Bytes of consensus frames read.
     pub bytes_in: u64,
     /// Frames dropped for newer ones, or as outdated.
     pub dropped: u64,
@@ -42,14 +42,14 @@ pub struct PeerCounters {
     pub queued_bytes: u64,
     /// Frames that wait to be sent.
     pub queued_frames: u64,
-    /// Frames that may wait.
+    /// The most frames that may wait to be sent.
     pub queued_frames_max: u64,
     /// How long each write of consensus frames took.
     #[serde(skip)]
     pub write_time: Distribution,
-    /// What was not accepted from it, by reason.
+    /// How many frames of the peer were rejected, by reason.
     pub rejects: BTreeMap<&'static str, u64>,
-    /// Why it refused the latest attempt to dial it, if it did.
+    /// Why the peer refused the latest attempt to dial it, if it did.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub refused: Option<String>,
 }
@@ -101,7 +101,8 @@ impl Meter {
         add(&self.dials_failed, 1);
     }
 
-    /// Links are replaced before the older one has ended, so they are counted.
+    /// Counts an inbound link. A flag would not do, because a new link begins before the one that it replaces has
+    /// ended.
     pub(super) fn on_inbound(&self) {
         add(&self.heard, 1);
     }

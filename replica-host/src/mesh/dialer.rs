@@ -20,8 +20,8 @@ use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, 
 use crate::net::restart::needs_restart;
 use crate::tls::ALPN_MESH_2;
 
-/// After a link that did not last, even a peer that shows up waits for `redial_min`, up to this long. Otherwise it
-/// could have links made and cut without a pause.
+/// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
+/// up. Otherwise the peer could have links made and cut without a pause.
 const REST_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
@@ -70,7 +70,7 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     }
 }
 
-/// A link that stood is down.
+/// Notes the loss of an established link, and warns if such losses suggest that this node runs twice.
 fn on_cut(shared: &Shared, peer: &PeerState) {
     peer.twins().on_cut();
     if let Some(sign) = shared.sign_of_own_twin()
@@ -111,7 +111,7 @@ async fn run_once(
     }
     peer.meter.on_connected();
     peer.show_up();
-    // Our own link is no reason to dial again.
+    // Ignore the signal that our own link has just raised: it is no reason to dial again.
     up.mark_unchanged();
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
         return (LinkEnd::Unheard, None);
@@ -122,7 +122,8 @@ async fn run_once(
             end = read_answers(shared, peer, &mut reader) => end,
         }
     };
-    // A peer that cuts every link must not fill the log. A link gets both lines or none, so the last one is true.
+    // Rate-limited, so that a peer that cuts every link cannot fill the log. A link gets both its lines or none, so the
+    // last line is true.
     let (replica, mut is_logged) = (peer.replica, false);
     let log = |held_back: u64| {
         is_logged = true;
@@ -177,7 +178,7 @@ impl SentControlMessages {
     }
 }
 
-/// Our Hello, the same in both directions.
+/// Our encoded Hello, which is the same on inbound and outbound links.
 pub(super) fn hello(shared: &Shared) -> Bytes {
     let (binding, terms) = (shared.binding.clone(), shared.parameters.clone());
     MeshFrame::Hello(Hello { group: shared.group, replica: shared.me, binding, terms }).encode()
@@ -235,7 +236,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
             }
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
-        // A vote key goes before the proofs that need it.
+        // Send new vote keys first, because proofs in the other frames may need them.
         frames.splice(..0, gossip.new_vote_keys());
         let (writing, since) = (write_all(&mut writer, frames), Instant::now());
         match timeout(shared.limits.write_time_max(bytes), writing).await {
@@ -247,7 +248,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
     }
 }
 
-/// What waits behind the first frame, as much as fits into one write.
+/// `first` and the frames queued behind it, until they fill one write.
 fn waiting(peer: &PeerState, first: Bytes) -> Vec<Bytes> {
     let mut bytes = first.len();
     let mut frames = vec![first];
@@ -267,7 +268,7 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, frames: V
     writer.flush().await
 }
 
-/// The acceptor sends only signs of life.
+/// Reads the acceptor's side of an outbound link, which carries only pongs, until the link ends.
 async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, reader: &mut FrameReader<R>) -> LinkEnd {
     loop {
         let frame = match timeout(shared.limits.silence_max, reader.read_frame()).await {
@@ -285,7 +286,8 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
     }
 }
 
-/// A peer that is down for hours must not fill the log. Failed attempts have their own pace, so that they hide no link.
+/// Logs a failed dial, rate-limited so that a peer that is down for hours does not fill the log. The limit is separate
+/// from that of links, so that failures hide no link.
 fn log_failure(shared: &Shared, peer: &PeerState, end: &LinkEnd) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if shared.is_quiescent.load(Ordering::Relaxed) {
@@ -326,11 +328,11 @@ enum LinkEnd {
 }
 
 impl LinkEnd {
-    /// The reason, if the peer runs and has turned us away.
+    /// The reason for the refusal, if the peer is running and has refused the link.
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(why) => Some(why.clone()),
-            // It has proved its key, and gives a stranger no reason.
+            // The peer has proved its key in TLS, and closes the connection of a stranger without giving a reason.
             Self::Unanswered => Some(self.to_string()),
             _ => None,
         }

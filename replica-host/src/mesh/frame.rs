@@ -4,8 +4,7 @@
 //! unknown kind is ignored, and so are bytes after the known fields of one: a later release may add both without
 //! asking.
 //!
-//! A Hello begins with the version, and that much stays true in every version, so that an incompatible one can be
-//! refused by name.
+//! In every version a Hello begins with the version number, so that an incompatible version can be refused by name.
 
 use bytes::{Buf as _, Bytes};
 use mod_smart::codec::{CodecError, Reader, Writer};
@@ -27,21 +26,20 @@ pub enum MeshFrame {
     Hello(Hello),
     /// The acceptor refuses the link.
     Refused(Refusal),
-    /// A message of the core. Dialer to acceptor, like the next three.
+    /// A message of the consensus core. Sent by the dialer, as are `Introduce`, `Binding` and `Ping`.
     Consensus {
-        /// Whose core it is for.
+        /// The group whose core the message is for.
         group: GroupId,
         /// The message, encoded.
         message: Bytes,
     },
     /// A frontend that the sender serves.
     Introduce {
-        /// The group it is to serve.
+        /// The group that the frontend submits to.
         group: GroupId,
-        /// Its credential.
         credential: Credential,
     },
-    /// A vote key that the sender has accepted. Its own is in the Hello.
+    /// A vote key that the sender has accepted. The sender's own is in the Hello.
     Binding(VoteBinding),
     /// A liveness probe.
     Ping,
@@ -52,11 +50,11 @@ pub enum MeshFrame {
 /// The first frame of either side.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// The ordering group it means.
+    /// The ordering group that the link is for.
     pub group: GroupId,
-    /// The sender's place in that group.
+    /// The sender's replica number in that group.
     pub replica: ReplicaId,
-    /// Its vote key.
+    /// The binding of the sender's vote key.
     pub binding: VoteBinding,
     /// The handshake parameters: the members and settings that the sender assumes.
     pub terms: HandshakeParameters,
@@ -77,7 +75,7 @@ pub enum MeshFrameError {
     /// The sender speaks another version.
     #[error("it speaks version {0} of the mesh protocol, this node speaks {MESH_VERSION}")]
     Version(u16),
-    /// A kind that names nothing.
+    /// The frame's kind is unknown.
     #[error("unknown kind of frame {0}")]
     Kind(u8),
     /// The payload does not follow the format.
@@ -114,10 +112,6 @@ impl MeshFrame {
         }
     }
 
-    /// Reads a frame.
-    ///
-    /// # Errors
-    /// It is none of this version.
     pub fn decode(frame: Frame) -> Result<Self, MeshFrameError> {
         if frame.kind == CONSENSUS {
             return decode_consensus(frame.payload);
@@ -172,7 +166,7 @@ fn decode_refusal(reader: &mut Reader) -> Result<Refusal, MeshFrameError> {
     if reason.len() > REASON_BYTES_MAX {
         return Err(CodecError::Count(reason.len() as u64).into());
     }
-    // It is logged, so it must not break a line or forge another.
+    // The reason is logged, so it must not break a line or forge another.
     let reason = in_one_line(String::from_utf8_lossy(&reason)).into_owned();
     Ok(Refusal { version, reason })
 }
@@ -191,8 +185,8 @@ const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
 
-/// A binding with an RSA signature. It is a control message, because a node that cannot decode a binding closes the
-/// link.
+/// The frame kind of a binding with an RSA signature. It lies among the control messages, which old nodes ignore,
+/// because a node that cannot decode a binding closes the link.
 pub(super) const LONG_BINDING: u8 = u8::MAX;
 
 const REASON_BYTES_MAX: usize = 1024;

@@ -1,6 +1,6 @@
 //! Sends a peer the keys that it has not received on this connection.
 //!
-//! They are the members' vote keys and the frontends' credentials.
+//! These keys are the members' vote keys and the frontends' credentials.
 //!
 //! Only nodes of earlier versions need the frontends, because they accept no others. They take one credential per
 //! frontend and reject a second, so only one is sent; any one makes them accept the frontend's seals.
@@ -33,7 +33,8 @@ pub(super) struct Gossip {
 }
 
 impl Gossip {
-    /// Nothing sent yet. The two ends of the link know their own bindings from the Hellos.
+    /// The state of a new connection, on which nothing is sent yet. The replicas in `ends` know each other's bindings
+    /// from the Hellos.
     pub(super) fn new(keyring: Arc<VoteKeys>, announcements: Arc<dyn Announcements>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
@@ -50,12 +51,12 @@ impl Gossip {
         }
     }
 
-    /// For a peer of the first release, which gets no long bindings.
+    /// Leaves out long bindings, which are control messages, for a peer of the first release.
     pub(super) const fn stop_control_messages(&mut self) {
         self.takes_control_messages = false;
     }
 
-    /// Waits until there may be something to send, which is so at first. Cancel-safe.
+    /// Waits until there may be something to send. The first call returns at once. Cancel-safe.
     pub(super) async fn changed(&mut self) {
         let credentials = async { self.credential_changes.as_mut()?.changed().await.ok() };
         tokio::select! {
@@ -88,7 +89,7 @@ impl Gossip {
                 frames.push(MeshFrame::Introduce { group, credential }.encode());
             }
         }
-        // Forgets those that are gone, so this set is no larger than the keyring's.
+        // Forget the frontends that are gone, so that this set is no larger than the list of credentials.
         self.frontends = told;
         frames
     }

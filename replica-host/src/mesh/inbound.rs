@@ -93,7 +93,7 @@ pub(super) async fn run_link<R, W>(
         () = replaced.cancelled() => LinkEnd::Replaced,
         () = shared.stop.cancelled() => LinkEnd::Stopping,
     };
-    // So the next link does not count as replacing this one.
+    // Mark this link as ended, so that the next one does not count as replacing it.
     replaced.cancel();
     peer.meter.on_inbound_end();
     match end {
@@ -125,8 +125,8 @@ where
     end
 }
 
-/// Any byte is a sign of life, because a large frame may take minutes on a slow link. The peer's pings wait behind that
-/// frame, so it gets pongs without them.
+/// Passes each frame to `on_frame` and answers pings, until the link ends. Any byte is a sign of life, because a large
+/// frame may take minutes on a slow link. The peer's pings wait behind such a frame, so pongs are also sent unasked.
 async fn read_frames<F: Future<Output = Result<Next, LinkEnd>>>(
     silence_max: Duration,
     mut reader: FrameReader<impl AsyncRead + Unpin>,
@@ -192,7 +192,8 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
     }
 }
 
-/// Control messages are rare, so a flood of them is slowed down.
+/// Passes a control message to the application, then pauses. Control messages are rare, so the pause slows down only a
+/// flood.
 async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> Result<Next, LinkEnd> {
     let (replica, member) = (peer.replica, peer.member());
     let noted = shared.announcements.on_notice(shared.me, replica, frame);
@@ -206,8 +207,9 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
     Ok(Next::Read)
 }
 
-/// Rejected gossip need not be the peer's fault: our configurations may differ for a while, and a malicious replica may
-/// have sent it another vote key. So the link stays, and a flood only slows down its sender.
+/// Counts and logs a rejected credential or vote key, which need not be the peer's fault: our configurations may differ
+/// for a while, and a malicious replica may have sent the peer another vote key. So the link stays, and a flood only
+/// slows down its sender.
 async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
     peer.meter.on_reject(reason);
     if let Some(held_back) = peer.gossip_pace.due() {
@@ -228,7 +230,7 @@ enum LinkEnd {
     /// The peer has dialled again, or a later stage rejected one of its messages.
     Replaced,
     Stopping,
-    /// No correct replica sends this: the reason for the counter, and for the log.
+    /// The peer sent what no correct replica sends. Holds the label for the counter, and the text for the log.
     Garbage(&'static str, String),
 }
 

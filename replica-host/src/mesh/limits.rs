@@ -17,11 +17,12 @@ pub struct MeshLimits {
     pub redial_min: Duration,
     /// The wait before a peer is dialled again, at most.
     pub redial_max: Duration,
-    /// The same while an inbound link from that peer is up: the peer runs, so the obstacle is about to pass.
+    /// The longest wait before a peer is dialled again while its inbound link is up: the peer runs, so the obstacle is
+    /// about to pass.
     pub redial_heard_max: Duration,
     /// How long a link must have been up for the back-off to be reset.
     pub steady_after: Duration,
-    /// How long a link must have been down for what waits to be outdated: it is forgotten, the core starts from
+    /// After a link was down this long, its queued frames are dropped as outdated. The core resends what matters on
     /// [`super::MeshEvent::Connected`].
     pub outdated_after: Duration,
     /// How often the dialer asks whether the other side is still there.
@@ -52,7 +53,8 @@ impl Default for MeshLimits {
 }
 
 impl MeshLimits {
-    /// What a message counts for: its bytes, but so much at least that the number of messages is bounded as well.
+    /// How much of `inflight_bytes_max` a message takes: its size, but at least so much that the number of messages is
+    /// bounded as well.
     pub(super) fn charge(&self, bytes: usize) -> u32 {
         let bytes_min = self.inflight_bytes_max.div_ceil(self.inflight_frames_max.max(1)).max(1);
         u32::try_from(bytes).unwrap_or(u32::MAX).clamp(bytes_min, self.inflight_bytes_max.max(bytes_min))
@@ -72,7 +74,7 @@ impl MeshLimits {
 /// Capacity for Connected and Disconnected beside a peer's messages.
 const LINK_EVENTS_MAX: usize = 64;
 
-/// The slowest usable link.
+/// The throughput of the slowest usable link, from which write timeouts are computed.
 const BYTES_PER_SECOND_MIN: usize = 64 << 10;
 
 /// Connections under one certificate that have not sent their Hello yet: more than the groups that two nodes share, and
@@ -82,7 +84,8 @@ pub(super) const GREETINGS_PER_KEY_MAX: usize = 16;
 /// How long the other side has for its Hello.
 pub(super) const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// A pause after an introduction that was refused: checking it has cost us two signatures.
+/// The pause in reading after refused gossip or a control message. Checking a credential costs two signature
+/// verifications.
 pub(super) const INTRODUCTION_PAUSE: Duration = Duration::from_millis(1);
 
 /// How long the other side has to take the reason of a refusal.

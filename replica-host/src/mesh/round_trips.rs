@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 /// The newest measurements of one outbound link.
 #[derive(Debug, Default)]
 pub(super) struct RoundTrips {
-    /// Pongs come in the order of their pings. One that a slow frame has caused shortens some measurements.
+    /// When the unanswered pings were sent. Pongs come in the order of their pings. An unasked pong, which a slow frame
+    /// causes, shortens some measurements.
     unanswered: VecDeque<Instant>,
     measured: VecDeque<Duration>,
 }
@@ -26,13 +27,14 @@ impl RoundTrips {
         self.measured.push_back(now.saturating_duration_since(sent));
     }
 
-    /// Pings queue behind consensus frames, so the shortest one says most about the distance.
+    /// The shortest recent round trip. Pings queue behind consensus frames, so the shortest says most about the
+    /// distance.
     pub(super) fn shortest(&self) -> Option<Duration> {
         self.measured.iter().min().copied()
     }
 }
 
-/// The pings of a minute.
+/// How many measurements are kept: the pings of a minute.
 const KEPT_MAX: usize = 20;
 
 #[cfg(test)]

@@ -9,19 +9,20 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// What the links with one peer show.
+/// The evidence, from the links with one peer, that the peer or this node runs as two processes.
 #[derive(Debug, Default)]
 pub(super) struct Twins {
-    /// Of its inbound link, while that was up.
+    /// How often the peer's inbound link was replaced by a new one while still up.
     replacements: Streak,
-    /// Where its last two inbound links came from.
+    /// The addresses that the peer's last two inbound links came from.
     sources: [Option<IpAddr>; 2],
-    /// Losses of our outbound link since it has last dialled us.
+    /// Losses of our outbound link since the peer last dialled us.
     cuts: Streak,
 }
 
 impl Twins {
-    /// The peer may have restarted, which explains the links that we have lost.
+    /// Notes a new inbound link. Resets `cuts`, because the peer may have restarted, which explains the links that we
+    /// lost.
     pub(super) fn on_inbound(&mut self, source: IpAddr) {
         self.sources = [self.sources[1], Some(source)];
         self.cuts = Streak::default();
@@ -35,7 +36,7 @@ impl Twins {
         self.cuts.extend();
     }
 
-    /// Why the peer may run twice.
+    /// A message with the evidence and the remedy, if the peer seems to run as two processes.
     pub(super) fn sign_of_peer(&self) -> Option<String> {
         let [Some(older), Some(newer)] = self.sources else { return None };
         let (one, other) = (older.min(newer), older.max(newer));
@@ -43,13 +44,14 @@ impl Twins {
         self.replacements.is_long().then(sign)
     }
 
-    /// Does the peer treat our link as it would if we ran twice?
+    /// Does the peer keep closing our link, as it would if this node ran as two processes?
     pub(super) fn keeps_cutting(&self) -> bool {
         self.cuts.is_long()
     }
 }
 
-/// Why this node may run twice, if `cutting` of its `peers` keep closing its links. Faulty ones are too few for that.
+/// A message with the evidence and the remedy, if this node seems to run as two processes: `cutting` of its `peers`
+/// keep closing its links. That takes a majority, which faulty peers cannot form.
 pub(super) fn sign_of_self(cutting: usize, peers: usize) -> Option<String> {
     (2 * cutting > peers).then(|| format!("most members keep closing its links, as they do for a newer one. {REMEDY}"))
 }
@@ -77,7 +79,8 @@ impl Streak {
 
 pub(super) const STREAK_MIN: u32 = 6;
 
-/// Well above the longest wait before a dial, and below the silence after which a dialer gives up its link.
+/// The longest gap between two events of a streak. Well above the longest wait before a dial, and below the silence
+/// after which a dialer gives up its link.
 pub(super) const STREAK_GAP_MAX: Duration = Duration::from_secs(10);
 
 const REMEDY: &str = "Two processes with one key can vote twice: stop the copy. If there is none, look for a proxy or \

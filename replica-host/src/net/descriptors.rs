@@ -17,7 +17,7 @@ pub fn raise_limit() {
     }
 }
 
-/// How many connections of clients there may be: half of what the process can have open, or fewer.
+/// How many client connections to allow: half of the process's limit of open files, but at most `max`.
 #[must_use]
 pub fn connections(max: usize) -> usize {
     usize::try_from(limit() / 2).map_or(max, |half| half.min(max))
@@ -26,7 +26,7 @@ pub fn connections(max: usize) -> usize {
 /// Refuses a connection that took one of the last descriptors. The system always gives the lowest number that is free.
 ///
 /// # Errors
-/// The error of accepting it, or that none are left for connections.
+/// Accepting failed, or no descriptors are left for connections.
 pub fn admit<S: AsFd, A>(accepted: io::Result<(S, A)>) -> io::Result<(S, A)> {
     let (socket, address) = accepted?;
     let number = u64::try_from(socket.as_fd().as_raw_fd()).unwrap_or(0);

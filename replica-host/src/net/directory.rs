@@ -5,8 +5,8 @@
 //! not affected. Configurations may differ, briefly or for good: the contacts of all of them are valid, and a dialler
 //! tries them in the order given.
 //!
-//! Members that have long-term keys apart from their TLS keys may change the latter unannounced. They are then known by
-//! the delegates of the former.
+//! Members that have long-term keys apart from their TLS keys may change the TLS keys unannounced. Such a member is
+//! then recognised by a delegate: a TLS key that its long-term key has signed.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -23,13 +23,13 @@ use crate::tls::{self, ServerTrust, Spki, TlsError};
 pub struct Contact {
     /// `host:port` to dial.
     pub address: String,
-    /// The public key of the certificate that it shows when it is dialled.
+    /// The public key of the certificate that the member presents when it is dialled.
     pub server_key: Spki,
-    /// The public key of the certificate that it shows when it dials.
+    /// The public key of the certificate that the member presents when it dials.
     pub client_key: Spki,
 }
 
-/// The contacts of each member, in replica order; equal ones once.
+/// The distinct contacts of each member, in replica order.
 pub type Contacts = Vec<Vec<Contact>>;
 
 /// A group whose configurations say how its members are reached.
@@ -83,32 +83,32 @@ impl MemberIds {
     }
 }
 
-/// No contact of a member led to it: each address with what went wrong there.
+/// A member could not be reached. Holds each address that was tried, with its error.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", reasons(.0))]
 pub struct DialError(pub Vec<(String, TlsError)>);
 
 impl Directory {
-    /// Calls `look` on every lookup.
+    /// A directory that calls `look` for the current contacts on every lookup.
     #[must_use]
     pub fn new(look: impl Fn() -> Arc<Contacts> + Send + Sync + 'static) -> Self {
         Self { look: Box::new(look), rewritten: Arc::default(), long_term_keys: Vec::new(), ids: MemberIds::default() }
     }
 
-    /// The log also names the members by these ids, which are in replica order.
+    /// Sets the ids, in replica order, by which log lines also name the members.
     #[must_use]
     pub fn with_ids(self, ids: Vec<u32>) -> Self {
         Self { ids: MemberIds(ids), ..self }
     }
 
-    /// These contacts for ever.
+    /// A directory whose contacts never change.
     #[must_use]
     pub fn fixed(contacts: Contacts) -> Self {
         let contacts = Arc::new(contacts);
         Self::new(move || Arc::clone(&contacts))
     }
 
-    /// What one configuration of the group says, for ever.
+    /// A directory with the contacts with which `group` began, which never change.
     #[must_use]
     pub fn of_group(group: &impl Members) -> Self {
         Self {
@@ -139,13 +139,13 @@ impl Directory {
         Self { rewritten, long_term_keys, ..Self::new(look) }
     }
 
-    /// A contact from a configuration that is not in force yet, with the address that would be dialled.
+    /// Applies the address rewriting to a contact from a configuration that is not in force yet.
     #[must_use]
     pub fn contact_to_come(&self, contact: Contact) -> Contact {
         contact.rewritten(&self.rewritten)
     }
 
-    /// How this member is reached and known; empty if the group has no such member.
+    /// The member's current addresses and TLS keys. Empty if the group has no such member.
     #[must_use]
     pub fn contacts(&self, member: ReplicaId) -> Vec<Contact> {
         (self.look)().get(member.index()).cloned().unwrap_or_default()
@@ -175,7 +175,8 @@ impl Directory {
         self.long_term_keys.get(member.index())
     }
 
-    /// What the owner of `identity` shows when it dials: its delegate, if it is a member whose TLS key is not named.
+    /// The identity to present when dialling: the delegate of `identity` if its owner is a member whose TLS key no
+    /// configuration names, or else `identity` itself.
     #[must_use]
     pub fn shown<'a>(&self, identity: &'a TlsIdentity) -> &'a TlsIdentity {
         let Some(delegate) = identity.delegate() else { return identity };
@@ -189,11 +190,8 @@ impl Directory {
         self.long_term_keys.contains(key) || (self.look)().iter().flatten().any(|contact| contact.client_key == *key)
     }
 
-    /// Connects to a member for one protocol, showing `identity`, and makes sure that it is the member: the first of
-    /// its contacts that leads to it.
-    ///
-    /// # Errors
-    /// None of them does.
+    /// Connects to a member for one protocol, presenting `identity`. Tries the member's contacts in order, until one
+    /// leads to a server with the member's key.
     pub async fn dial(
         &self,
         member: ReplicaId,
@@ -231,10 +229,8 @@ impl Contact {
         tls::dial(&self.address, tls::client_config(Some(identity), protocol, trust)?).await
     }
 
-    /// The same, but where another key answers, a delegate of the member's long-term key will do.
-    ///
-    /// # Errors
-    /// That of [`Self::dial`].
+    /// Connects like [`Self::dial`]. If the server has another key than the contact names, dials again and accepts a
+    /// delegate of `long_term_key`.
     pub async fn dial_member(
         &self,
         long_term_key: Option<&Spki>,
@@ -244,7 +240,8 @@ impl Contact {
         match (self.dial(identity, protocol).await, long_term_key) {
             (Err(error), Some(owner)) if error.is_other_key() => {
                 let config = tls::client_config_for_delegate(identity, protocol, owner.clone())?;
-                // A connection that breaks this time shows nothing about the key.
+                // Report the wrong key only if the delegate was refused too: a broken connection shows nothing about
+                // the key.
                 let is_verdict = |second: &TlsError| matches!(second, TlsError::Protocol(_));
                 tls::dial(&self.address, config)
                     .await
@@ -255,14 +252,15 @@ impl Contact {
     }
 }
 
-/// The last answer, and what it was made of.
+/// The cached contacts, and the configurations that they were computed from.
 struct Known<C> {
     configs: Vec<Arc<C>>,
     contacts: Arc<Contacts>,
 }
 
 impl<C> Known<C> {
-    /// Any host can trigger a lookup by dialling, so unchanged configurations are not read again.
+    /// Recomputes the contacts if the configurations have changed. Any host can trigger a lookup by dialling, so
+    /// unchanged ones are not read again.
     fn update(&mut self, configs: Vec<Arc<C>>, group: &impl Members<Config = C>, rewritten: &BTreeMap<String, String>) {
         let is_same = |(left, right): (&Arc<C>, &Arc<C>)| Arc::ptr_eq(left, right);
         if configs.len() == self.configs.len() && configs.iter().zip(&self.configs).all(is_same) {

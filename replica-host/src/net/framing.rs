@@ -38,9 +38,9 @@ pub enum FrameError {
     /// The announced length is above the bound.
     #[error("a frame of {length} bytes, {bytes_max} are allowed")]
     TooLong {
-        /// What the sender announced.
+        /// The length that the sender announced.
         length: usize,
-        /// What this reader takes.
+        /// The most that this reader accepts.
         bytes_max: usize,
     },
     /// A [packed](packing) frame cannot be unpacked.
@@ -65,7 +65,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Self { io, buffer: BytesMut::new(), frame_bytes_max, unpacking: None }
     }
 
-    /// Takes frames of up to so many bytes from now on.
+    /// Changes the size limit for further frames.
     pub fn allow(&mut self, frame_bytes_max: usize) {
         self.frame_bytes_max = frame_bytes_max;
     }
@@ -131,8 +131,8 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         Some(u32::from_be_bytes(*length) as usize)
     }
 
-    /// Doubles the buffer, up to the end of the frame, so that copying and a sender's cost in memory stay linear.
-    /// Returns the most to read, so that little of the next frame comes along.
+    /// Grows the buffer by doubling, up to the end of the frame, so that copying stays linear and a sender must send
+    /// the bytes that it makes us allocate. Returns the most to read, so that little of the next frame comes along.
     fn make_space(&mut self) -> usize {
         let wanted = self.announced().map_or(0, |length| LENGTH_BYTES + length);
         let missing = wanted.saturating_sub(self.buffer.len());
@@ -150,16 +150,12 @@ pub struct FrameWriter<W> {
 }
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    /// A writer with nothing in it.
     #[must_use]
     pub fn new(io: W) -> Self {
         Self { io, buffer: BytesMut::new(), packing: None }
     }
 
     /// Adds a whole frame, as [`encode_frame`] made it. Writes only when enough is buffered.
-    ///
-    /// # Errors
-    /// The connection failed.
     pub async fn write_frame(&mut self, mut frame: Bytes) -> io::Result<()> {
         if let Some(packing) = &mut self.packing {
             frame = packing.prepare(frame, &mut self.buffer);
@@ -175,18 +171,12 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     /// Sends what is buffered.
-    ///
-    /// # Errors
-    /// The connection failed.
     pub async fn flush(&mut self) -> io::Result<()> {
         self.write_buffer().await?;
         self.io.flush().await
     }
 
     /// Flushes, and closes the writing half.
-    ///
-    /// # Errors
-    /// The connection failed.
     pub async fn shutdown(&mut self) -> io::Result<()> {
         self.flush().await?;
         self.io.shutdown().await
@@ -219,10 +209,10 @@ pub fn encode_frame(kind: u8, parts: &[&[u8]]) -> Bytes {
     frame.freeze()
 }
 
-/// What precedes a payload of so many bytes.
+/// The length and kind that precede a payload of `payload_bytes` bytes.
 ///
 /// # Panics
-/// As for [`encode_frame`].
+/// The frame would be longer than [`FRAME_BYTES_MAX`].
 #[must_use]
 pub fn frame_head(kind: u8, payload_bytes: usize) -> [u8; LENGTH_BYTES + 1] {
     let length = 1 + payload_bytes;
@@ -242,7 +232,7 @@ pub const FRAME_BYTES_MAX: usize = 110 << 20;
 /// Most bytes of a frame before the sender has identified itself.
 pub const HELLO_FRAME_BYTES_MAX: usize = 64 << 10;
 
-/// So many bytes of small frames go into one write.
+/// The most bytes of small frames that go into one write.
 pub const COALESCE_BYTES: usize = 128 << 10;
 
 const LENGTH_BYTES: usize = 4;
@@ -252,7 +242,7 @@ const COPY_BYTES_MAX: usize = 64 << 10;
 /// Frames of this kind and all above it are control messages, in either direction.
 pub const FIRST_NOTICE: u8 = 128;
 
-/// A copy of a small field: it may be kept when the large ones of its frame are not.
+/// Reads a small field as a copy, so that keeping it does not keep the large fields of its frame in memory.
 ///
 /// # Errors
 /// The field is missing or too long.

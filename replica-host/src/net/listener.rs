@@ -51,7 +51,7 @@ pub struct Listener {
 /// What protects the connections of a listener.
 #[derive(Clone, Debug)]
 pub enum Security {
-    /// Nothing: gRPC in the clear, and no other protocol.
+    /// No TLS: gRPC in the clear, and no other protocol.
     Plain,
     /// TLS with this configuration, which names the protocols it is willing to speak.
     Tls(Arc<rustls::ServerConfig>),
@@ -82,9 +82,8 @@ impl Default for ListenerLimits {
 #[derive(Debug, thiserror::Error)]
 #[error("cannot listen on {address}: {source}")]
 pub struct ListenError {
-    /// Where it should have listened.
     pub address: SocketAddr,
-    /// Why that is impossible, for example because another process does.
+    /// The system's error, for example because another process listens there.
     pub source: io::Error,
 }
 
@@ -118,16 +117,13 @@ pub struct ListenerCounters {
 }
 
 impl Listener {
-    /// Takes the address.
-    ///
-    /// # Errors
-    /// The address is in use or is not one of this machine.
+    /// Binds the socket.
     pub async fn bind(address: SocketAddr) -> Result<Self, ListenError> {
         let (tcp, address) = tcp::listen(address).await.map_err(|source| ListenError { address, source })?;
         Ok(Self { tcp, address })
     }
 
-    /// Where it listens; the port is the real one if 0 was asked for.
+    /// The bound address, with the real port if 0 was asked for.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -148,7 +144,7 @@ impl Listener {
 }
 
 impl ListenerHandle {
-    /// Where it listens.
+    /// The bound address.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
@@ -230,7 +226,8 @@ async fn accept_all(tcp: &TcpListener, shared: &Arc<Shared>) {
     }
 }
 
-/// A connection that was aborted in the backlog is harmless. Only waiting helps when file descriptors run out.
+/// Logs a failed accept and pauses, since only waiting helps when file descriptors run out. A connection that was
+/// aborted in the backlog is harmless and ignored.
 async fn on_accept_error(error: &io::Error, pace: &LogPace) {
     if error.kind() == io::ErrorKind::ConnectionAborted {
         return;

@@ -1,5 +1,5 @@
 //! The bounded queue of encoded frames for one connection.
-//! Both their bytes and their number count.
+//! Both the bytes and the number of frames are bounded.
 //!
 //! Producers never wait, so a stalled connection blocks nothing else. At the bound a producer is either refused
 //! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_over_oldest`]). Frames stay across reconnects unless
@@ -40,8 +40,8 @@ struct Queue {
 pub struct Full;
 
 impl Outbox {
-    /// An empty outbox that holds so many bytes and so many frames. A single frame above the byte bound is taken when
-    /// nothing else waits.
+    /// An empty outbox for at most `bytes_max` bytes and `frames_max` frames. A single frame above the byte bound is
+    /// taken when nothing else waits.
     #[must_use]
     pub fn new(bytes_max: usize, frames_max: usize) -> Self {
         Self { queue: Mutex::default(), changed: Notify::new(), bytes_max, frames_max }
@@ -50,15 +50,13 @@ impl Outbox {
     /// Takes a frame if there is capacity.
     ///
     /// # Errors
-    /// There is none, or the outbox is closed.
+    /// The outbox is full or closed.
     pub fn push(&self, frame: Bytes) -> Result<(), Full> {
         self.push_without_waking(frame).map(|()| self.wake())
     }
 
-    /// The same, but the frame may lie there until [`Self::wake`] is called, or the writer is polled anyway.
-    ///
-    /// # Errors
-    /// See [`Self::push`].
+    /// Queues a frame if there is capacity, without waking the writer. The frame may wait until [`Self::wake`] is
+    /// called, or the writer is polled anyway.
     pub fn push_without_waking(&self, frame: Bytes) -> Result<(), Full> {
         let mut queue = self.lock();
         if queue.is_closed || !self.has_capacity(&queue, frame.len()) {
@@ -69,7 +67,7 @@ impl Outbox {
         Ok(())
     }
 
-    /// Has the writer look for frames.
+    /// Wakes the writer, so that it looks for frames.
     pub fn wake(&self) {
         self.changed.notify_one();
     }
@@ -101,20 +99,20 @@ impl Outbox {
         alike.take(compared_max).any(|queued| queued == frame)
     }
 
-    /// Forgets what waits.
+    /// Drops all queued frames.
     pub fn clear(&self) {
         let mut queue = self.lock();
         queue.frames.clear();
         queue.bytes = 0;
     }
 
-    /// Takes no more; the writer ends when what waits is written.
+    /// Refuses further frames. The writer ends once the queued ones are written.
     pub fn close(&self) {
         self.lock().is_closed = true;
         self.changed.notify_one();
     }
 
-    /// Bytes that wait.
+    /// The total size of the queued frames.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.lock().bytes
@@ -167,10 +165,10 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(outbox: &Outbox, io: W) -> io::
     drain(outbox, FrameWriter::new(io)).await
 }
 
-/// The same with a writer that exists already.
+/// Writes frames out of `outbox` through an existing `writer`, until the outbox is closed and empty.
 ///
 /// # Errors
-/// See [`write_frames`].
+/// The connection failed. Frames that were already taken out are lost with it.
 pub async fn drain<W: AsyncWrite + Unpin>(outbox: &Outbox, mut writer: FrameWriter<W>) -> io::Result<()> {
     while let Some(first) = outbox.next().await {
         let mut bytes = first.len();

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 
-/// The caller bounds the time.
+/// Resolves `host:port` to socket addresses. Has no timeout, so the caller must bound the time.
 pub(crate) async fn resolve(address: &str) -> io::Result<Vec<SocketAddr>> {
     static NAMES: Names = Names(Mutex::new(BTreeMap::new()));
     if let Ok(number) = address.parse() {
@@ -73,7 +73,7 @@ impl Names {
 /// How long a caller waits for a new answer if there is an earlier one.
 const STALE_AFTER: Duration = Duration::from_millis(500);
 
-/// Such a lookup makes a dial seem unanswered.
+/// A lookup that takes longer than this is logged, because it makes a dial seem unanswered.
 const SLOW: Duration = Duration::from_secs(3);
 
 const NAMES_MAX: usize = 4096;

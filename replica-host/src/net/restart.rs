@@ -1,8 +1,8 @@
 //! Starts a task again that has panicked, for the loops that dial and accept.
 //!
-//! The runtime swallows the panic of a task that nobody awaits, and the member would go on without a link. To stop it
-//! instead would give that power to whoever can connect and cause the panic. This is only for tasks that keep no
-//! state of the protocol.
+//! The runtime swallows the panic of a task that nobody awaits, and the member would go on without a link. Stopping the
+//! member instead would give that power to whoever can connect and cause the panic. Restarting is only for tasks that
+//! keep no state of the protocol.
 
 use std::panic::AssertUnwindSafe;
 use std::time::Duration;
@@ -14,9 +14,10 @@ pub async fn keep_running<F: Future<Output = ()>>(mut task: impl FnMut() -> F) {
     while needs_restart(task()).await {}
 }
 
-/// Runs a task, and says after a pause that it has panicked. For one that borrows what the next one needs.
+/// Runs a task and returns whether it has panicked, after a pause if so. Use it instead of [`keep_running`] for a task
+/// that borrows what its successor needs.
 ///
-/// The panic hook tells of it. This logs nothing, because the log may be what panics.
+/// The panic hook reports the panic. This function logs nothing, because the log may be what panics.
 pub fn needs_restart(task: impl Future<Output = ()>) -> impl Future<Output = bool> {
     let task = AssertUnwindSafe(Box::pin(task));
     async move {
@@ -28,5 +29,5 @@ pub fn needs_restart(task: impl Future<Output = ()>) -> impl Future<Output = boo
     }
 }
 
-/// A panic that comes at once must not take a processor.
+/// The pause before a restart, so that a task that panics at once does not occupy a processor.
 const PAUSE: Duration = Duration::from_millis(200);

@@ -34,7 +34,8 @@ fn bind(address: SocketAddr) -> io::Result<(TcpListener, SocketAddr)> {
     Ok((listener, bound))
 }
 
-/// Tokio's own backlog is 128, and all peers reconnect at once after a restart.
+/// Binds exactly this address, with a large backlog: tokio's default is 128, and all peers reconnect at once after a
+/// restart.
 fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
     let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
     if address.is_ipv6() {
@@ -45,7 +46,8 @@ fn bind_exactly(address: SocketAddr) -> io::Result<TcpListener> {
     socket.listen(BACKLOG)
 }
 
-/// The next connection. A client of IPv4 has such an address on any listener, because limits go by host.
+/// Accepts the next connection. An IPv4 client gets its IPv4 address even on an IPv6 listener, because limits are
+/// counted by host.
 pub async fn accept(listener: &TcpListener) -> io::Result<(TcpStream, SocketAddr)> {
     let (stream, mut peer) = descriptors::admit(listener.accept().await)?;
     peer.set_ip(peer.ip().to_canonical());
@@ -57,7 +59,8 @@ pub async fn connect(address: &str) -> io::Result<TcpStream> {
     first_to_answer(resolve(address).await?.into_iter().map(TcpStream::connect)).await.map(prepared)
 }
 
-/// Each attempt begins when the one before has failed, or has had a head start (RFC 8305).
+/// Returns the first attempt that succeeds. Each attempt begins when the one before has failed, or has had a head start
+/// (RFC 8305).
 pub(crate) async fn first_to_answer<T>(
     mut attempts: impl Iterator<Item: Future<Output = io::Result<T>>>,
 ) -> io::Result<T> {
@@ -73,7 +76,8 @@ pub(crate) async fn first_to_answer<T>(
     }
 }
 
-/// The protocols above do their own coalescing. Keepalive finds a dead peer, and keeps an idle flow known to a NAT.
+/// Turns Nagle's algorithm off, because the protocols above do their own coalescing, and keepalive on, which finds a
+/// dead peer and keeps an idle flow known to a NAT.
 pub(crate) fn prepared(stream: TcpStream) -> TcpStream {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| SockRef::from(&stream).set_tcp_keepalive(&KEEPALIVE)) {
         tracing::debug!(%error, "cannot set the options of a connection");
@@ -81,7 +85,7 @@ pub(crate) fn prepared(stream: TcpStream) -> TcpStream {
     stream
 }
 
-/// Fabric's first probe comes as early, and it waits 20 s for an answer too.
+/// TCP keepalive with Fabric's timing: the first probe after 15 s, then 20 s of waiting for an answer.
 const KEEPALIVE: TcpKeepalive =
     TcpKeepalive::new().with_time(Duration::from_secs(15)).with_interval(Duration::from_secs(5)).with_retries(4);
 
@@ -90,7 +94,7 @@ const BIND_PAUSE: Duration = Duration::from_millis(100);
 
 const HEAD_START: Duration = Duration::from_millis(300);
 
-/// The most that Linux allows by default.
+/// The listen backlog: the most that Linux allows by default.
 const BACKLOG: u32 = 4096;
 
 #[cfg(test)]

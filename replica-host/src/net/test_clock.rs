@@ -12,8 +12,8 @@ impl HeldClock {
     pub(crate) fn hold() -> Self {
         tokio::time::pause();
         let (holding, released) = mpsc::channel();
-        // A paused clock leaps to the next timer whenever all tasks wait for sockets, unless a blocking task runs.
-        // This one gives up at last, so that the timeouts of a test that is stuck do fire.
+        // A paused clock leaps to the next timer whenever all tasks wait for sockets, unless a blocking task runs. This
+        // blocking task ends after a minute, so that the timeouts of a stuck test do fire.
         tokio::task::spawn_blocking(move || released.recv_timeout(Duration::from_secs(60)));
         Self { _holding: holding }
     }

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 
 use crate::disk::private;
 
-/// A listener that keeps its name.
+/// A Unix socket listener that binds its path again if the file is deleted.
 #[derive(Debug)]
 pub struct NamedSocket {
     name: Name,
@@ -24,8 +24,8 @@ pub struct NamedSocket {
 }
 
 impl NamedSocket {
-    /// A socket that refuses connections is replaced; a live one, or any other file, is left alone. Without a `mode`,
-    /// other users cannot connect, and the umask decides about the group.
+    /// Binds `path`. A socket there that refuses connections is replaced; a live one, or any other file, is left alone.
+    /// Without a `mode`, other users cannot connect, and the umask decides about the group.
     ///
     /// # Errors
     /// The path is taken, or cannot be made.
@@ -35,15 +35,15 @@ impl NamedSocket {
         Ok(Self { name: Name { path: path.to_owned(), mode, file, look_due, is_removed_at_end: false }, listener })
     }
 
-    /// Its name is removed when it is dropped, unless that has become another's.
+    /// Removes the socket's file when the socket is dropped, unless the path leads to another file by then.
     #[must_use]
     pub fn removed_at_end(mut self) -> Self {
         self.name.is_removed_at_end = true;
         self
     }
 
-    /// Runs `serve` until it ends. For each new listener it is dropped and begun again, so connections need tasks of
-    /// their own.
+    /// Runs `serve` until it ends. When the socket is bound again, that future is dropped and `serve` is called with
+    /// the new listener, so connections need tasks of their own.
     pub async fn serve<F: Future<Output = ()>>(self, mut serve: impl FnMut(UnixListener) -> F) {
         let Self { mut name, mut listener } = self;
         loop {
@@ -55,10 +55,7 @@ impl NamedSocket {
         }
     }
 
-    /// The next connection. It may be cancelled.
-    ///
-    /// # Errors
-    /// That of the system.
+    /// Accepts the next connection. Cancel-safe.
     pub async fn accept(&mut self) -> io::Result<UnixStream> {
         loop {
             let again = tokio::select! {
@@ -97,7 +94,7 @@ impl Name {
     }
 
     async fn look(&mut self) -> Option<UnixListener> {
-        // On another thread, since the disk may hang.
+        // `tokio::fs` looks on another thread, which matters because the disk may hang.
         if tokio::fs::symlink_metadata(&self.path).await.is_ok_and(|found| id_of(&found) == self.file) {
             lost().remove(&self.path);
             return None;
@@ -140,13 +137,15 @@ fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> 
     if is_socket && knock(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
         fs::remove_file(path)?;
     }
-    // Nobody can connect before it listens, so nobody gets in under the earlier mode.
+    // Set the mode between `bind` and `listen`: nobody can connect until then, so nobody gets in under the default
+    // mode.
     let socket = UnixSocket::new_stream()?;
     socket.bind(path)?;
     let bound = fs::symlink_metadata(path)?.mode();
     match mode {
         Some(mode) => fs::set_permissions(path, Permissions::from_mode(mode))?,
-        // A volume may refuse the change. That does no harm unless others may write, which connecting takes.
+        // A volume may refuse the change of mode. That does no harm unless others have write permission, which
+        // connecting requires.
         None => fs::set_permissions(path, Permissions::from_mode(private::without_others(bound)))
             .or_else(|error| if bound & 0o002 == 0 { Ok(()) } else { Err(error) })?,
     }
@@ -154,7 +153,7 @@ fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> 
     Ok((listener, id_of(&fs::symlink_metadata(path)?)))
 }
 
-/// Does not wait for a listener whose queue is full.
+/// Tries to connect to a socket, without waiting for a listener whose queue is full.
 fn knock(path: &Path) -> io::Result<()> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
@@ -175,7 +174,7 @@ fn lost() -> MutexGuard<'static, BTreeMap<PathBuf, String>> {
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// The most that Linux allows by default.
+/// The listen backlog: the most that Linux allows by default.
 const BACKLOG: u32 = 4096;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The rules for a replica's actions that need no I/O, so that simulations can share them.
 //!
-//! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each
-//! batch durable, and then performs the rest in order. Ours lets votes pass requests on the way to the journal, and
-//! lets execution lag behind the messages. It sends messages with [`Links::send`]. Only
-//! [early proposals](mod_smart::Replica::take_early_proposals) leave at once.
+//! A host passes the actions of each step through [`name_open_sessions`] and [`split`], makes the records of each batch
+//! durable, and then performs the rest in order. This crate's host lets votes pass requests on the way to the journal,
+//! and lets execution lag behind the messages. It sends messages with [`Links::send`]. Only [early
+//! proposals](mod_smart::Replica::take_early_proposals) leave at once.
 
 use std::collections::BTreeMap;
 
@@ -85,7 +85,8 @@ pub fn split(actions: Vec<Action>) -> [Option<Batch<Vec<Action>>>; 2] {
     [free, held]
 }
 
-/// Like [`split`], but clients' requests with their answers get batches of their own.
+/// Splits actions into batches at persist barriers like [`split`], and also gives clients' requests, with their
+/// answers, batches of their own.
 #[must_use]
 pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
     let (mut batches, mut run, mut actions) = (Vec::new(), Vec::new(), actions.into_iter().peekable());
@@ -112,7 +113,7 @@ pub fn batches(actions: Vec<Action>) -> Vec<Batch<Vec<Action>>> {
 /// Most bytes of bodies in a batch of several requests, which reach the journal together.
 const RUN_BYTES_MAX: usize = 256 << 10;
 
-/// The records that wait for a later action.
+/// Journal records that are held back until a later action needs a write anyway.
 #[derive(Debug)]
 pub(crate) enum Deferred {
     LastDecision(LastDecision),
@@ -120,7 +121,7 @@ pub(crate) enum Deferred {
 }
 
 impl Deferred {
-    /// See [`crate::Clients::need_acknowledgements`].
+    /// Chooses what to hold back, by whether clients [need acknowledgements](crate::Clients::need_acknowledgements).
     pub(crate) fn new(need_acknowledgements: bool) -> Self {
         match need_acknowledgements {
             true => Self::LastDecision(LastDecision::default()),
@@ -151,7 +152,8 @@ impl Deferred {
 pub struct LastDecision(Option<Action>);
 
 impl LastDecision {
-    /// Gives the actions of a step behind the record that was kept, and keeps their last if it is their only record.
+    /// Returns the held-back record followed by the step's actions. If the last action is a decision record and the
+    /// only record among them, holds that one back instead.
     #[must_use]
     pub fn defer(&mut self, mut actions: Vec<Action>) -> Vec<Action> {
         if actions.is_empty() {
@@ -165,7 +167,7 @@ impl LastDecision {
         actions
     }
 
-    /// The record that is kept, if any.
+    /// Takes the held-back record, if any.
     pub fn take(&mut self) -> Vec<Action> {
         self.0.take().into_iter().collect()
     }
@@ -173,9 +175,9 @@ impl LastDecision {
 
 /// Records that nothing waits for, where no client waits for [`Answer::Held`]: new requests, and the last decision.
 ///
-/// They are written, in their order, before the next action other than a delivery, which is a vote as a rule. So
-/// requests cost no syncs of their own. A crash before that is like one before a slow sync, which a delivery does not
-/// wait for either.
+/// These records are written, in their order, before the next action other than a delivery, which is a vote as a rule.
+/// So requests cost no syncs of their own. A crash before that is like one before a slow sync, which a delivery does
+/// not wait for either.
 #[derive(Debug, Default)]
 pub struct Unacknowledged {
     records: Vec<Action>,
@@ -184,7 +186,8 @@ pub struct Unacknowledged {
 }
 
 impl Unacknowledged {
-    /// Gives the actions of a step without the acknowledgements to frontends, and keeps the records that may wait.
+    /// Returns the actions to perform now. Drops the acknowledgements to frontends, and holds back the records that may
+    /// wait.
     #[must_use]
     pub fn defer(&mut self, actions: Vec<Action>) -> Vec<Action> {
         let is_acknowledgement = |action: &Action| {
@@ -193,7 +196,8 @@ impl Unacknowledged {
         let (mut due, mut actions) = (Vec::new(), actions.into_iter().peekable());
         while let Some(action) = actions.next() {
             match &action {
-                // A body without an acknowledgement is written for a batch, or again before a truncation.
+                // Only a body that an acknowledgement follows may wait. Any other is written for a batch, or again
+                // before a truncation.
                 Action::Persist(Record::Body(request)) if actions.peek().is_some_and(is_acknowledgement) => {
                     self.bytes += request.bytes().len();
                     self.records.push(action);
@@ -213,13 +217,14 @@ impl Unacknowledged {
         due
     }
 
-    /// The records that are kept.
+    /// Takes the held-back records.
     pub fn take(&mut self) -> Vec<Action> {
         std::mem::take(self).records
     }
 }
 
-/// More bytes of requests are written at once, so that the vote for them need not wait as long.
+/// The most bytes of requests that are held back. Beyond that they are written at once, so that the vote for them has
+/// less to wait for.
 const UNACKNOWLEDGED_BYTES_MAX: usize = 1 << 20;
 
 /// Whether the action concerns the application's state or its checkpoints. These keep their order among themselves, and

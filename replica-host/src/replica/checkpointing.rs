@@ -30,7 +30,7 @@ pub(crate) struct Checkpointing<F> {
 /// A checkpoint that is taken and not yet saved.
 pub(super) struct PendingCheckpoint<F> {
     pub checkpoint: SharedCheckpoint,
-    /// See [`Application::flush`].
+    /// Completes once the application has made its data outside the snapshot durable ([`Application::flush`]).
     flushed: BoxFuture<'static, Result<(), F>>,
 }
 
@@ -77,7 +77,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
                 return faults.report(fault);
             }
             let save = move || match store.save_shared(&checkpoint) {
-                // Every member and every replay would reach this state, and only a group that runs can shrink it.
+                // A state that is too large is no fault: every member and every replay would reach it, and only a
+                // running group can shrink it.
                 Err(error @ CheckpointError::TooLarge { .. }) => {
                     tracing::error!(%instance, "a checkpoint was left out, so the journal grows: {error}");
                     Ok(None)
@@ -103,7 +104,7 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
         });
     }
 
-    /// Removes the journal before a mark.
+    /// Deletes the journal's segments before the mark of the checkpoint after instance `mark`.
     pub(crate) fn truncate(&self, mark: InstanceId) {
         let (truncator, faults) = (self.truncator.clone(), self.faults.clone());
         tokio::spawn(async move {
@@ -153,7 +154,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     }
 }
 
-/// Restores the application, and returns the snapshot in its pieces: only the application knows where they begin.
+/// Restores the application from `pieces`, and returns the snapshot to save. If the application cuts by piece, that is
+/// its own snapshot: only the application knows where its pieces begin.
 fn restore<A: Application>(application: &mut A, pieces: Vec<Bytes>) -> Result<Snapshot, A::Fault> {
     let received = match application.restore_pieces(&pieces) {
         Some(restored) => restored.map(|()| Snapshot { pieces, chunking: Chunking::Fixed })?,

@@ -26,7 +26,7 @@ pub struct Clock {
 struct Reading {
     read_at: Instant,
     elapsed: Duration,
-    /// How long the pools have been overloaded in total.
+    /// How long the pools had been overloaded in total.
     late: Duration,
     /// The start of the running commit.
     commit: Option<Instant>,
@@ -69,7 +69,7 @@ impl Clock {
         Time(u64::try_from(self.read().1.as_nanos()).unwrap_or(u64::MAX))
     }
 
-    /// When to check whether `time` has been reached. A paused clock is polled.
+    /// The real time at which to check whether this clock has reached `time`. A paused clock is polled.
     #[must_use]
     pub fn instant(&self, time: Time) -> tokio::time::Instant {
         let (reading, elapsed) = self.read();

@@ -23,7 +23,7 @@ pub struct DecisionBudget {
     pub message_decisions_max: usize,
 }
 
-/// The part of an allowance that is set aside for one message while the journal is read.
+/// The part of an allowance that is reserved for one message while the journal is read.
 #[derive(Debug)]
 pub struct Reservation {
     bytes: usize,

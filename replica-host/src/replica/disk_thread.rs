@@ -29,10 +29,10 @@ use crate::journal::{Commit, Durability, Journal, JournalError};
 use crate::replica::clock::Clock;
 use crate::stages::Stage;
 
-/// Records, with the actions that must wait until they are durable.
+/// Journal records, with the actions that must wait until they are durable.
 #[derive(Clone, Debug)]
 pub struct Batch<T> {
-    /// In journal order. A batch without records only keeps its position among the others.
+    /// The records in journal order. A batch without any only keeps its position among the others.
     pub records: Vec<Record>,
     /// Released once these records and all earlier ones are durable.
     pub then: T,
@@ -87,18 +87,15 @@ pub struct DiskFigures {
     pub sync_last: Duration,
     /// How long all syncs took together.
     pub sync_total: Duration,
-    /// How long each of them took.
+    /// The distribution of the sync times.
     pub sync_time: Distribution,
-    /// The files of the journal, as of the last commit.
+    /// How many segment files the journal had at the last commit.
     pub segments: u64,
 }
 
 impl DiskThread {
     /// Starts the thread on a journal. At most `queue_max` batches wait for it. It releases them to `durable`, and
     /// takes no further batch while that is full. `clock` pauses during a slow commit.
-    ///
-    /// # Errors
-    /// The operating system cannot start a thread.
     pub fn start<T: Send + 'static>(
         journal: Journal,
         queue_max: usize,
@@ -150,7 +147,8 @@ impl DiskThread {
     }
 }
 
-/// Lets the disk threads take their last look at their journals, before the process exits.
+/// Waits up to `time_max` for all disk threads to end, so that they can check their journals' files a last time before
+/// the process exits.
 pub fn wait_for_all(time_max: Duration) {
     let began = std::time::Instant::now();
     while Arc::strong_count(&*RUNNING) > 1 && began.elapsed() < time_max {
@@ -158,7 +156,7 @@ pub fn wait_for_all(time_max: Duration) {
     }
 }
 
-/// Each disk thread holds a clone.
+/// Counts the running disk threads: each holds a clone.
 static RUNNING: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 impl DiskMetrics {
@@ -210,10 +208,11 @@ struct Worker<T> {
 }
 
 impl<T> Worker<T> {
-    /// `timer` provides the timeouts.
+    /// Commits batches until the queues close or the disk fails. `timer` provides the timeouts.
     fn run(&mut self, timer: &Runtime) -> Result<(), JournalError> {
         self.serve(timer)?;
-        // The descriptors are about to close, so this look waits for no pause.
+        // Check the files a last time. The descriptors are about to close, so pass a time at which any pause between
+        // restorations is over.
         self.journal.watch_files(Instant::now().into_std() + RESTORE_PAUSE_MAX)
     }
 
@@ -239,7 +238,7 @@ impl<T> Worker<T> {
             if batches.is_empty() {
                 continue;
             }
-            // Appending waits for the disk too, when it begins a segment or has filled its buffer.
+            // Pause the clock for the appends too: they wait for the disk when they begin a segment or fill the buffer.
             self.clock.commit_begins();
             let mut records = batches.iter().flat_map(|batch| &batch.records);
             let appended = records.try_for_each(|record| self.journal.append(record));
@@ -253,8 +252,8 @@ impl<T> Worker<T> {
         }
     }
 
-    /// The batches of the next commit, or `None` if the output is closed. While only requests wait, it waits briefly for
-    /// more. What needs no commit is released meanwhile.
+    /// Collects the batches of the next commit; `None` if the output is closed. While only requests are queued, waits
+    /// briefly for more. Batches that need no commit are released meanwhile.
     fn gather(&mut self, timer: &Runtime) -> Option<Vec<Batch<T>>> {
         let until = Instant::now() + BODIES_WAIT_MAX;
         loop {
@@ -267,7 +266,8 @@ impl<T> Worker<T> {
                 self.output.blocking_send(then).ok()?;
             }
             if !self.has_room() {
-                // A vote may wait unseen behind them, and small commits would only add syncs to its wait.
+                // The queue is full, so commit all of it: a vote may wait unseen in the input, and small commits would
+                // only add syncs to its wait.
                 self.queue.make_all_due();
                 return Some(self.queue.take_commit());
             }

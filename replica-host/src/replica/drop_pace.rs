@@ -6,8 +6,8 @@ use std::time::Duration;
 use mod_smart::allowance::Allowance;
 use mod_smart::{Dropped, Time};
 
-/// One line per interval for each sender, kind and reason, so that frequent drops cannot hide a rare one. Senders are
-/// members of the group, which bounds the table.
+/// Allows one log line per interval for each sender, kind and reason, so that frequent drops cannot hide a rare one.
+/// Senders are members of the group, which bounds the table.
 #[derive(Debug, Default)]
 pub(super) struct DropPace(BTreeMap<Dropped, (Allowance, u64)>);
 

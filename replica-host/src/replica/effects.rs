@@ -1,6 +1,6 @@
 //! Performs the actions of a replica, in order, once the records before them are durable.
 //!
-//! It sends messages and answers itself, and passes all that concerns the application on to the executor.
+//! The effects task sends messages and answers itself, and passes all that concerns the application on to the executor.
 
 pub(super) mod executor;
 pub(super) mod timeliness;
@@ -35,7 +35,7 @@ pub(super) struct Performer {
     pub clients: Arc<dyn Clients>,
     pub serving: Serving,
     pub jobs: Jobs,
-    /// See [`crate::Application::WATCHES_ACCEPTS`].
+    /// Whether the application is told before each ACCEPT ([`crate::Application::WATCHES_ACCEPTS`]).
     pub reports_accepts: bool,
     pub misbehaviour: Arc<MisbehaviourCounts>,
     pub observer: Observer,
@@ -48,11 +48,11 @@ pub(super) struct Performer {
 pub(super) struct Inputs {
     /// Actions whose records the disk thread has made durable.
     pub durable: BatchReceiver<Vec<Action>>,
-    /// What the application wants ordered.
+    /// Request bodies that the application wants ordered.
     pub requests: mpsc::Receiver<Vec<Bytes>>,
     /// Acknowledged requests whose sessions ended before they were ordered.
     pub orphans: mpsc::Receiver<Sealed<Request>>,
-    /// What the host wants ordered.
+    /// Request bodies that the host wants ordered.
     pub bodies: mpsc::Receiver<Bytes>,
 }
 
@@ -78,7 +78,7 @@ impl Performer {
                 Some(bodies) = inputs.requests.recv() => self.request(bodies),
                 Some(orphan) = inputs.orphans.recv(), if self.own_requests.has_room() => self.take_over(orphan),
                 Some(body) = inputs.bodies.recv() => self.request(vec![body]),
-                // The local replica offers the requests that it holds to the others.
+                // Retry only at the local replica: once it holds a request, it offers it to the others.
                 _ = retries.tick() => {
                     for request in self.own_requests.not_held() {
                         self.loop_back(Event::Request(request));
@@ -89,7 +89,7 @@ impl Performer {
         }
     }
 
-    /// `None` if the executor has ended.
+    /// Performs one action, or passes it to the executor. `None` if the executor has ended.
     async fn perform(&mut self, action: Action) -> Option<()> {
         self.observer.observe(&action);
         let timely_until = self.timeliness.judge(&action, Instant::now().into_std());
@@ -104,7 +104,8 @@ impl Performer {
         match action {
             Action::Sign(to, statement) => self.send(to, statement.sign(self.group(), self.me, &*self.vote_key)),
             Action::Send(to, message) => {
-                // A new link is followed by a STATUS, and may be what the application waits for.
+                // Wake the executor on each STATUS: one follows every new link, and the application may be waiting for
+                // a link.
                 if matches!(message, Message::Status(_)) {
                     self.jobs.wake();
                 }
@@ -158,7 +159,7 @@ impl Performer {
 
     fn submit(&mut self, requests: Vec<Sealed<Request>>) {
         for request in requests {
-            // One by one: together they can be longer than a frame.
+            // One message for each request: together they can be longer than a frame.
             self.send(Recipients::Others, Message::Bodies(vec![request.clone()]));
             self.loop_back(Event::Request(request));
         }
@@ -170,7 +171,8 @@ impl Links for Performer {
         self.me
     }
 
-    /// The mesh has its own bounds. A message that it drops is sent again when the receiver reports its status.
+    /// Hands the message to the mesh, which has its own bounds. A message that the mesh drops is sent again when the
+    /// receiver reports its status.
     fn transmit(&mut self, peers: Peers, message: &Message) {
         match peers {
             Peers::None => {}
@@ -179,7 +181,8 @@ impl Links for Performer {
         }
     }
 
-    /// The protocol bounds these events, so a full queue is a bug. The replica recovers as from a lost message.
+    /// Queues an event for this replica. The protocol bounds these events, so a full queue is a bug; the replica then
+    /// recovers as from a lost message.
     fn loop_back(&mut self, event: Event) {
         if self.own.try_send(event).is_err() && !self.mesh.is_closed() {
             tracing::error!("the replica does not hear itself: its own queue is full or closed");

@@ -1,6 +1,6 @@
 //! Verifies the messages of other members in a pool of threads before the replica gets them.
 //!
-//! Longer messages always go to the pool, because even a short request may hold a configuration, which costs
+//! All but the shortest messages go to the pool, because even a short request may hold a configuration, which costs
 //! milliseconds. Each member has a task and a share of the pool, so that it delays only itself.
 
 use std::collections::BTreeMap;
@@ -37,7 +37,7 @@ pub(super) struct Inbound<F> {
     pub faults: Faults<F>,
 }
 
-/// What the messages of one member may use.
+/// One member's share of the pool, and of the room for messages that came early.
 struct Share {
     work: ClientWork,
     waiting: WaitingRoom,
@@ -72,8 +72,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
     }
 
-    /// Takes one member's messages, which their credit bounds. Short ones are checked here, so a flood of them takes
-    /// only one of the runtime's threads. A message that has to wait goes on in a task of its own.
+    /// Receives one member's messages, whose number its credit bounds. Short ones are checked in this task, so a flood
+    /// of them takes only one of the runtime's threads. A message that has to wait goes on in a task of its own.
     async fn hear(self: Arc<Self>, from: ReplicaId, mut frames: mpsc::UnboundedReceiver<(Bytes, Credit)>) {
         let key = self.mesh.key_of(from).unwrap_or_else(|| Spki::from_der(Bytes::new()));
         let share = Arc::new(Share { work: self.pool.client(key), waiting: WaitingRoom::default() });
@@ -92,7 +92,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
         let opened = if self.mesh.keyring().is_convicted(from) {
-            // It is reported below, as is a member that is convicted during the check.
+            // Skip the check: the sender is reported below, as is one whose second vote key turns up during the check.
             None
         } else if bytes <= CHECKED_AT_ONCE_BYTES_MAX {
             Some(check())
@@ -104,8 +104,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
             Ok(false) => return,
             Err(error) => return self.faults.report(HostFault::Journal(JournalError::Disk(error)).into()),
         }
-        // Any signature verifies for a convicted member. The first release would refuse our proofs with such a vote in
-        // them.
+        // Drop the messages of a member with two vote keys. Any signature verifies for such a member, and the first
+        // release would refuse our proofs with such a vote in them.
         if self.mesh.keyring().is_convicted(from) {
             return self.misbehaviour.note(from, "two vote keys");
         }
@@ -120,7 +120,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                 drop(self.inbox.send(Event::Message(message)).await);
             }
             Some(Ok((message, Err(Rejection::Early(is_reached))))) => {
-                // The state that it waits for may need other messages of this peer.
+                // Return the credit before waiting: reaching the awaited state may need other messages of this peer.
                 drop(credit);
                 if let Some(_place) = share.waiting.enter(bytes)
                     && is_reached.await
@@ -156,7 +156,8 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         (message, verdict)
     }
 
-    /// A message that fails again is dropped: the replica asks for the bodies that it still needs.
+    /// Validates a message that came early a second time. If it fails again it is dropped: the replica asks for the
+    /// bodies that it still needs.
     async fn validate_again(self: Arc<Self>, message: Sealed<Message>, work: &ClientWork) {
         let this = Arc::clone(&self);
         let validated = work.check_message(move || this.validate(message)).await;

@@ -55,12 +55,13 @@ impl MisbehaviourCounts {
     }
 }
 
-/// The kinds that are counted apart for one replica. Later ones are counted together, as [`FURTHER_KINDS`].
+/// The most kinds of misbehaviour that are counted separately for one replica. Later ones are counted together, as
+/// [`FURTHER_KINDS`].
 const MISBEHAVIOUR_KINDS_MAX: usize = 64;
 
 const FURTHER_KINDS: &str = "further kinds of misbehaviour";
 
-/// Enough for a cause and the longest name of a channel.
+/// The length at which the description of a misbehaviour is cut. Enough for a cause and the longest name of a channel.
 const KIND_CHARACTERS_MAX: usize = 512;
 
 #[cfg(test)]

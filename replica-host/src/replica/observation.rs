@@ -30,16 +30,15 @@ pub struct ProtocolMetrics {
 pub struct ProtocolFigures {
     /// Requests that this replica has acknowledged.
     pub requests_held: u64,
-    /// From the acknowledgement of a request to its delivery.
+    /// The time from the acknowledgement of a request to its delivery.
     pub request_latency: Distribution,
-    /// From this replica's first vote in an instance to its delivery.
+    /// The time from this replica's first vote in an instance to the instance's delivery.
     pub decision_latency: Distribution,
     /// The highest regency for which this replica has sent a STOP, or 0.
     pub regency_asked: Regency,
 }
 
 impl ProtocolMetrics {
-    /// The figures now.
     #[must_use]
     pub fn read(&self) -> ProtocolFigures {
         ProtocolFigures {
@@ -56,7 +55,7 @@ impl ProtocolMetrics {
         InstanceId(self.highest_believed.load(Ordering::Relaxed))
     }
 
-    /// See [`Replica::highest_claimed_by_most`].
+    /// The latest value of [`Replica::highest_claimed_by_most`].
     #[must_use]
     pub fn highest_claimed_by_most(&self) -> InstanceId {
         InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
@@ -139,7 +138,7 @@ impl<K: Copy + Ord> Stopwatches<K> {
         Self { running: BTreeMap::new(), started: VecDeque::new(), started_max }
     }
 
-    /// False if it runs already; its start time stays then.
+    /// Starts the stopwatch of `key`. Returns false, and keeps the start time, if it runs already.
     fn start(&mut self, key: K, now: Instant) -> bool {
         if self.running.contains_key(&key) {
             return false;
@@ -159,9 +158,10 @@ impl<K: Copy + Ord> Stopwatches<K> {
     }
 }
 
-/// A request is not timed if so many later ones are acknowledged before it is delivered. About 1 MiB at most.
+/// The most requests that are timed at once, which take about 1 MiB. A request is not timed if this many later ones are
+/// acknowledged before it is delivered.
 const REQUESTS_MAX: usize = 8_192;
-/// More than any window of open instances.
+/// The most instances that are timed at once: more than any window of open instances.
 const INSTANCES_MAX: usize = 256;
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! The requests that a replica submits for its application, as a client of its own group.
 //!
-//! Like any client it numbers its requests, and its window of sequence numbers advances with the lowest unordered one.
-//! A used number that no replica holds would block all later ones until the process ends. So a request counts as
-//! submitted only once the local replica holds it, which then offers it to the others until it is ordered. Until then
-//! the same bytes are sent again with each new request.
+//! Like any client, the replica numbers its requests, and its window of sequence numbers advances with the lowest
+//! unordered one. A used number that no replica holds would block all later ones until the process ends. So a request
+//! counts as submitted only once the local replica holds it, which then offers it to the others until it is ordered.
+//! Until then the same bytes are sent again with each new request.
 //!
 //! A session ends when the group evicts a long-idle client, or when it was numbered by a wrong clock. A new session
 //! then starts with an open number, and the requests that were not held are submitted in it. If the replica refuses
@@ -36,7 +36,8 @@ pub struct OwnRequests {
 /// At this many unacknowledged requests new ones are dropped: they would be refused too, and timers fire again.
 const NOT_HELD_MAX: usize = 16;
 
-/// Orphans are taken over only below this count, to leave capacity for the application's requests.
+/// Orphans are taken over only while fewer requests than this are unacknowledged, to leave capacity for the
+/// application's.
 const TAKEN_OVER_MAX: usize = 8;
 
 impl OwnRequests {
@@ -60,7 +61,8 @@ impl OwnRequests {
         self.ask_all(group, key, vec![body])
     }
 
-    /// Like [`Self::ask`] for each of these bodies, but returns each request once.
+    /// Adds a request for each body, as far as there is room. Returns all unacknowledged requests, each once, to be
+    /// sent to every replica.
     pub fn ask_all(&mut self, group: GroupId, key: &dyn Signer, bodies: Vec<Bytes>) -> Vec<Sealed<Request>> {
         for body in bodies.into_iter().take(NOT_HELD_MAX.saturating_sub(self.not_held.len())) {
             self.add(group, key, body);
@@ -111,8 +113,8 @@ impl OwnRequests {
         id.session == self.session && answer == Answer::Stale && self.has_number_left()
     }
 
-    /// The replica names the lowest open number before it reports a session as ended. If that number is not above the
-    /// current session, none is open.
+    /// Is a session number above the current one still open? The replica names the lowest open number before it reports
+    /// a session as ended. Logs once if none is.
     fn has_number_left(&mut self) -> bool {
         let has_one = self.lowest_open > self.session;
         if !has_one && !std::mem::replace(&mut self.is_shut_out, true) {

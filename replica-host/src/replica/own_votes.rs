@@ -35,7 +35,8 @@ impl<F: From<HostFault>> VoteGuard<F> {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
-        // The fault restarts the process at once, and without the marker it would vote by the same journal.
+        // The marker must be written first: the fault restarts the process at once, and without the marker the replica
+        // would vote by the same journal.
         while let Err(error) = self.lost_votes.note(instance) {
             tracing::error!(%error, "it cannot be noted that this replica has forgotten votes, so it stays silent. If you restart it, set its journal aside first");
             self.damage.unwritten_marker.get_or_init(|| {
@@ -66,9 +67,6 @@ impl LostVotesMarker {
     }
 
     /// Creates the marker durably, with the instance of the lost vote.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn note(&self, instance: InstanceId) -> io::Result<()> {
         let mut file = private::create(&self.0)?;
         writeln!(file, "{instance}")?;
@@ -76,7 +74,7 @@ impl LostVotesMarker {
         self.0.parent().map_or(Ok(()), |dir| File::open(dir)?.sync_all())
     }
 
-    /// Whether the marker exists. In doubt it does.
+    /// Whether the marker exists. True if that cannot be determined.
     #[must_use]
     pub fn is_noted(&self) -> bool {
         self.find().unwrap_or(true)
@@ -87,9 +85,6 @@ impl LostVotesMarker {
     }
 
     /// Removes the marker, if there is one.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn clear(&self) -> io::Result<()> {
         match fs::remove_file(&self.0) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),

@@ -15,9 +15,9 @@ use crate::journal::{self, Journal, JournalError, JournalOptions, Replay};
 /// Why a journal cannot be replayed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Unusable {
-    /// It holds no record: the replica is new, or its disk was lost.
+    /// The journal holds no record: the replica is new, or its disk was lost.
     Empty,
-    /// It is damaged, or a part of it is lost.
+    /// The journal is damaged, or a part of it is lost.
     Damaged(String),
 }
 
@@ -71,7 +71,8 @@ pub fn open(
     if summary.records == 0 {
         return Ok(Err(Unusable::Empty));
     }
-    // The mark was durable before the checkpoint was taken.
+    // The journal must hold the mark of our own checkpoint, because the mark was durable before the checkpoint was
+    // taken.
     if newest.is_some_and(|found| found.origin == StateSource::Ours) && !journal.reader().has_mark(after) {
         return Ok(Err(Unusable::Damaged(format!(
             "the journal does not hold the mark of the checkpoint after instance {after}: its end was lost"
@@ -83,9 +84,6 @@ pub fn open(
 
 /// Replaces an unusable journal by an empty one. A damaged journal is moved aside, and `on_set_aside` gets its defect
 /// and the prefix of its files. The checkpoint stays, but [`open`] no longer expects its mark.
-///
-/// # Errors
-/// The disk fails.
 pub(super) fn replace<E>(
     (disk, group, options): (&Arc<dyn Disk>, GroupId, JournalOptions),
     (checkpoints, newest): (&CheckpointStore, Option<&Found>),
@@ -101,7 +99,7 @@ pub(super) fn replace<E>(
     Ok(Journal::open(Arc::clone(disk), group, options, instance_of(newest))?.0)
 }
 
-/// [`replace`], for the simulator.
+/// Replaces an unusable journal by an empty one, for the simulator. See [`replace`].
 pub fn begin_anew(
     place: (&Arc<dyn Disk>, GroupId, JournalOptions),
     checkpoint: (&CheckpointStore, Option<&Found>),

@@ -1,7 +1,7 @@
 //! Advances an idle group for a replica that lost its disk.
 //!
 //! Such a replica may vote again once the group has made some more decisions and a checkpoint
-//! (docs/internals/recovery.md#readmission). If no client sends anything, it submits no-op requests as a
+//! (docs/internals/recovery.md#readmission). If no client sends anything, the replica submits no-op requests as a
 //! client of its own, as any replica may. It submits one at a time, so it adds no load to a busy group.
 
 use std::time::Duration;

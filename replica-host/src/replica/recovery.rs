@@ -30,14 +30,14 @@ pub(super) struct Recovery<M> {
     pub(super) me: ReplicaId,
     pub(super) view: View,
     pub(super) limits: Limits,
-    /// Contains the folder of checkpoints.
+    /// The group's folder, which contains the folder of checkpoints.
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
     pub(super) journal_options: JournalOptions,
     pub(super) form: Form,
     pub(super) founding: Founding,
     pub(super) large_batches: LargeBatches,
-    /// Takes the damage that is found.
+    /// Records the damage that the recovery finds.
     pub(super) damage: Arc<DamageSeen>,
     /// Makes the application from the pieces of a snapshot, or in its initial state.
     pub(super) make: M,
@@ -47,7 +47,7 @@ pub(super) struct Recovery<M> {
 pub(super) enum Form {
     /// As a single piece.
     Whole,
-    /// See [`CheckpointStore::open_shared`].
+    /// In pieces that the application may keep, see [`CheckpointStore::open_shared`].
     Pieces,
 }
 
@@ -163,7 +163,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     ) -> Result<Restored<A>, StartError<E>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
         match unusable {
-            // An old copy is no fault of the disk.
+            // Lost votes are not recorded as damage: an old copy of the data folder is no fault of the disk.
             _ if *unusable == Unusable::lost_votes() => {}
             Unusable::Damaged(what) => self.damage.note_journal(what),
             Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
@@ -221,7 +221,7 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         Ok(Ok(replayed))
     }
 
-    /// The state at the checkpoint, before any replay.
+    /// Builds the replica and the application as of the checkpoint, before any replay.
     fn restore(
         &self,
         (checkpoints, newest): (&CheckpointStore, Option<&Found>),

@@ -35,13 +35,13 @@ pub struct Serving {
 pub struct DamageSeen {
     count: AtomicU64,
     last: Mutex<Option<String>>,
-    /// The newest checkpoint when damage was last found in a file that later checkpoints make needless.
+    /// The newest checkpoint at the time when damage was last found in a file that later checkpoints make needless.
     outdated_after: Mutex<Option<InstanceId>>,
-    /// Has the start set the journal aside?
+    /// Whether the start has set the journal aside as damaged.
     is_journal_lost: AtomicBool,
     /// The journal, once the replica runs.
     journal: OnceLock<JournalReader>,
-    /// Why the marker of lost votes could not be written. The replica ends once it is.
+    /// Why the marker of lost votes could not be written. The replica ends once the marker is written.
     pub(super) unwritten_marker: OnceLock<String>,
 }
 
@@ -59,8 +59,9 @@ impl DamageSeen {
         self.journal.get()?.flaw()
     }
 
-    /// The flaw of the journal. Otherwise the latest damage, until the replica votes again and has replaced the
-    /// checkpoints that it kept then. `kept` are those that it keeps now, oldest first.
+    /// Describes damage that is not repaired yet: a flaw of the running journal, or else the latest damage found. The
+    /// latter lasts until the replica votes again and has replaced the checkpoints that it kept at the time. `kept` are
+    /// the checkpoints that it keeps at present, oldest first.
     #[must_use]
     pub fn unrepaired(&self, is_silent: bool, kept: &[InstanceId]) -> Option<String> {
         let outdated_after = *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner);
@@ -78,7 +79,8 @@ impl DamageSeen {
     /// Reads one of the files that the next start needs, and notes its damage. A round counts `step` up from 0. Returns
     /// the bytes that were read, or `None` when the round is over. Blocks the thread.
     pub fn scrub(&self, checkpoints: &CheckpointStore, step: u32) -> Option<u64> {
-        // A disk that is only out of descriptors, for example, has lost nothing.
+        // Only errors that a restart would meet again count. A process that is out of descriptors, for example, has
+        // lost nothing.
         let lost = |error: &DiskError| error.outlasts_a_restart().then(|| error.to_string());
         let read = match step.checked_sub(CHECKPOINT_STEPS) {
             None => match checkpoints.verify(step as usize).unwrap_or(Ok(Ok(0))) {
@@ -93,7 +95,7 @@ impl DamageSeen {
         };
         match &read {
             Err(Some(what)) if step < CHECKPOINT_STEPS => self.note(what, checkpoints),
-            // The journal knows by itself how long its flaws last.
+            // Only count and log: the journal itself tracks how long its flaws last.
             Err(Some(what)) => log_damage(self.count(what), what),
             _ => {}
         }
@@ -105,13 +107,14 @@ impl DamageSeen {
         self.count(what);
     }
 
-    /// `newest` is the newest good checkpoint. Returns the count.
+    /// Records damage that newer checkpoints will make harmless. `newest` is the newest good checkpoint. Returns how
+    /// often damage was found so far.
     pub(super) fn note_checkpoint(&self, what: &str, newest: InstanceId) -> u64 {
         *self.outdated_after.lock().unwrap_or_else(PoisonError::into_inner) = Some(newest);
         self.count(what)
     }
 
-    /// Counts damage that needs no further repair. Returns the count.
+    /// Records damage that needs no further repair. Returns how often damage was found so far.
     pub fn count(&self, what: &str) -> u64 {
         *self.last.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_owned());
         self.count.fetch_add(1, Ordering::Relaxed) + 1
@@ -178,7 +181,8 @@ impl Serving {
         });
     }
 
-    /// Drops the read if [`READINGS_MAX`] are running for this member, which then asks again.
+    /// Runs a read for member `to` on a blocking thread. Drops it if [`READINGS_MAX`] are running for that member,
+    /// which then asks again.
     fn read(&mut self, to: ReplicaId, reading: impl FnOnce() + Send + 'static) {
         let places = self.readings.entry(to).or_insert_with(|| Arc::new(Semaphore::new(READINGS_MAX)));
         let Ok(place) = Arc::clone(places).try_acquire_owned() else { return };
@@ -196,7 +200,7 @@ fn lock(allowance: &Mutex<Allowance>) -> MutexGuard<'_, Allowance> {
 /// Concurrent reads for one member.
 const READINGS_MAX: usize = 16;
 
-/// The newest checkpoints are kept, and the newest stable one.
+/// The steps of a scrub round that check checkpoints: one for each of the newest, and one for the newest stable one.
 const CHECKPOINT_STEPS: u32 = KEPT as u32 + 1;
 
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
-//! It makes no protocol decision. The actions after a record are performed only when it is durable.
-//! Early proposals wait for nothing, so this task sends them itself.
+//! The task makes no protocol decision. The actions after a record are performed only when the record is durable. Early
+//! proposals wait for nothing, so this task sends them itself.
 
 pub(super) mod distances;
 mod transfers;
@@ -33,7 +33,7 @@ use crate::replica::own_votes::VoteGuard;
 pub struct ReplicaStatus {
     /// The current regency.
     pub regency: Regency,
-    /// Whether the synchronization phase of that regency has completed here.
+    /// Whether the synchronization phase of the current regency has completed here.
     pub is_synced: bool,
     /// The last regency whose synchronization phase has completed here; until one has, the regency at the start.
     pub regency_begun: Regency,
@@ -45,7 +45,7 @@ pub struct ReplicaStatus {
     pub leader: ReplicaId,
     /// The last delivered instance.
     pub delivered: InstanceId,
-    /// When that instance was delivered. `None` if it was before the process started.
+    /// When the last instance was delivered. `None` if that was before the process started.
     pub progressed: Option<Instant>,
     /// Whether the replica is non-voting because its disk was lost.
     pub is_silent: bool,
@@ -124,13 +124,14 @@ pub(crate) struct Outbox<F, S> {
     pub deferred: Deferred,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
-    /// Takes bodies to submit in this replica's name, and the application's body without effect.
+    /// The queue for bodies to submit in this replica's name, and the application's no-op body.
     pub no_ops: (mpsc::Sender<Vec<Bytes>>, Bytes),
-    /// Inspects the actions before they are passed on.
+    /// Checks the actions for lost votes before they are passed on.
     pub vote_guard: VoteGuard<F>,
 }
 
-/// Offers the journal the last decision. If the process ends first, that instance is decided again after the restart.
+/// Sends the held-back records, such as the last decision, to the journal. If the process ends first, that instance is
+/// decided again after the restart.
 impl<F, S> Drop for Outbox<F, S> {
     fn drop(&mut self) {
         batches(self.deferred.take()).into_iter().for_each(|batch| self.batches.try_send(batch));
@@ -195,7 +196,8 @@ pub(crate) async fn run<F: From<HostFault>>(
                 return;
             }
             let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
-            // It may have to wait for the disk. If it goes on, its status is set anew below.
+            // Show the replica as non-voting, since `end` may have to wait for the disk. If the replica goes on, its
+            // status is set anew below.
             status.send_modify(|known| known.is_silent = true);
             if outbox.vote_guard.end(instance).await {
                 return;
@@ -207,7 +209,7 @@ pub(crate) async fn run<F: From<HostFault>>(
         if replica.take_leader_test(now) {
             let (leader, member) = (replica.leader(), ids.of(replica.leader()));
             tracing::info!(%leader, member, "the leader has fallen silent: testing it with an empty request");
-            // A full queue holds requests that test the leader as well.
+            // If the queue is full, the requests in it test the leader just as well.
             drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
         }
         transfers.follow(&replica, &actions);
@@ -303,7 +305,8 @@ impl StatusTracker {
         let why = reason.map_or_else(|| "unknown".to_owned(), |reason| reason.to_string());
         if !is_synced {
             tracing::debug!(%regency, %leader, reason = why, "left the regency before");
-            // The leader of the regency that began last is the one that is replaced.
+            // Keep `self.leader`: the next log line names the leader of the regency that began last as the one
+            // replaced.
             (self.regency, self.is_synced) = (regency, is_synced);
             return;
         }

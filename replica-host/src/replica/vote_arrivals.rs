@@ -36,7 +36,7 @@ struct Round {
 pub struct VoteDelays {
     /// How many votes were measured.
     pub votes: u64,
-    /// The sum of their delays.
+    /// The sum of the measured votes' delays.
     pub total: Duration,
 }
 

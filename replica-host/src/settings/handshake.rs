@@ -1,6 +1,6 @@
 //! The parameters in the first frame of every private connection.
 //!
-//! They let a node that knows the same members under other settings report the difference.
+//! These parameters let a node that knows the same members under other settings report the difference.
 //!
 //! Plain settings are encoded as nothing, so those frames equal the frames of versions without settings.
 
@@ -9,12 +9,12 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 
 use crate::settings::{GroupSettings, PLAIN, as_written};
 
-/// Which members, under which settings.
+/// The members and settings of a group, as one end of a connection assumes them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HandshakeParameters {
-    /// What the same members are called under plain settings.
+    /// The id that a group of these members has under plain settings.
     pub members: GroupId,
-    /// The settings that they go by.
+    /// The shared settings in force.
     pub settings: GroupSettings,
 }
 
@@ -25,7 +25,7 @@ impl HandshakeParameters {
         Self { members: group, settings: GroupSettings::plain() }
     }
 
-    /// Writes them at the end of a frame.
+    /// Writes the parameters at the end of a frame. Plain settings write nothing.
     pub fn encode(&self, writer: &mut Writer) {
         if self.settings != PLAIN {
             writer.raw(&self.members.0);
@@ -33,22 +33,20 @@ impl HandshakeParameters {
         }
     }
 
-    /// Reads them from the end of a frame that names this group.
-    ///
-    /// # Errors
-    /// What is left of the frame is something else.
+    /// Reads the parameters from the end of a frame that names this group.
     pub fn decode(reader: &mut Reader, group: GroupId) -> Result<Self, CodecError> {
         let left = reader.left();
         if left == 0 {
             return Ok(Self::plain(group));
         }
         let parameters = Self { members: GroupId(reader.array()?), settings: GroupSettings::decode(reader)? };
-        // One frame has one encoding.
+        // Refuse plain settings that are written out, so that each frame has only one encoding.
         if parameters.settings == PLAIN { Err(CodecError::Trailing(left)) } else { Ok(parameters) }
     }
 
-    /// How our parameters differ from those of a dialler that means the same members; `None` if it means others, or
-    /// they are equal. Both sides log it. `dialler` names the kind of dialler.
+    /// Describes how our settings differ from those of a dialler that means the same members, for the logs of both
+    /// sides. `None` if the dialler means other members, or the settings are equal. `dialler` names its kind, such as
+    /// "node".
     #[must_use]
     pub fn difference(&self, dialled_by: &Self, dialler: &str) -> Option<String> {
         if self.members != dialled_by.members {

@@ -17,7 +17,7 @@ use x509_parser::prelude::{FromDer as _, X509Certificate};
 
 use super::{Spki, TlsError, provider};
 
-/// Offered beside a protocol by a client that wants the server's delegate. It is never negotiated.
+/// The ALPN name that a client offers beside its protocol to ask for the server's delegate. It is never negotiated.
 pub(super) const ALPN_DELEGATE: &[u8] = b"ordering-delegate/1";
 
 /// Why no delegate was made.
@@ -26,7 +26,7 @@ pub enum DelegationError {
     /// The long-term key did not sign.
     #[error(transparent)]
     Signing(Box<dyn Error + Send + Sync>),
-    /// Another key has signed.
+    /// The signature does not verify under the long-term key.
     #[error("its signature does not verify")]
     Unverified,
     /// The delegated key or its certificate cannot be made.
@@ -70,7 +70,7 @@ pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     let (_, voucher) = OctetString::from_der(extension.value).ok()?;
     let mut voucher = Reader::new(Bytes::copy_from_slice(voucher.as_ref()));
     let (owner, signature) = (voucher.bytes().ok()?, voucher.bytes().ok()?);
-    // The key that the handshake proves, which another parser has read.
+    // The signature must cover the key as the handshake's parser reads it, so take it from there and not from `parsed`.
     let statement = preimage(Spki::of_certificate(certificate).ok()?.der());
     let der = owner[..].into();
     let key = webpki::RawPublicKeyEntity::try_from(&der).ok()?;
@@ -80,15 +80,18 @@ pub(super) fn owner_of(certificate: &CertificateDer<'_>) -> Option<Spki> {
     is_signed.then(|| Spki::from_der(owner.clone()))
 }
 
-/// The label is longer than the two nonces with which the signed part of a TLS 1.2 handshake begins, so no client can have it signed.
+/// The bytes that the long-term key signs. The label is longer than the two nonces with which the signed part of a TLS
+/// 1.2 handshake begins, so no client can have it signed.
 fn preimage(delegated: &[u8]) -> Vec<u8> {
     [b"ordering service delegation 1: the following TLS key acts for the key that signs this", delegated].concat()
 }
 
-/// A random UUID in the arc that Microsoft leaves to everybody for that. The arc 2.25 needs 128-bit components.
+/// The OID of the certificate extension with the voucher: a random UUID in the arc that Microsoft leaves to everybody
+/// for that. The arc 2.25 needs 128-bit components.
 const OID: [u64; 14] = [1, 2, 840, 113_556, 1, 8000, 2554, 21723, 36329, 58265, 19844, 41238, 12_306_224, 4_966_444];
 
-/// Enough for P-521. Strangers choose the key, and RSA would let them choose the cost.
+/// The longest signature in a voucher, enough for P-521. Strangers choose the key, and RSA would let them choose the
+/// cost of verifying.
 const SIGNATURE_BYTES_MAX: usize = 160;
 
 #[cfg(test)]

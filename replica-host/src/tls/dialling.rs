@@ -22,10 +22,10 @@ use crate::net::tcp;
 pub(super) struct Dialling {
     name: ServerName<'static>,
     connector: TlsConnector,
-    /// The most telling error of a handshake.
+    /// The handshake error to report: a wrong key if there was one, or else the first error.
     failure: Mutex<Option<TlsError>>,
     has_failure: CancellationToken,
-    /// How long the other addresses have from then on.
+    /// How long the other addresses may stay silent once a handshake has failed.
     pub(super) silence_max: Duration,
 }
 
@@ -40,7 +40,8 @@ impl Dialling {
         }
     }
 
-    /// The first connection whose server proves itself. A failed handshake says more than an address that is dead.
+    /// Returns the first connection whose server passes authentication. If none does, a handshake's error is preferred
+    /// to that of a dead address.
     pub(super) async fn first_among(
         self,
         addresses: Vec<SocketAddr>,
@@ -76,7 +77,8 @@ impl Dialling {
         })
     }
 
-    /// Another key comes first, because the caller then asks for a delegate.
+    /// Records a handshake error. One about a wrong key replaces any other, because the caller then asks for a
+    /// delegate.
     fn note(&self, error: TlsError) {
         self.has_failure.cancel();
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);

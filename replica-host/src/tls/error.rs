@@ -12,18 +12,12 @@ use super::HANDSHAKE_TIMEOUT;
 pub enum TlsError {
     /// A file that cannot be read.
     #[error("{}: {source}", path.display())]
-    Unreadable {
-        /// The file's path.
-        path: PathBuf,
-        /// The system's error.
-        source: io::Error,
-    },
+    Unreadable { path: PathBuf, source: io::Error },
     /// A file or text that is not what it should be.
     #[error("{origin}: {reason}")]
     Material {
-        /// Where it came from.
+        /// The file, or the kind of text, that the material came from.
         origin: String,
-        /// What is wrong with it.
         reason: String,
     },
     /// A certificate that does not parse.
@@ -49,14 +43,14 @@ pub enum TlsError {
     Protocol(rustls::Error),
 }
 
-/// Not derived, since that would make it the source too, and a chain of causes would show it twice.
+/// Written by hand, because `#[from]` would make the error the source too, and a chain of causes would show it twice.
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
         Self::Protocol(error)
     }
 }
 
-/// rustls wraps the reason of a verifier in the names of its own types.
+/// The text of a rustls error, without the names of rustls's own types around a verifier's reason.
 fn plain(error: &rustls::Error) -> String {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::Other(why)) => {

@@ -21,11 +21,11 @@ use crate::tls::{Spki, TlsError};
 pub struct TlsIdentity {
     certified: Arc<CertifiedKey>,
     delegate: Option<Arc<Delegate>>,
-    /// Set if it was read from files.
+    /// The files and the latest renewal, if the identity was read from files.
     renewable: Option<Arc<Renewable>>,
 }
 
-/// What all clones of an identity share.
+/// The part of an identity that all its clones share, so that a renewal reaches them all.
 struct Renewable {
     certificate: PathBuf,
     key: PathBuf,
@@ -59,7 +59,7 @@ impl TlsIdentity {
         Ok(Self { renewable: Some(Arc::new(renewable)), ..read })
     }
 
-    /// The files of its certificate and key, if it was read from files.
+    /// The paths of the certificate and the key, if the identity was read from files.
     #[must_use]
     pub fn files(&self) -> Option<(&Path, &Path)> {
         self.renewable.as_deref().map(|it| (it.certificate.as_path(), it.key.as_path()))
@@ -81,10 +81,10 @@ impl TlsIdentity {
         Self { certified, ..self.clone() }
     }
 
-    /// The same from memory.
+    /// Reads a certificate chain in any order and a private key from bytes in PEM or DER.
     ///
     /// # Errors
-    /// See [`TlsIdentity::load`].
+    /// The bytes hold no certificate or no key, or the key is not the certificate's.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, TlsError> {
         Self::parse(chain, &PemSource::Memory("certificate"), key, &PemSource::Memory("private key"))
     }
@@ -104,16 +104,16 @@ impl TlsIdentity {
         let (leaf, key) = chain.iter().enumerate().find_map(with_key).ok_or_else(|| {
             key_origin.wrong(format!("the private key does not belong to the certificate in {chain_origin}"))
         })?;
-        // Peers take the rest in any order.
+        // Move the key's certificate to the front. Peers take the rest of the chain in any order.
         chain[..=leaf].rotate_right(1);
         Ok(Self { certified: Arc::new(CertifiedKey::new(chain, key)), delegate: None, renewable: None })
     }
 
-    /// The same identity with a delegate of the long-term key `owner`, with which `sign` signs. Other members accept
-    /// the delegate where their configurations name another TLS key.
+    /// A copy of this identity with a new delegate of the long-term key `owner`, for which `sign` signs. Other members
+    /// accept the delegate where their configurations name another TLS key.
     ///
     /// # Errors
-    /// That of `sign`, or its signature is not one of `owner`.
+    /// `sign` fails, or its signature is not one of `owner`.
     pub fn acting_for<E: Error + Send + Sync + 'static>(
         &self,
         owner: Spki,
@@ -124,13 +124,13 @@ impl TlsIdentity {
         Ok(Self { delegate: Some(Arc::new(Delegate { identity, owner })), ..self.clone() })
     }
 
-    /// The same identity with the delegate of another.
+    /// This identity with the delegate of `other`.
     #[must_use]
     pub fn with_delegate_of(self, other: &Self) -> Self {
         Self { delegate: other.delegate.clone(), ..self }
     }
 
-    /// The identity of its delegate.
+    /// The identity of this identity's delegate, if it has one.
     #[must_use]
     pub fn delegated(&self) -> Option<&Self> {
         self.delegate().map(|delegate| &delegate.identity)
@@ -222,7 +222,7 @@ pub fn load_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Tl
 /// Reads every certificate in the bytes of a file.
 ///
 /// # Errors
-/// There is none, or it is damaged.
+/// The bytes hold no certificate, or a damaged one.
 pub fn parse_certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     certificates_in(pem, &PemSource::Memory("certificate"))
 }

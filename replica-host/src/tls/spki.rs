@@ -26,7 +26,8 @@ impl Spki {
     pub fn of_certificate(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         match ParsedCertificate::try_from(certificate) {
             Ok(parsed) => Ok(Self(Bytes::copy_from_slice(&parsed.subject_public_key_info()))),
-            // That parser also validates: it refuses version 1, for example, which OpenSSL makes by default.
+            // The parser of rustls also validates: it refuses version 1, for example, which OpenSSL makes by default.
+            // So try a lenient one.
             Err(error) => match X509Certificate::from_der(certificate) {
                 Ok(([], parsed)) => Ok(Self(Bytes::copy_from_slice(parsed.public_key().raw))),
                 _ => Err(TlsError::Certificate(error)),
@@ -50,7 +51,7 @@ impl Spki {
 }
 
 impl std::fmt::Display for Spki {
-    /// The first eight hexadecimal digits of its SHA-256.
+    /// The first eight hexadecimal digits of the key's SHA-256.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}", hex::encode(&Sha256::digest(&self.0)[..4]))
     }

@@ -1,9 +1,9 @@
 //! Verifies client certificates for a listener that requires them.
 //!
-//! It accepts chains to an authority that the operator or the [`TrustSource`] names, and the source's pinned keys. In
-//! Fabric, for example, these are the TLS roots and intermediates of every organization of every channel, and the
-//! consenters' keys (fabric-channel/CONTRACT.md#transport). Each handshake checks whether the source has changed, so an
-//! added or removed authority takes effect with the next one. Open connections are not affected; the application
+//! The listener accepts chains to an authority that the operator or the [`TrustSource`] names, and the source's pinned
+//! keys. In Fabric, for example, these are the TLS roots and intermediates of every organization of every channel, and
+//! the consenters' keys (fabric-channel/CONTRACT.md#transport). Each handshake checks whether the source has changed,
+//! so an added or removed authority takes effect with the next one. Open connections are not affected; the application
 //! decides what they may do.
 
 use std::collections::BTreeSet;
@@ -32,7 +32,7 @@ pub struct TrustedClients {
     time_shift: Duration,
     rules: ChainRules,
     refusals: LogPace,
-    /// Ends the warning about a refused certificate.
+    /// Text that is appended to the warning about a refused certificate.
     advice: &'static str,
 }
 
@@ -42,9 +42,6 @@ pub type ChainRules = fn(&[CertificateDer<'static>]) -> Arc<dyn ChainVerifier>;
 /// Verifies that a client's certificate leads to one of some authorities.
 pub trait ChainVerifier: std::fmt::Debug + Send + Sync {
     /// Verifies a certificate that was presented with these intermediates.
-    ///
-    /// # Errors
-    /// Why it is refused.
     fn verify(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -55,10 +52,10 @@ pub trait ChainVerifier: std::fmt::Debug + Send + Sync {
 
 /// Configurations that change while the listener runs, and name what it trusts.
 pub trait TrustSource: std::fmt::Debug + Send + Sync + 'static {
-    /// Changes whenever [`Self::trust`] may. Called at every handshake.
+    /// A number that changes whenever the result of [`Self::trust`] may. Called at every handshake.
     fn revision(&self) -> u64;
 
-    /// What the configurations name now.
+    /// The authorities and keys that the configurations name at present.
     fn trust(&self) -> Trust;
 }
 
@@ -82,7 +79,7 @@ pub struct Trust {
 struct Trusted {
     revision: u64,
     authorities: Vec<CertificateDer<'static>>,
-    /// Made for the first handshake, when the rules are known.
+    /// The verifier of chains. Made at the first handshake, by when the `ChainRules` are known.
     chains: OnceLock<Arc<dyn ChainVerifier>>,
     pins: BTreeSet<Spki>,
 }
@@ -90,7 +87,7 @@ struct Trusted {
 #[derive(Debug)]
 struct Source {
     configurations: Box<dyn TrustSource>,
-    /// Those that the operator names.
+    /// The authorities that the operator names.
     authorities: Vec<CertificateDer<'static>>,
     /// Held while the trusted set is rebuilt.
     change: Mutex<()>,
@@ -129,22 +126,23 @@ impl TrustedClients {
         }
     }
 
-    /// Adds this to the warning about a refused certificate.
+    /// Appends `advice` to the warning about a refused certificate.
     #[must_use]
     pub const fn advising(mut self, advice: &'static str) -> Self {
         self.advice = advice;
         self
     }
 
-    /// Lets these members pass the handshake too, which cannot tell their protocols from those of clients. So the
-    /// server of clients must ask [`Self::is_client`].
+    /// Lets these members pass the handshake too, because a handshake cannot tell their protocols from those of
+    /// clients. The server of clients must therefore ask [`Self::is_client`].
     #[must_use]
     pub fn admitting(mut self, members: impl MemberKeys) -> Self {
         self.members = Some(Box::new(members));
         self
     }
 
-    /// Is the chain of an accepted connection trusted apart from [`Self::admitting`]?
+    /// Is the chain of an accepted connection trusted as a client's, and not merely as that of a member from
+    /// [`Self::admitting`]?
     #[must_use]
     pub fn is_client(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((own, others)) = chain.split_first() else { return false };
@@ -176,7 +174,7 @@ impl TrustedClients {
         let Err(error) = self.verify_client(end_entity, intermediates, now) else {
             return Ok(ClientCertVerified::assertion());
         };
-        // Last, because it looks through all groups.
+        // Members are checked last, because that looks through all groups.
         if let Some(members) = &self.members
             && members.has_member(&presented_owner(end_entity)?)
         {
@@ -204,7 +202,7 @@ impl TrustedClients {
         })
     }
 
-    /// The client learns no more than an alert, so the operator must find the reason here.
+    /// Logs why a certificate was refused. The client learns no more than an alert, so the operator needs this line.
     fn log_refusal(&self, certificate: &CertificateDer<'_>, error: &rustls::Error) {
         let Some(held_back) = self.refusals.due() else { return };
         let names = X509Certificate::from_der(certificate).map(|(_, parsed)| {
@@ -240,7 +238,7 @@ impl TrustedClients {
 
 impl Source {
     fn trusted(&self) -> Trusted {
-        // Read first: a change that comes meanwhile is looked at with the next handshake.
+        // Read the revision before the trust, so that a change in between is noticed at the next handshake.
         let revision = self.configurations.revision();
         let mut roots = self.authorities.clone();
         let Trust { authorities, pins } = self.configurations.trust();
@@ -292,5 +290,5 @@ fn check(authorities: &[CertificateDer<'static>]) -> Result<(), TlsError> {
     authorities.iter().try_for_each(parses).map_err(|error| TlsError::Authority(error.to_string()))
 }
 
-/// Of a name in the log, which anybody can choose.
+/// The most characters that are logged of a certificate's subject or issuer, which anybody can choose.
 const NAME_CHARS_MAX: usize = 256;

@@ -40,7 +40,7 @@ macro_rules! handshake_signatures {
     };
 }
 
-/// In TLS 1.2 a scheme does not fix the curve, so it stands for several algorithms.
+/// Verifies a TLS 1.2 handshake signature. There a scheme does not fix the curve, so each of its algorithms is tried.
 fn verify_tls12_signature(
     provider: &CryptoProvider,
     message: &[u8],
@@ -66,7 +66,7 @@ impl ClientCertVerifier for ClientVerifier {
         matches!(self.client_auth, ClientAuth::Required(_))
     }
 
-    /// None: a Go client that finds its issuer missing from such a list presents nothing at all.
+    /// Names no authorities: a Go client that finds its issuer missing from such a list presents no certificate at all.
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -133,7 +133,7 @@ struct PinMismatch {
     presented: Spki,
 }
 
-/// rustls shows the errors of a verifier in this form.
+/// Prints like `Display`, because rustls shows the errors of a verifier with `Debug`.
 impl std::fmt::Debug for PinMismatch {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         std::fmt::Display::fmt(self, f)

@@ -10,13 +10,14 @@ use tokio::task::{JoinError, JoinHandle};
 /// As [`tokio::task::spawn_blocking`], but the only error is a panic of `work`.
 #[track_caller]
 pub fn spawn_blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> Blocking<T> {
-    // Boxed, all work with the same result shares one copy of tokio's code for a task.
+    // Boxed, so that all work with the same result type shares one copy of tokio's code for a task.
     let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
     Blocking(tokio::task::spawn_blocking(work).fuse())
 }
 
-/// The result of blocking work. A runtime that shuts down cancels such work while tasks still run, and they would take
-/// that for a fault of the disk or the key. So then it never ends, and its task is dropped like all others.
+/// The future result of blocking work. If the runtime cancels the work at shutdown, this never completes, and the
+/// waiting task is dropped like all others. Tasks that still run would otherwise take the cancellation for a fault of
+/// the disk or the key.
 #[derive(Debug)]
 pub struct Blocking<T>(Fuse<JoinHandle<T>>);
 

@@ -19,11 +19,11 @@ use super::WorkPool;
 use crate::net::framing::{FRAME_BYTES_MAX, Frame, FrameError, FrameReader};
 use crate::tls::Spki;
 
-/// The clients of a pool that have anything there.
+/// The shares of a pool's active clients, and the bounds for all of them together.
 #[derive(Debug)]
 pub(super) struct Clients {
     shares: Mutex<BTreeMap<Spki, Weak<Share>>>,
-    /// Bytes that all of them may have in flight.
+    /// Bytes that all clients together may have in flight.
     quota: Arc<Semaphore>,
     /// Large jobs that may be worked on at a time: fewer than there are threads.
     large: Arc<Semaphore>,
@@ -36,7 +36,7 @@ pub(super) struct Clients {
 struct Share {
     quota: Arc<Semaphore>,
     large_frames: Arc<Semaphore>,
-    /// The threads that its messages as a member may take, in all groups together.
+    /// The threads that this client's messages as a member may take, in all groups together.
     threads: Arc<Semaphore>,
     seats: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
 }
@@ -47,7 +47,7 @@ pub struct ClientWork {
     pool: WorkPool,
     owner: Spki,
     share: Arc<Share>,
-    /// The turns for large frames that it shares with others, unless it is a member.
+    /// The permits for large frames that all non-members share. `None` for a member.
     common_frames: Option<Arc<Semaphore>>,
 }
 
@@ -59,11 +59,12 @@ pub struct ClientRoom {
     bytes: usize,
     _of_client: OwnedSemaphorePermit,
     _of_all: OwnedSemaphorePermit,
-    /// A job can outlast its session. If the share ended with that, the client's next one would get a new quota.
+    /// Keeps the client's share alive. A job can outlast its session, and the client's next session would otherwise get
+    /// a new quota.
     _share: Arc<Share>,
 }
 
-/// The session of a frontend, until a later one takes its place.
+/// Registers the current session of a frontend, until a later session replaces it.
 #[derive(Debug)]
 pub struct Seat {
     share: Arc<Share>,
@@ -71,11 +72,11 @@ pub struct Seat {
     taken: Arc<CancellationToken>,
 }
 
-/// A frame, and the client's turn to have a large one; to be kept until there is capacity for it.
+/// A frame, and the permits that a large one has taken. Keep the permits until the pool has capacity for the frame.
 pub type ReadFrame = (Option<Frame>, Option<Vec<OwnedSemaphorePermit>>);
 
 impl Clients {
-    /// Of a pool with so many threads.
+    /// The bounds for a pool with `threads` threads.
     pub(super) fn new(threads: usize) -> Self {
         Self {
             shares: Mutex::default(),
@@ -116,13 +117,13 @@ impl ClientWork {
         Self { common_frames: None, ..self }
     }
 
-    /// Waits until one more job with so many bytes may be in progress.
+    /// Waits until this client may have one more job of `bytes` bytes in progress.
     pub async fn room(&self, bytes: usize) -> Option<ClientRoom> {
         let charge = bytes.max(JOB_BYTES_MIN);
         let wait_for = async |quota: &Arc<Semaphore>, bytes_max: usize| {
             Arc::clone(quota).acquire_many_owned(charge.min(bytes_max) as u32).await.ok()
         };
-        // Its own bound first, so that a client at its bound holds nothing of the shared one.
+        // Take the client's own quota first, so that a client at its bound holds nothing of the shared quota.
         let of_client = wait_for(&self.share.quota, CLIENT_BYTES_MAX).await?;
         let of_all = wait_for(&self.pool.clients.quota, CLIENTS_BYTES_MAX).await?;
         let (pool, owner, share) = (self.pool.clone(), self.owner.clone(), Arc::clone(&self.share));
@@ -147,18 +148,18 @@ impl ClientWork {
         self.pool.run(holding).await
     }
 
-    /// The next frame of a session. A client has few large ones in memory that wait for capacity, whatever number of
-    /// sessions it has.
+    /// Reads the next frame of a session. A large frame first waits for a permit, so a client has only a few in memory,
+    /// however many sessions it has.
     ///
     /// # Errors
-    /// See [`FrameReader::read_frame`]; and a large frame that stalls.
+    /// [`FrameReader::read_frame`] fails, or a large frame stalls.
     pub async fn read_frame<R: AsyncRead + Unpin>(&self, reader: &mut FrameReader<R>) -> Result<ReadFrame, FrameError> {
         reader.allow(SMALL_BYTES_MAX);
         match reader.read_frame().await {
             Err(FrameError::TooLong { .. }) => {}
             read => return Ok((read?, None)),
         }
-        // First its own, as with the quota.
+        // Take the client's own permit first, so that a client at its bound holds none of the shared permits.
         let mut turn = Vec::new();
         for turns in std::iter::once(&self.share.large_frames).chain(&self.common_frames) {
             turn.extend(Arc::clone(turns).acquire_owned().await);
@@ -167,7 +168,7 @@ impl ClientWork {
         Ok((read_while_it_goes_on(reader, STALLED_MAX).await?, Some(turn)))
     }
 
-    /// Begins a session of a frontend. An earlier one ends: its connection was lost unnoticed.
+    /// Registers a new session of a frontend, and ends any earlier one, whose connection was lost unnoticed.
     #[must_use]
     pub fn sit(&self, group: GroupId, frontend: FrontendId) -> Seat {
         let taken = Arc::new(CancellationToken::new());
@@ -234,22 +235,24 @@ pub const CLIENT_BYTES_MAX: usize = 32 << 20;
 /// Bytes that all clients may have in flight: two of the largest frames, and capacity for others beside them.
 pub const CLIENTS_BYTES_MAX: usize = 256 << 20;
 
-/// A larger frame from a correct sender holds a single large item, because request batches end at 1 MiB.
+/// Frames and jobs above this size count as large. A large frame from a correct sender holds a single item, because
+/// request batches end at 1 MiB.
 pub const SMALL_BYTES_MAX: usize = 2 << 20;
 
 /// Large frames that a client may have in memory, unfinished or waiting for capacity.
 pub const LARGE_FRAMES_MAX: usize = 2;
 
-/// The same for all non-members together, because an authority can issue any number of certificates.
+/// Large frames that all non-members together may have in memory. They share a bound because an authority can issue any
+/// number of certificates.
 pub(super) const COMMON_LARGE_FRAMES_MAX: usize = 8;
 
-/// A large frame is making progress if this many bytes of it arrive.
+/// A large frame is making progress if this many of its bytes arrive within `STALLED_MAX`.
 const FRAME_STEP_BYTES: usize = 256 << 10;
 
-/// What the smallest job counts for, so that the number of jobs is bounded as well.
+/// The least that a job counts towards the byte quotas, so that the number of jobs is bounded as well.
 pub(super) const JOB_BYTES_MIN: usize = 64 << 10;
 
-/// A large frame of which nothing arrives for so long is given up.
+/// A large frame that makes no progress for this long is given up.
 const STALLED_MAX: Duration = Duration::from_secs(15);
 
 const _: () = assert!(CLIENTS_BYTES_MAX > 2 * FRAME_BYTES_MAX);

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 #[derive(Debug)]
 pub struct Ongoing<T>(Mutex<Calls<T>>);
 
-/// By numbers that rise with each call.
+/// The calls with their descriptions and start times, keyed by numbers that rise with each call.
 type Calls<T> = BTreeMap<u64, (T, Instant)>;
 
 impl<T> Default for Ongoing<T> {
@@ -18,7 +18,6 @@ impl<T> Default for Ongoing<T> {
 }
 
 impl<T> Ongoing<T> {
-    /// Without a call.
     #[must_use]
     pub const fn new() -> Self {
         Self(Mutex::new(BTreeMap::new()))

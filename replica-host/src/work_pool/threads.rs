@@ -13,7 +13,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A fixed set of threads. They end when this is dropped and what waits is done.
+/// A fixed set of threads. They end once this is dropped and the queued jobs are done.
 #[derive(Debug)]
 pub struct WorkThreads {
     shared: Arc<Shared>,
@@ -31,7 +31,7 @@ struct Shared {
 
 #[derive(Default)]
 struct Queue {
-    /// With when each came.
+    /// The queued jobs, each with the time at which it came.
     jobs: VecDeque<(Instant, Job)>,
     /// When each job that is [`HeldBack`] came, the oldest first.
     held_back: VecDeque<Instant>,
@@ -45,7 +45,7 @@ impl Queue {
         self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back.front().copied()).min()
     }
 
-    /// To be called before a job stops waiting.
+    /// Adds the oldest waiting job's lateness to the total. Call it before a job stops waiting.
     fn count_arrears(&mut self) {
         if let Some(since) = self.waits_since() {
             self.arrears.on_taken(since, Instant::now());
@@ -53,7 +53,7 @@ impl Queue {
     }
 }
 
-/// A job that waits outside the queue for a thread. It is late like one within.
+/// A job that waits outside the queue for a thread. Its wait counts as lateness like that of a queued job.
 pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 
 impl Drop for HeldBack<'_> {
@@ -67,10 +67,7 @@ impl Drop for HeldBack<'_> {
 }
 
 impl WorkThreads {
-    /// Starts so many threads, at least one; the name is that of the threads, with a number.
-    ///
-    /// # Errors
-    /// The system gives no thread.
+    /// Starts `threads` threads, at least one, named `name` with a number.
     pub fn start(name: &'static str, threads: usize) -> io::Result<Self> {
         let shared = Arc::new(Shared { name, queue: Mutex::default(), changed: Condvar::new() });
         let pool = Self { shared, count: threads.max(1) };
@@ -87,8 +84,8 @@ impl WorkThreads {
         self.count
     }
 
-    /// The total time for which the oldest job has waited longer than it would if the processors kept up. Grows while
-    /// that is so.
+    /// The total time for which the pool was overloaded: its oldest job had waited longer than it would if the
+    /// processors kept up.
     #[must_use]
     pub fn time_in_arrears(&self) -> Duration {
         let queue = self.shared.lock();
@@ -102,8 +99,7 @@ impl WorkThreads {
         HeldBack(&self.shared, now)
     }
 
-    /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line
-    /// in the log.
+    /// Queues a job for the threads, first come, first served. A panic ends only that job, and is logged.
     pub fn spawn(&self, job: impl FnOnce() + Send + 'static) {
         let mut queue = self.shared.lock();
         queue.jobs.push_back((Instant::now(), Box::new(job)));
@@ -127,7 +123,7 @@ impl Shared {
         while let Some(job) = self.next() {
             // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                // Whoever has sent the input can send it again.
+                // Rate-limited, because whoever sent the input that caused the panic can send it again.
                 crate::paced!(error!(pool = self.name, "a job panicked"));
             }
         }
@@ -158,7 +154,7 @@ impl Shared {
 /// The time for which work was late.
 #[derive(Debug, Default)]
 struct Arrears {
-    /// Up to when it is in the total.
+    /// The time up to which lateness is included in `total`.
     counted: Option<Instant>,
     total: Duration,
 }
@@ -169,7 +165,7 @@ impl Arrears {
         self.counted = Some(now);
     }
 
-    /// With what waits since then, if anything does.
+    /// The total lateness as of `now`, including that of a job that has waited since `eldest`.
     fn total(&self, eldest: Option<Instant>, now: Instant) -> Duration {
         let late =
             eldest.map(|since| self.counted.map_or(since + WAIT_USUAL, |counted| counted.max(since + WAIT_USUAL)));
@@ -177,7 +173,7 @@ impl Arrears {
     }
 }
 
-/// A job may wait so long for those before it, and is not late. Where processors keep up few wait at all.
+/// How long a job may wait for earlier ones without counting as late. Where processors keep up, few wait at all.
 const WAIT_USUAL: Duration = Duration::from_millis(2);
 
 impl std::fmt::Debug for Queue {

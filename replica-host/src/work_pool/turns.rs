@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 #[derive(Debug)]
 pub(super) struct Turns<K, J> {
     lines: BTreeMap<K, VecDeque<(u64, J)>>,
-    /// The waiting clients, by the cost that they will have been served after their next job.
+    /// The waiting clients, ordered by the virtual time (cost served) at which their next job ends.
     order: BTreeSet<(u64, K)>,
-    /// The cost served to the last client. New clients begin there.
+    /// The virtual time at which the last job taken ends. New clients begin there.
     now: u64,
 }
 
@@ -22,7 +22,7 @@ impl<K, J> Default for Turns<K, J> {
 }
 
 impl<K: Ord + Clone, J> Turns<K, J> {
-    /// Puts work of this cost at the end of the client's line.
+    /// Appends a job of this cost to the client's queue.
     pub(super) fn push(&mut self, client: K, cost: u64, job: J) {
         let line = self.lines.entry(client.clone()).or_default();
         if line.is_empty() {

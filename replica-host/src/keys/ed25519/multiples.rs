@@ -8,19 +8,19 @@ use crrl::ed25519::{Point, Scalar};
 /// The table of one point.
 pub(super) struct Multiples<const BITS: usize>(Box<[Entry]>);
 
-/// Fills two cache lines.
+/// A point of a table, aligned so that it fills exactly two cache lines.
 #[repr(align(64))]
 struct Entry(Point);
 
-/// An entry that has not been read yet, and its sign.
+/// A reference to a table entry, which is not loaded from memory yet, and its sign.
 pub(super) struct Summand<'a> {
     point: &'a Point,
-    /// All ones if it is subtracted. A branch on the sign would be mispredicted half of the time.
+    /// All ones if the point is subtracted. A branch on the sign would be mispredicted half of the time.
     negation: u32,
 }
 
 impl<const BITS: usize> Multiples<BITS> {
-    /// A scalar has 253 bits, and the last carry needs one more.
+    /// The number of digits of a factor. A scalar has 253 bits, and the last carry needs one more.
     pub(super) const ROWS: usize = 254_usize.div_ceil(BITS);
     const ROW_LENGTH: usize = 1 << (BITS - 1);
 
@@ -46,13 +46,13 @@ impl<const BITS: usize> Multiples<BITS> {
             let digit = bits % (2 * Self::ROW_LENGTH) + carry;
             carry = usize::from(digit > Self::ROW_LENGTH);
             let magnitude = digit.min(2 * Self::ROW_LENGTH - digit);
-            // Zero has no entry.
+            // A zero digit has no entry and adds nothing.
             Some(Summand { point: &multiples[magnitude.checked_sub(1)?].0, negation: (carry as u32).wrapping_neg() })
         })
     }
 }
 
-/// Adds them up.
+/// The sum of the points, each with its sign.
 pub(super) fn sum(summands: &[Summand<'_>]) -> Point {
     // The entries are read in a loop that does nothing else, so that many of their cache misses overlap.
     let mut points: Vec<Point> = summands.iter().map(|summand| *summand.point).collect();

@@ -35,12 +35,13 @@ impl<const BITS: usize> PreparedKey<BITS> {
         let mut summands = Vec::with_capacity(BaseMultiples::ROWS + Multiples::<BITS>::ROWS);
         summands.extend(BASE_POINT.summands(s));
         summands.extend(self.opposite.summands(Scalar::decode_reduce(&k)));
-        // Zeros encode a point outside the subgroup. Only broken arithmetic gives them, whatever the message.
+        // Refuse an `R` of all zeros: it encodes a point outside the subgroup, which only broken arithmetic gives,
+        // whatever the message.
         sum(&summands).encode() == r && r != [0; 32]
     }
 }
 
-/// 1.6 MiB.
+/// The table of the base point, which takes 1.6 MiB.
 type BaseMultiples = Multiples<10>;
 
 static BASE_POINT: LazyLock<BaseMultiples> = LazyLock::new(|| Multiples::new(Point::BASE));

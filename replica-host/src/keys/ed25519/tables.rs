@@ -10,7 +10,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use super::prepared_key::PreparedKey;
 
-/// Times are counted in verifications.
+/// A bounded map from keys to their tables. Times such as `now` are counted in verifications.
 pub(super) struct Tables<const BITS: usize> {
     entries: RwLock<HashMap<[u8; 32], Entry<BITS>>>,
     keys_max: usize,
@@ -55,5 +55,5 @@ impl<const BITS: usize> Tables<BITS> {
     }
 }
 
-/// A key is silent once so many signatures of others were verified since its last.
+/// A key loses its table once this many signatures of other keys were verified since its last one.
 pub(super) const SILENCE: u64 = 32 << 10;

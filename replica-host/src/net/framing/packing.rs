@@ -1,4 +1,4 @@
-//! Frames in which known certificates are [numbers](crate::dictionary), between two ends that both read them.
+//! Frames in which known certificates are replaced by [numbers](crate::dictionary), if both ends support that.
 //!
 //! One end offers: it sends the control message [`UNPACKS_NOTICE`]. The other answers with the same message, and only
 //! then, so an end that knows neither sees nothing new. Each packs what it sends once it has read the other's control
@@ -44,15 +44,15 @@ fn begin<R, W>(reader: &mut FrameReader<R>, writer: &mut FrameWriter<W>, announc
     writer.packing = Some(Packing { peer_unpacks, announcement, packer: Packer::default(), position: 0, bucket });
 }
 
-/// Bytes of originals that may be sent packed now. The reader counts every frame that the writer counts, so its bucket
-/// never holds less.
+/// A token bucket: how many bytes of original frames may be sent packed now. The reader counts every frame that the
+/// writer counts, so the reader's bucket never holds less.
 #[derive(Clone, Copy, Debug)]
 struct Bucket(usize);
 
 impl Bucket {
     const FULL: Self = Self(UNPACKED_BYTES_MAX);
 
-    /// Ordinary envelopes expand three to six times.
+    /// How many bytes of originals each byte on the wire earns. Ordinary envelopes expand three to six times.
     ///
     /// Part of the link protocol, like the size of a full bucket: a reader with less would refuse a correct writer.
     const EXPANSION_MAX: usize = 32;
@@ -66,13 +66,13 @@ impl Bucket {
     }
 }
 
-/// The writer's part.
+/// The writer's state for packing frames.
 #[derive(Debug)]
 pub(super) struct Packing {
     peer_unpacks: Arc<AtomicBool>,
     announcement: Announcement,
     packer: Packer,
-    /// Packed bytes so far.
+    /// The packed bytes sent so far, by which certificates are numbered.
     position: u64,
     bucket: Bucket,
 }
@@ -101,7 +101,7 @@ impl Packing {
             return None;
         }
         let mut packed = Vec::new();
-        // The bucket comes first: packing changes the dictionary, so its result must be sent.
+        // Check the bucket before packing: packing changes the dictionary, so its result must be sent.
         let rest = self.bucket.after_spending(content.len());
         let Some(rest) = rest.filter(|_| self.packer.pack(content, self.position, &mut packed)) else {
             self.bucket = self.bucket.after_earning(content.len().saturating_sub(1));
@@ -113,18 +113,19 @@ impl Packing {
     }
 }
 
-/// The reader's part.
+/// The reader's state for unpacking frames.
 #[derive(Debug)]
 pub(super) struct Unpacking {
     peer_unpacks: Arc<AtomicBool>,
     unpacker: Unpacker,
-    /// Packed bytes so far.
+    /// The packed bytes received so far, by which certificates are numbered.
     position: u64,
     bucket: Bucket,
 }
 
 impl Unpacking {
-    /// The original of a frame, if it is packed. One that is too long changes nothing, and can be read again.
+    /// Returns the original of a packed frame, and `None` for any other frame. A frame that is too long changes
+    /// nothing, and can be read again.
     pub(super) fn on_frame(&mut self, kind: u8, payload: &[u8], bytes_max: usize) -> Result<Option<Frame>, FrameError> {
         if kind == UNPACKS_NOTICE {
             self.peer_unpacks.store(true, Ordering::Relaxed);

@@ -13,12 +13,10 @@ use crate::tls::Spki;
 /// A connection that an acceptor has admitted.
 #[derive(Debug)]
 pub struct Accepted {
-    /// Its byte stream.
     pub socket: Socket,
-    /// The peer's address.
     pub peer: SocketAddr,
-    /// The chain the peer showed, its own certificate first; empty if it showed none. It holds the key of the first;
-    /// nothing else has been checked.
+    /// The certificate chain that the peer presented, its own certificate first; empty if it presented none. The peer
+    /// holds the key of the first; nothing else has been checked.
     pub certificates: Vec<CertificateDer<'static>>,
     /// The priority class in which the peer was admitted.
     pub standing: Priority,
@@ -46,8 +44,8 @@ pub struct Acceptors {
     pub frontend: Option<Acceptor>,
 }
 
-/// An acceptor for this many open connections, counted by address, and its receiving end. The queue is as long, so the
-/// consumer never limits the listener.
+/// Creates an acceptor for `connections_max` open connections, counted by address, and its receiving end. The queue has
+/// as many slots, so the consumer never limits the listener.
 #[must_use]
 pub fn acceptor(connections_max: usize) -> (Acceptor, mpsc::Receiver<Accepted>) {
     acceptor_with(PlaceLimits::of(connections_max), None)
@@ -66,7 +64,7 @@ fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Classifier>>) -> (Acc
 }
 
 impl Acceptor {
-    /// A place among the open connections, and the peer's priority.
+    /// Asks for a place among the open connections. Returns the outcome and the peer's priority.
     pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
         let (priority, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
@@ -80,8 +78,8 @@ impl Acceptor {
         (self.places.enter(Peer { priority, owner }), priority)
     }
 
-    /// Hands a connection on. It holds a place and the queue has a slot for each place, so this fails only if the
-    /// consumer is gone or has stalled.
+    /// Queues a connection for the consumer. The connection holds a place and the queue has a slot for each place, so
+    /// this fails only if the consumer is gone or has stalled.
     pub(super) fn pass(&self, accepted: Accepted) -> bool {
         self.sender.try_send(accepted).is_ok()
     }

@@ -19,13 +19,13 @@ use crate::tls::{self, Protocol, TlsError};
 pub(super) struct Handshakes {
     shared: Arc<Shared>,
     tasks: JoinSet<()>,
-    /// In order of their beginning; those that have ended are removed now and then.
+    /// The handshakes in the order of their start. Finished ones are removed now and then.
     running: VecDeque<Running>,
 }
 
 struct Running {
     since: Instant,
-    /// Whose it is, as far as an address tells.
+    /// The client's address, by which handshakes are counted.
     owner: Owner,
     task: AbortHandle,
 }
@@ -35,8 +35,8 @@ impl Handshakes {
         Self { shared, tasks: JoinSet::new(), running: VecDeque::new() }
     }
 
-    /// Waits until one more handshake may begin. Of those that have had their fair time, it evicts the oldest from the
-    /// address that has the most.
+    /// Waits until one more handshake may begin. If none ends, evicts one that has run for `handshake_fair_time`: the
+    /// oldest from the address that has the most.
     pub(super) async fn wait_for_capacity(&mut self) {
         loop {
             while self.tasks.try_join_next().is_some() {}
@@ -120,7 +120,8 @@ fn pass_tls(stream: TlsStream<TcpStream>, peer: SocketAddr, shared: &Shared) {
     pass(acceptor, Accepted { socket: Socket::tls(stream, place), peer, certificates, standing: priority }, shared);
 }
 
-/// A place at the acceptor, and the peer's priority.
+/// Asks the acceptor for a place, and counts the outcome. Returns the place and the peer's priority, or `None` if the
+/// acceptor is full.
 fn enter(
     acceptor: &Acceptor,
     peer: SocketAddr,

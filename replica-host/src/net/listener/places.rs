@@ -38,9 +38,10 @@ pub(super) struct Peer {
 /// Whose connections are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
-    /// Those of one key.
+    /// The connections of one key.
     Key(Spki),
-    /// Those from one address, or from one network of IPv6, where a host has as many addresses as it likes.
+    /// The connections from one IPv4 address, or from one /64 network of IPv6, where a host has as many addresses as it
+    /// likes.
     Address(IpAddr),
 }
 
@@ -49,13 +50,13 @@ pub(super) enum Owner {
 pub struct PlaceLimits {
     /// Connections that may be open.
     pub connections_max: usize,
-    /// Those of strangers among them.
+    /// The most open connections of all strangers together.
     pub strangers_max: usize,
-    /// Those of one client among them.
+    /// The most open connections of one client.
     pub per_client_max: usize,
-    /// Those of one member among them.
+    /// The most open connections of one member.
     pub per_member_max: usize,
-    /// If no peer has more connections than the newcomer, only one that has been idle this long is evicted.
+    /// If no peer has more connections than the newcomer, only a connection that has been idle this long is evicted.
     pub idle_after: Duration,
 }
 
@@ -72,14 +73,14 @@ impl PlaceLimits {
     }
 }
 
-/// The places of an acceptor.
+/// The open connections of an acceptor, by peer.
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
     taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
 }
 
-/// A place; it is free again when this is dropped.
+/// One connection's place among those that an acceptor allows. Freed when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
@@ -87,25 +88,25 @@ pub(super) struct Place {
     pub(super) presence: Arc<Presence>,
 }
 
-/// Whether a connection is alive, and whether it may stay.
+/// When a connection was last active, and whether it has been evicted.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
-    /// When it last received something, in milliseconds since the first connection of this process.
+    /// When the connection last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
     pub(super) dismissal: CancellationToken,
-    /// Reading and writing may be done by two tasks.
+    /// The wakers to notify on eviction. There are two, because reading and writing may be done by different tasks.
     reader: AtomicWaker,
     writer: AtomicWaker,
 }
 
-/// What became of a newcomer.
+/// The outcome of a new connection's request for a place.
 #[derive(Debug)]
 pub(super) enum Entrance {
-    /// It has a place that was free.
+    /// The connection got a free place.
     Free(Place),
-    /// It has the place of another.
+    /// The connection got the place of an evicted one.
     InPlaceOfAnother(Place),
-    /// There is none for it.
+    /// The connection is refused.
     Full,
 }
 
@@ -114,7 +115,7 @@ impl Places {
         Arc::new(Self { limits, taken: Mutex::default() })
     }
 
-    /// A place for a newcomer, if need be that of another.
+    /// Finds a place for a new connection of `peer`, evicting another connection if necessary.
     pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Entrance {
         let mut taken = self.lock();
         let leaver = match self.who_leaves(&taken, &peer) {
@@ -232,7 +233,7 @@ impl Presence {
         self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
 
-    /// Has the place gone to another? If not, the task of `waker` learns when it does.
+    /// Has the connection been evicted? If not, `waker` is woken when it is.
     pub(super) fn is_dismissed(&self, half: Half, waker: &Waker) -> bool {
         match half {
             Half::Reading => self.reader.register(waker),
@@ -264,10 +265,11 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Places of one peer for which its priority counts: a session and some readers for each of several groups.
+/// Beyond this many connections a member loses its priority over clients. Enough for a session and some readers for
+/// each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
-/// Twice as long as a frontend is ever silent.
+/// When an idle connection may be evicted: after twice as long as a live frontend is ever silent.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

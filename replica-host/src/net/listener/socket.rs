@@ -12,8 +12,8 @@ use tokio_util::sync::CancellationToken;
 use super::places::{Half, Place};
 use crate::tls::ConnectionBinding;
 
-/// An accepted connection. It has a place among those of its acceptor until it is dropped, or until the place goes to
-/// another: then it fails like a connection that broke.
+/// An accepted connection. It holds a place at its acceptor until it is dropped or evicted. After an eviction it fails
+/// like a connection that broke.
 #[derive(Debug)]
 pub struct Socket {
     stream: Stream,
@@ -41,7 +41,7 @@ impl Socket {
         matches!(self.stream, Stream::Tls(_))
     }
 
-    /// What identifies this connection, if it has TLS.
+    /// The keying material that identifies this connection, if it has TLS.
     #[must_use]
     pub fn binding(&self) -> Option<ConnectionBinding> {
         match &self.stream {
@@ -50,10 +50,10 @@ impl Socket {
         }
     }
 
-    /// Is cancelled when the place goes to another connection.
+    /// A token that is cancelled when this connection is evicted.
     ///
-    /// Only a task that reads or writes sees the socket fail. One that can wait long for anything else must run under
-    /// this, or each new connection of its peer leaves a task and a socket behind.
+    /// Only a task that reads or writes sees the socket fail. A task that can wait long for anything else must run
+    /// under this token, or each new connection of its peer leaves a task and a socket behind.
     #[must_use]
     pub fn dismissal(&self) -> CancellationToken {
         self.place.presence.dismissal.child_token()

@@ -1,7 +1,8 @@
 //! The order in which waiting batches reach the journal. The disk thread and the simulator share it.
 //!
-//! A vote needs only the bodies of its own batch. So it passes the requests that have come since, and shares its commit
-//! with few of them. Everything else keeps its place. A STATUS passes nothing, so no request waits longer than for that.
+//! A vote needs only the bodies of its own batch. So it overtakes the requests that have come since, and shares its
+//! commit with few of them. Everything else keeps its place. A STATUS overtakes nothing, so no request waits longer
+//! than until the next STATUS.
 //!
 //! Recovery does not depend on whether a body precedes a decision that does not name it: a checkpoint's mark writes
 //! bodies again after such decisions too.
@@ -16,16 +17,16 @@ use mod_smart::{Action, Digest, Epoch, InstanceId, Message, Record, Statement};
 use super::Batch;
 use crate::journal::limits::COMMIT_REQUESTS_BYTES_MAX;
 
-/// What a batch may pass, and be passed by.
+/// The class of a batch, which decides which others it may overtake in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Kind {
     /// Requests of clients, and answers to them.
     Requests,
     /// The record of a decision, for which nothing waits.
     Decision,
-    /// A step of an instance. It passes requests that it does not name.
+    /// A step of an instance. Overtakes the requests that it does not name.
     Voting,
-    /// It passes nothing.
+    /// Any other batch. Overtakes nothing.
     Barrier,
 }
 
@@ -33,10 +34,10 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub struct CommitQueue<T> {
     kind_of: fn(&Batch<T>) -> Kind,
-    /// The next commit takes all of these.
+    /// The batches that the next commit takes in any case.
     due: VecDeque<Batch<T>>,
     is_urgent: bool,
-    /// These follow them.
+    /// Batches of requests, which follow those in `due` as far as a commit has room.
     requests: VecDeque<Batch<T>>,
     bytes: usize,
     /// The requests that the proposals of open instances name.
@@ -45,7 +46,8 @@ pub struct CommitQueue<T> {
 }
 
 impl CommitQueue<Vec<Action>> {
-    /// A queue whose commits have at most so many bytes of requests that nothing names, or else one batch of them.
+    /// A queue whose commits hold at most `requests_bytes_max` bytes of requests that no record names, or else one
+    /// batch of them.
     #[must_use]
     pub fn new(requests_bytes_max: usize) -> Self {
         Self::with_kinds(kind_of_actions, requests_bytes_max)
@@ -87,7 +89,7 @@ impl<T> CommitQueue<T> {
         self.is_urgent |= kind != Kind::Decision;
     }
 
-    /// Takes what waits behind no record. No commit may be in progress.
+    /// Takes the first batch if it has no records, and so needs no commit. No commit may be in progress.
     pub fn pop_free(&mut self) -> Option<T> {
         let queue = if self.due.is_empty() { &mut self.requests } else { &mut self.due };
         queue.front().filter(|batch| batch.records.is_empty())?;
@@ -96,7 +98,7 @@ impl<T> CommitQueue<T> {
         Some(free.then)
     }
 
-    /// Takes the batches of the next commit, in order. None only if it is empty.
+    /// Takes the batches of the next commit, in order. The result is empty only if the queue is.
     pub fn take_commit(&mut self) -> Vec<Batch<T>> {
         let (mut commit, mut bytes) = (Vec::from(std::mem::take(&mut self.due)), 0);
         let mut may_exceed = !std::mem::take(&mut self.is_urgent);
@@ -110,7 +112,7 @@ impl<T> CommitQueue<T> {
         commit
     }
 
-    /// Makes all that waits part of the next commit.
+    /// Makes all queued batches part of the next commit.
     pub(super) fn make_all_due(&mut self) {
         self.due.append(&mut self.requests);
     }

@@ -10,13 +10,13 @@ use tokio::sync::mpsc;
 
 use super::Batch;
 
-/// The sending end.
+/// Sends batches to the disk thread, or straight to the effects task.
 #[derive(Debug)]
 pub(crate) struct BatchSender<T> {
     disk: mpsc::Sender<Batch<T>>,
-    /// Weak, so that the effects task ends with the disk thread.
+    /// The effects task's queue. Weak, so that the effects task ends with the disk thread.
     effects: mpsc::WeakSender<T>,
-    /// Batches that were sent and not received.
+    /// How many batches were sent and not yet received.
     in_flight: Arc<AtomicUsize>,
 }
 
@@ -65,7 +65,7 @@ impl<T> From<mpsc::Sender<Batch<T>>> for BatchSender<T> {
 }
 
 impl<T> BatchReceiver<T> {
-    /// Cancelling it loses nothing.
+    /// The actions of the next released batch. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<T> {
         let actions = self.durable.recv().await?;
         self.in_flight.fetch_sub(1, Ordering::AcqRel);

@@ -1,6 +1,7 @@
 //! The task that owns the application: it executes decisions, takes checkpoints, and keeps the application's timers.
 //!
-//! It follows the effects task at a bounded distance, so a replica goes on voting and acknowledging while it executes.
+//! The executor follows the effects task at a bounded distance, so a replica goes on voting and acknowledging while it
+//! executes.
 
 use std::sync::Arc;
 
@@ -13,9 +14,10 @@ use crate::application::Application;
 use crate::replica::checkpointing::{Checkpointing, PendingCheckpoint};
 use crate::replica::progress::Progress;
 
-/// What the effects task passes on.
+/// What the effects task passes to the executor.
 pub(in crate::replica) enum Job {
-    /// With the time until which the execution of its batch is [timely](super::timeliness).
+    /// An action to execute, with the time until which the execution of its batch counts as
+    /// [timely](super::timeliness).
     Perform(Action, Option<std::time::Instant>),
     /// An ACCEPT for this instance waits until the application has been told.
     Accepting(InstanceId, oneshot::Sender<()>),
@@ -23,7 +25,7 @@ pub(in crate::replica) enum Job {
     Wake,
 }
 
-/// The way to the executor.
+/// The sending end of the executor's queue, which is bounded in bytes.
 pub(in crate::replica) struct Jobs {
     sender: mpsc::UnboundedSender<(Job, OwnedSemaphorePermit)>,
     room: Arc<Semaphore>,
@@ -47,7 +49,7 @@ impl Jobs {
         (Self { sender, room: Arc::new(Semaphore::new(UNEXECUTED_BYTES_MAX)) }, receiver)
     }
 
-    /// Waits while the executor is too far behind. `None` if it has ended.
+    /// Queues a job, and waits while the executor is too far behind. `None` if the executor has ended.
     pub(in crate::replica) async fn send(&self, job: Job) -> Option<()> {
         let requests = match &job {
             Job::Perform(Action::Deliver(decision), _) => &decision.requests[..],
@@ -135,7 +137,8 @@ impl<A: Application> Executor<A> {
         Ok(())
     }
 
-    /// Waiting here could deadlock with the effects task. That drops what is too much anyway, and timers fire again.
+    /// Passes request bodies to the effects task, or drops them if its queue is full. Waiting could deadlock with that
+    /// task, which drops excess requests anyway, and timers fire again.
     fn request(&self, bodies: Vec<Bytes>) {
         if !bodies.is_empty() {
             drop(self.requests.try_send(bodies));
@@ -146,5 +149,5 @@ impl<A: Application> Executor<A> {
 /// Bytes of decisions that may wait for their execution, unless a single one is larger. Beyond that the replica waits.
 const UNEXECUTED_BYTES_MAX: usize = 128 << 20;
 
-/// What a job counts for at least, so that their number is bounded too.
+/// The least that a job counts towards `UNEXECUTED_BYTES_MAX`, so that the number of jobs is bounded too.
 const JOB_BYTES_MIN: usize = UNEXECUTED_BYTES_MAX / 64;

@@ -1,4 +1,4 @@
-//! Tells the batches that this replica executes with the group from those that it executes late.
+//! Distinguishes the batches that this replica executes in step with the group from those that it executes late.
 //!
 //! A batch is *timely* if this replica has just voted in its instance. That leaves out what it replays or fetches. The
 //! votes that it repeats after a restart do not count, nor do those that it casts while it works off a backlog.
@@ -11,23 +11,24 @@ use mod_smart::{Action, InstanceId, Statement};
 /// The recent votes of this replica.
 #[derive(Debug)]
 pub(in crate::replica) struct Timeliness {
-    /// The last vote in each instance that is not delivered.
+    /// When this replica last voted in each instance that is not delivered yet.
     voted: BTreeMap<InstanceId, Instant>,
-    /// The last instance in which it had voted before its start.
+    /// The last instance in which this replica had voted before its start. Votes up to there are repetitions.
     repeated: InstanceId,
     awake: Instant,
-    /// Until then, messages may have waited while the task was held up.
+    /// Votes before this time do not count, because their messages may have waited while the effects task was held up.
     backlog_until: Instant,
 }
 
 impl Timeliness {
-    /// For a replica that starts with these actions.
+    /// The state for a replica that starts by performing `resends`.
     pub(in crate::replica) fn after(resends: &[Action], now: Instant) -> Self {
         let repeated = resends.iter().filter_map(voted_in).max().unwrap_or_default();
         Self { voted: BTreeMap::new(), repeated, awake: now, backlog_until: now }
     }
 
-    /// The task runs, which it does at least once a second unless the application or the system holds it up.
+    /// Notes that the effects task is running, which it does at least once a second unless the application or the
+    /// system holds it up.
     pub(super) fn wake(&mut self, now: Instant) {
         let gap = now.saturating_duration_since(std::mem::replace(&mut self.awake, now));
         if gap > DELAY_MAX {
@@ -35,7 +36,8 @@ impl Timeliness {
         }
     }
 
-    /// Notes an action that is about to be performed. If it executes a batch, returns until when that is timely.
+    /// Notes an action that is about to be performed. If the action executes a batch, returns until when the execution
+    /// counts as timely.
     pub(super) fn judge(&mut self, action: &Action, now: Instant) -> Option<Instant> {
         self.wake(now);
         let voted = match action {
@@ -72,7 +74,8 @@ const fn voted_in(action: &Action) -> Option<InstanceId> {
 /// The longest time from a vote to a timely execution, and between two turns of a task that is not held up.
 const DELAY_MAX: Duration = Duration::from_secs(3);
 
-/// A backlog is taken to last as long as its cause, but no longer than this, because the queues are bounded.
+/// A backlog of messages is assumed to last as long as the stall that caused it, but no longer than this, because the
+/// queues are bounded.
 const BACKLOG_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! Tells a replica how far the other members are, and when its batches may grow with that.
+//! Gives a replica the round-trip times to the other members, and tells it when it may propose large batches.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,7 +9,7 @@ use mod_smart::{Replica, Time, View};
 
 use crate::mesh::MeshHandle;
 
-/// By default it tells nothing.
+/// Updates a replica's round-trip times periodically. The default value does nothing.
 #[derive(Default)]
 pub(crate) struct Distances {
     source: Option<(MeshHandle, View)>,
@@ -32,5 +32,5 @@ impl Distances {
     }
 }
 
-/// Well below the first timeout of a replica that has just connected.
+/// How often the round-trip times are updated. Well below the first timeout of a replica that has just connected.
 const INTERVAL: Duration = Duration::from_millis(100);

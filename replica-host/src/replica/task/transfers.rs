@@ -1,13 +1,13 @@
 //! Counts the state transfers that a replica needs in a row (docs/internals/recovery.md#state-transfer).
 //!
-//! Each transfer brings a recent state, so a replica that lives on them never seems far behind. The consensus does not go
-//! by the count. The status does, and an ordering node refuses Broadcast while transfers repeat.
+//! Each transfer brings a recent state, so a replica that lives on transfers never seems far behind. The consensus does
+//! not use the count. The status does, and an ordering node refuses Broadcast while transfers repeat.
 
 use std::time::{Duration, Instant};
 
 use mod_smart::{Action, Replica};
 
-/// The states that were installed since the replica last showed that it follows the decisions.
+/// Counts the states that were installed since the replica last showed that it follows the decisions.
 #[derive(Debug, Default)]
 pub(super) struct Transfers {
     in_a_row: u64,
@@ -28,7 +28,7 @@ impl Transfers {
         self.in_a_row
     }
 
-    /// Notes the replica's new actions, and where it is after them.
+    /// Updates the count from the replica's new actions, and from how far it is after them.
     pub(super) fn follow(&mut self, replica: &Replica, actions: &[Action]) {
         for action in actions {
             match action {
@@ -42,7 +42,8 @@ impl Transfers {
         }
     }
 
-    /// An idle group reaches no checkpoint, so having caught up must end the row as well.
+    /// Resets the count once the replica has caught up and stayed so. A checkpoint resets it too, but an idle group
+    /// reaches none.
     fn note_position(&mut self, now: Instant, position: Position) {
         match position {
             Position::Transferring => self.ran_at = Some(now),
@@ -64,7 +65,8 @@ impl Position {
     }
 }
 
-/// Right after a transfer a replica may seem level only because it has not heard yet how far the others are.
+/// How long after a transfer the replica must be level with the group before the count is reset. Right after one it may
+/// seem level only because it has not heard yet how far the others are.
 const CALM: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
