@@ -98,14 +98,14 @@ impl PushVerifier {
     }
 
     /// Do these distinct signers certify a block, if the configuration does not map signers to members?
-    fn are_enough_unnamed(&self, signers: &[VerifiedSigner]) -> bool {
+    fn are_enough_unmapped(&self, signers: &[VerifiedSigner]) -> bool {
         let view = self.group.view();
         let orderers = signers.iter().filter(|signer| self.orderer_msps.contains(signer.identity().msp_id()));
         // Only the number of signers counts, so any replica ids will do.
-        let heads = view.replicas().zip(orderers).map(|(head, _)| head).collect();
+        let counted = view.replicas().zip(orderers).map(|(replica_id, _)| replica_id).collect();
         let is_one_correct = match view.fault_model() {
-            FaultModel::Byzantine => view.is_any_correct(heads),
-            FaultModel::Crash => view.is_delivery_quorum(heads),
+            FaultModel::Byzantine => view.is_any_correct(counted),
+            FaultModel::Crash => view.is_delivery_quorum(counted),
         };
         is_one_correct && self.satisfy_policy(signers)
     }
@@ -214,7 +214,7 @@ impl CertificateVerifier {
         } else {
             let mut lightest: Vec<ReplicaId> = view.replicas().collect();
             lightest.sort_by_key(|replica| view.weight(*replica));
-            lightest.into_iter().zip(verifier.accepted_orderers(&signers)).map(|(head, _)| head).collect()
+            lightest.into_iter().zip(verifier.accepted_orderers(&signers)).map(|(replica_id, _)| replica_id).collect()
         };
         view.is_quorum(members) && self.verify(header, slot0) == Verdict::Certified
     }
@@ -232,11 +232,11 @@ impl CertificateVerifier {
         }
         let (view, signers) = (verifier.group.view(), self.signers(header, slot0));
         let orderers = verifier.accepted_orderers(&signers);
-        let heads = match verifier.orderer_msps.len() {
+        let counted = match verifier.orderer_msps.len() {
             1 => orderers.len(),
-            _ => seats.taken_by(orderers.iter().map(|identity| identity.msp_id())),
+            _ => seats.consenters_counted(orderers.iter().map(|identity| identity.msp_id())),
         };
-        view.is_believable(view.replicas().take(heads).collect())
+        view.is_believable(view.replicas().take(counted).collect())
     }
 
     /// The signers of those signatures in `slot0` that verify.
@@ -275,7 +275,7 @@ impl CertificateVerifier {
         let is_certified = if verifier.names_signers {
             verifier.are_enough(signers.iter().filter_map(|signer| verifier.member(signer)).collect(), &signers)
         } else {
-            verifier.are_enough_unnamed(&signers)
+            verifier.are_enough_unmapped(&signers)
         };
         if is_certified { Verdict::Certified } else { Verdict::TooFew }
     }
@@ -306,9 +306,9 @@ mod tests {
         let der = block.header.unwrap().der();
         let verify = |signature| verifier.blocks.verify_signature(&der, &slot0.value, signature).unwrap();
         let signers: Vec<_> = slot0.signatures.iter().map(verify).collect();
-        assert!(verifier.are_enough_unnamed(&signers));
+        assert!(verifier.are_enough_unmapped(&signers));
         verifier.orderer_msps = BTreeSet::from(["Org1MSP".to_owned()]);
         assert!(signers.iter().all(|signer| signer.identity().msp_id() != "Org1MSP"));
-        assert!(verifier.satisfy_policy(&signers) && !verifier.are_enough_unnamed(&signers));
+        assert!(verifier.satisfy_policy(&signers) && !verifier.are_enough_unmapped(&signers));
     }
 }

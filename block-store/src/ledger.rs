@@ -78,7 +78,7 @@ pub struct Ledger {
     syncing: Mutex<()>,
     /// Held while files are pruned, replaced or scrubbed. The value is a segment number: the dropped segments below it
     /// are known to be empty.
-    swept: Mutex<u32>,
+    swept_below: Mutex<u32>,
     /// A copy of the index's first block number, for readers that must not take the state lock.
     first: AtomicU64,
     /// See [`Ledger::offer_from`].
@@ -160,7 +160,7 @@ impl Ledger {
         let heights = Heights { height: index.height(), certified: index.certified() };
         let spool = Spool::open(files.place().0)?;
         Ok(Self {
-            swept: Mutex::new(files.first_segment()),
+            swept_below: Mutex::new(files.first_segment()),
             first: AtomicU64::new(index.first()),
             offered_from: AtomicU64::new(0),
             tip: Mutex::new(index.tip()),
@@ -254,7 +254,7 @@ impl Ledger {
             let lacking = LedgerError::WrongNumber { number, given: number, height };
             let State { backlog, spool, .. } = &mut *state;
             let backlog = backlog.as_mut().ok_or(lacking)?;
-            backlog.push((&block, &encoded), spool, height)?;
+            backlog.push(&block, &encoded, spool, height)?;
             self.taken.send_replace(backlog.newest.number + 1);
             self.publish_missing(&state);
             return Ok(());

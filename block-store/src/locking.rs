@@ -19,7 +19,7 @@ pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
             Ok(guard) => return guard,
             Err(TryLockError::Poisoned(poisoned)) => return poisoned.into_inner(),
             Err(TryLockError::WouldBlock) if !has_workers() => return wait(),
-            Err(TryLockError::WouldBlock) if since.get_or_insert_with(Instant::now).elapsed() > BRIEF => {
+            Err(TryLockError::WouldBlock) if since.get_or_insert_with(Instant::now).elapsed() > SPIN_TIME_MAX => {
                 return tokio::task::block_in_place(wait);
             }
             Err(TryLockError::WouldBlock) => std::thread::yield_now(),
@@ -29,4 +29,4 @@ pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// How long to spin for a lock; most holders are done sooner. A longer wait costs a thread, which takes over the
 /// waiting worker's tasks.
-const BRIEF: Duration = Duration::from_micros(500);
+const SPIN_TIME_MAX: Duration = Duration::from_micros(500);

@@ -102,7 +102,7 @@ impl VerifiedChain {
         let hash = match &self.rules {
             Some(Rules { verifier, .. }) => {
                 let previous = self.previous_hash.as_ref().map(|hash| &hash[..]);
-                verifier.verify_block(block, number, previous).map_err(cut)?;
+                verifier.verify_block(block, number, previous).map_err(bounded_message)?;
                 block.header.as_ref().map(BlockHeader::hash).ok_or("it has no header")?
             }
             None => check_first(block)?,
@@ -115,7 +115,7 @@ impl VerifiedChain {
         let config = if is_config(block.entries()) {
             let has_consenters = self.config().is_some_and(|config| config.legacy_type().is_none());
             let read = if has_consenters { ChannelConfig::from_block } else { ChannelConfig::from_past_block };
-            let config = read(&block).map_err(cut)?;
+            let config = read(&block).map_err(bounded_message)?;
             if config.channel_id() != channel {
                 return Err(format!("it configures the channel {}", config.channel_id()));
             }
@@ -205,7 +205,7 @@ pub fn good_signatures(verifier: &BlockVerifier, header: &BlockHeader, mut slot0
 const SIGNATURES_BYTES_MAX: usize = 1 << 20;
 
 /// Truncates an error message, which may quote whole fields of an unverified block and which callers keep.
-fn cut(why: impl std::fmt::Display) -> String {
+fn bounded_message(why: impl std::fmt::Display) -> String {
     bounded(&why.to_string()).into_owned()
 }
 

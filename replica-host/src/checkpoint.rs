@@ -244,7 +244,7 @@ impl CheckpointStore {
     pub fn save_shared(&self, checkpoint: &SharedCheckpoint) -> Result<Manifest, CheckpointError> {
         let state = self.cut(checkpoint)?;
         let _one_at_a_time = lock(&self.changing);
-        self.write_state((checkpoint.instance, StateSource::Ours), &state)?;
+        self.write_state(checkpoint.instance, StateSource::Ours, &state)?;
         Ok(state.manifest().clone())
     }
 
@@ -257,11 +257,11 @@ impl CheckpointStore {
         let (disk, instance) = (&*self.disk, found.checkpoint.instance);
         let _one_at_a_time = lock(&self.changing);
         // The content is copied as it is, so its chunks stay in their places.
-        let stored = Kind::State.read(disk, self.group, instance, (CONTENT_BYTES_MAX, Extent::All));
+        let stored = Kind::State.read(disk, self.group, instance, CONTENT_BYTES_MAX, Extent::All);
         let Ok(Content { version, bytes, .. }) = self.classify(Kind::State, instance, stored)? else {
             return Err(CheckpointError::Damaged { file: Kind::State.name(instance), index: 0 });
         };
-        let file = Kind::State.write(disk, self.group, (instance, StateSource::Others), (version, &[bytes]))?;
+        let file = Kind::State.write(disk, self.group, instance, StateSource::Others, version, &[bytes])?;
         self.kept().states.entry(instance).and_modify(|state| state.file = file);
         Ok(self.forget_old()?)
     }
@@ -290,7 +290,7 @@ impl CheckpointStore {
         }
         let _one_at_a_time = lock(&self.changing);
         self.write_certificate(stable)?;
-        self.write_state((checkpoint.instance, StateSource::Others), &state)
+        self.write_state(checkpoint.instance, StateSource::Others, &state)
     }
 
     /// Keeps the certificate of a checkpoint that became stable, whether its state is here already or not.
@@ -370,8 +370,12 @@ impl CheckpointStore {
         Ok(state)
     }
 
-    fn write_state(&self, about: (InstanceId, StateSource), state: &ChunkedState) -> Result<(), CheckpointError> {
-        let (instance, _) = about;
+    fn write_state(
+        &self,
+        instance: InstanceId,
+        origin: StateSource,
+        state: &ChunkedState,
+    ) -> Result<(), CheckpointError> {
         // Do not overwrite this instance's file if a newer durable state takes chunks from it.
         if self.kept().states.iter().any(|(at, newer)| *at > instance && newer.layout.files.contains_key(&instance)) {
             return Ok(());
@@ -388,7 +392,7 @@ impl CheckpointStore {
         for name in self.disk.list()?.iter().filter(|name| file::is_left_behind(name)) {
             self.disk.remove(name)?;
         }
-        let file = Kind::State.write(&*self.disk, self.group, about, (version, &content))?;
+        let file = Kind::State.write(&*self.disk, self.group, instance, origin, version, &content)?;
         self.kept().states.insert(instance, StateFile { file, layout: Arc::new(layout) });
         Ok(self.forget_old()?)
     }
@@ -411,9 +415,9 @@ impl CheckpointStore {
     fn write_certificate(&self, stable: &StableCheckpoint) -> Result<(), DiskError> {
         let mut writer = Writer::with_capacity(512);
         stable.encode(&mut writer);
-        let about = (stable.instance(), StateSource::Others);
-        Kind::Certificate.write(&*self.disk, self.group, about, (Version::Whole, &[writer.finish()]))?;
-        self.kept().certificates.insert(stable.instance(), stable.clone());
+        let (instance, content) = (stable.instance(), [writer.finish()]);
+        Kind::Certificate.write(&*self.disk, self.group, instance, StateSource::Others, Version::Whole, &content)?;
+        self.kept().certificates.insert(instance, stable.clone());
         Ok(())
     }
 

@@ -97,17 +97,17 @@ pub trait DiskFile: fmt::Debug + Send + Sync {
     }
 }
 
-/// Rewrites and syncs the readable tail of a file, at least its last [`REWRITTEN_BYTES`], whatever became of earlier
-/// attempts.
+/// Rewrites and syncs the readable tail `from..to` of a file, but at least the last [`REWRITTEN_BYTES`] before `to`,
+/// whatever became of earlier attempts.
 ///
 /// Readable bytes need not be on the disk. After a failed sync the page cache still shows them but marks them clean, so
 /// another sync does nothing. Some disks that fill up fail without an error at first. Writing the same bytes again
 /// repairs both, as long as they are still cached. The first error may be an unreported one of an earlier attempt.
-pub fn write_again(file: &dyn DiskFile, range: (u64, u64)) -> Result<(), DiskError> {
-    write_once_more(file, range).or_else(|_| write_once_more(file, range))
+pub fn write_again(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
+    write_once_more(file, from, to).or_else(|_| write_once_more(file, from, to))
 }
 
-fn write_once_more(file: &dyn DiskFile, (from, to): (u64, u64)) -> Result<(), DiskError> {
+fn write_once_more(file: &dyn DiskFile, from: u64, to: u64) -> Result<(), DiskError> {
     let mut offset = from.min(to.saturating_sub(REWRITTEN_BYTES));
     let mut buffer = vec![0; REWRITTEN_BYTES.min(to - offset) as usize];
     while offset < to {

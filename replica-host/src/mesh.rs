@@ -384,7 +384,7 @@ impl PeerState {
     }
 
     /// Signals that a link with this peer has come up.
-    fn show_up(&self) {
+    fn signal_link_up(&self) {
         self.up.send_modify(|links| *links += 1);
     }
 
@@ -395,7 +395,7 @@ impl PeerState {
         if frame.len() > COALESCE_BYTES && self.outbox.holds(&frame, CHUNKS_ASKED_PER_HELPER_MAX) {
             return;
         }
-        let dropped = self.outbox.push_over_oldest(frame);
+        let dropped = self.outbox.push_evicting_oldest(frame);
         if dropped > 0 {
             self.meter.on_dropped(dropped as u64);
         }

@@ -57,7 +57,7 @@ use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
 use self::recovery::{Form, Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
-use self::task::distances::Distances;
+use self::task::distances::RoundTripUpdater;
 use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
@@ -247,11 +247,11 @@ async fn launch<A: Application, E: From<A::Fault>>(
 
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
-    let output = (released.downgrade(), durable);
+    let to_effects = released.downgrade();
     let journal = journal.packing_once(may_pack);
-    let queue = (CommitQueue::default(), BATCHES_MAX);
-    let (disk_thread, batches) = DiskThread::start_with(journal, queue, released, clock.clone())?;
-    let (mut batches, durable) = batch_queue(batches, output);
+    let queue = CommitQueue::default();
+    let (disk_thread, batches) = DiskThread::start_with(journal, queue, BATCHES_MAX, released, clock.clone())?;
+    let (mut batches, durable) = batch_queue(batches, to_effects, durable);
     let (inbox, outside) = mpsc::channel(INBOX_MAX);
     let (own_sender, own) = mpsc::channel(OWN_MAX);
     let (control, controls) = mpsc::channel(CONTROLS_MAX);
@@ -315,9 +315,9 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
-    let distances = Distances::of(&mesh, &view, may_enlarge);
-    let ordered = (view.group(), mesh.ids().clone(), replica);
-    let ordering = task::run(ordered, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
+    let round_trips = RoundTripUpdater::of(&mesh, &view, may_enlarge);
+    let task_setup = task::TaskSetup { group: view.group(), ids: mesh.ids().clone(), clock, round_trips };
+    let ordering = task::run(replica, task_setup, Inbox { outside, own }, outbox, status_sender, metrics);
     faults.spawn_vital("ordering", mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {

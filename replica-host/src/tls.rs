@@ -188,7 +188,7 @@ where
     IO: AsyncRead + AsyncWrite + Unpin,
 {
     let accepting = tokio_rustls::TlsAcceptor::from(config).accept(stream);
-    tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.map_err(|_| TlsError::TimedOut)?.map_err(told_apart)
+    tokio::time::timeout(HANDSHAKE_TIMEOUT, accepting).await.map_err(|_| TlsError::TimedOut)?.map_err(classify_io_error)
 }
 
 /// The protocol that a client has negotiated.
@@ -233,7 +233,7 @@ fn server_name(address: &str) -> Result<ServerName<'static>, TlsError> {
 }
 
 /// Separates TLS errors from real I/O errors, for the log. tokio-rustls wraps both in `io::Error`.
-fn told_apart(error: io::Error) -> TlsError {
+fn classify_io_error(error: io::Error) -> TlsError {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
         Some(inner) => TlsError::Protocol(inner.clone()),
         None => TlsError::Io(error),

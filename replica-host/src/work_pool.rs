@@ -63,10 +63,10 @@ impl WorkPool {
         ClientWork::new(self.clone(), owner)
     }
 
-    /// For how long, in total, the pool was overloaded: see [`WorkThreads::time_in_arrears`].
+    /// For how long, in total, the pool was overloaded: see [`WorkThreads::time_overloaded`].
     #[must_use]
-    pub fn time_in_arrears(&self) -> Duration {
-        self.threads.time_in_arrears()
+    pub fn time_overloaded(&self) -> Duration {
+        self.threads.time_overloaded()
     }
 
     /// Waits until one more job may be in progress. Hold the permit until the job has run.

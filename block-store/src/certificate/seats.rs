@@ -31,7 +31,7 @@ impl Seats {
     }
 
     /// How many consenters these distinct signers, given by their MSP ids, count for.
-    pub(super) fn taken_by<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
+    pub(super) fn consenters_counted<'a>(&self, signers: impl Iterator<Item = &'a str> + Clone) -> usize {
         self.0.iter().map(|(msp, seats)| signers.clone().filter(|it| it == msp).take(*seats).count()).sum()
     }
 }
@@ -44,6 +44,6 @@ mod tests {
     fn an_organisation_gains_no_seat_by_more_certificates_or_by_claiming_the_nodes_of_others() {
         let seats = Seats::by_issuers([vec!["a"], vec!["a"], vec!["b", "malicious"], vec!["malicious"]].into_iter());
         let signers = [["a"; 3], ["malicious"; 3], ["a", "b", "malicious"], ["none"; 3]];
-        assert_eq!(signers.map(|signers| seats.taken_by(signers.into_iter())), [2, 1, 3, 0]);
+        assert_eq!(signers.map(|signers| seats.consenters_counted(signers.into_iter())), [2, 1, 3, 0]);
     }
 }

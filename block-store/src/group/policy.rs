@@ -8,7 +8,7 @@ use crate::group::OrderingGroup;
 
 /// Why blocks of a channel may not be signed before they are decided.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WhyNot {
+pub enum TentativeRefusal {
     /// The group's settings do not enable tentative blocks.
     #[error("the settings of the group do not say so")]
     NotSet,
@@ -18,7 +18,7 @@ pub enum WhyNot {
     /// These consenters are no quorum but satisfy the policy: peers could accept a block that is then decided
     /// differently.
     #[error("the signatures of {} satisfy the policy BlockValidation, and they are no quorum of the group", name_consenters(.0))]
-    Lighter(Vec<u32>),
+    SatisfiedByNonQuorum(Vec<u32>),
     /// The sets of signers that satisfy the policy cannot be determined.
     #[error("it cannot be told who satisfies the policy BlockValidation: {0}")]
     Unknown(#[from] PolicyFitError),
@@ -26,9 +26,9 @@ pub enum WhyNot {
 
 /// Checks that only quorums satisfy the channel's BlockValidation policy. Tries every subset of the consenters, which
 /// are the members of `view`, so call it at start and for each configuration, not for each block.
-pub fn only_quorums_are_believed(view: &View, config: &ChannelConfig) -> Result<(), WhyNot> {
+pub fn only_quorums_are_believed(view: &View, config: &ChannelConfig) -> Result<(), TentativeRefusal> {
     match policy_fit(config, |set| is_quorum(view, set))?.lighter {
-        Some(lighter) => Err(WhyNot::Lighter(lighter)),
+        Some(lighter) => Err(TentativeRefusal::SatisfiedByNonQuorum(lighter)),
         None => Ok(()),
     }
 }
@@ -41,12 +41,12 @@ fn is_quorum(view: &View, set: u32) -> bool {
 impl OrderingGroup {
     /// May the members sign blocks of a channel with this configuration before they are decided? As expensive as
     /// [`only_quorums_are_believed`].
-    pub fn may_sign_tentatively(&self, config: &ChannelConfig) -> Result<(), WhyNot> {
+    pub fn may_sign_tentatively(&self, config: &ChannelConfig) -> Result<(), TentativeRefusal> {
         if !self.settings().is_tentative() {
-            return Err(WhyNot::NotSet);
+            return Err(TentativeRefusal::NotSet);
         }
         if !self.is_of(config) {
-            return Err(WhyNot::OtherConsenters);
+            return Err(TentativeRefusal::OtherConsenters);
         }
         only_quorums_are_believed(self.view(), config)
     }
@@ -109,11 +109,11 @@ mod tests {
         let tentative = group(&bft, "tentative = true");
         assert_eq!(tentative.may_sign_tentatively(&bft), Ok(()));
         assert_eq!(tentative.remarks_on_policy(&bft), Vec::<String>::new());
-        assert_eq!(tentative.may_sign_tentatively(&raft), Err(WhyNot::OtherConsenters));
-        assert_eq!(group(&bft, "").may_sign_tentatively(&bft), Err(WhyNot::NotSet));
+        assert_eq!(tentative.may_sign_tentatively(&raft), Err(TentativeRefusal::OtherConsenters));
+        assert_eq!(group(&bft, "").may_sign_tentatively(&bft), Err(TentativeRefusal::NotSet));
 
         let believed = group(&raft, "tentative = true");
-        assert_eq!(believed.may_sign_tentatively(&raft), Err(WhyNot::Lighter(vec![1])));
+        assert_eq!(believed.may_sign_tentatively(&raft), Err(TentativeRefusal::SatisfiedByNonQuorum(vec![1])));
         let remarks = believed.remarks_on_policy(&raft);
         let why = "blocks of this channel are signed only once they are decided: the signatures of consenter 1 satisfy the \
                    policy BlockValidation, and they are no quorum of the group";

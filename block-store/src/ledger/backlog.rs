@@ -51,7 +51,8 @@ impl Backlog {
     /// range became missing, and is fetched with the others.
     pub fn push(
         &mut self,
-        (block, encoded): (&StoredBlock, &Bytes),
+        block: &StoredBlock,
+        encoded: &Bytes,
         spool: &mut Spool,
         height: u64,
     ) -> Result<(), LedgerError> {

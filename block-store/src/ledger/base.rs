@@ -55,7 +55,8 @@ impl Base {
 
     /// Writes a base with these certified blocks, syncs it and reads it back. The base takes effect with [`commit`].
     pub fn prepare(
-        (disk, dir): (&dyn Disk, &Path),
+        disk: &dyn Disk,
+        dir: &Path,
         dropped: &Range<u32>,
         blocks: impl Iterator<Item = Result<Arc<StoredBlock>, LedgerError>>,
         statement: &[u8],

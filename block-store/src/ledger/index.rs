@@ -19,8 +19,8 @@ pub(super) struct Index {
     first: u64,
     /// The blocks below `first` that pruning has kept.
     kept: BTreeMap<u64, Entry>,
-    blocks: Places,
-    certificates: Places,
+    blocks: Positions,
+    certificates: Positions,
     height: u64,
     certified: u64,
     tip: Option<Tip>,
@@ -29,17 +29,17 @@ pub(super) struct Index {
 /// Positions by block number. Grows by pages that never move: one list of a million entries would be reallocated now
 /// and then, and leave holes of its size in the heap.
 #[derive(Debug, Default)]
-struct Places {
+struct Positions {
     /// How many pages before the first one were pruned.
     dropped: usize,
     pages: Vec<Option<Box<[Position; PAGE]>>>,
 }
 
-impl Places {
+impl Positions {
     fn get(&self, number: u64) -> Option<Position> {
         let at = usize::try_from(number).ok()?;
         let place = self.pages.get((at / PAGE).checked_sub(self.dropped)?)?.as_ref()?[at % PAGE];
-        (place != NOWHERE).then_some(place)
+        (place != NO_POSITION).then_some(place)
     }
 
     fn set(&mut self, number: u64, place: Position) {
@@ -48,7 +48,7 @@ impl Places {
         if self.pages.len() <= page {
             self.pages.resize(page + 1, None);
         }
-        self.pages[page].get_or_insert_with(|| Box::new([NOWHERE; PAGE]))[at % PAGE] = place;
+        self.pages[page].get_or_insert_with(|| Box::new([NO_POSITION; PAGE]))[at % PAGE] = place;
     }
 
     fn forget_below(&mut self, number: u64) {
@@ -59,7 +59,7 @@ impl Places {
 }
 
 /// Marks an empty entry. No real record has offset 0, because a file begins with its head.
-const NOWHERE: Position = Position { segment: 0, offset: 0, len: 0 };
+const NO_POSITION: Position = Position { segment: 0, offset: 0, len: 0 };
 
 const PAGE: usize = 1024;
 

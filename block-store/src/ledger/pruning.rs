@@ -130,7 +130,7 @@ impl Ledger {
     }
 
     pub(super) fn rebase(&self, first: u64, read: impl Fn(u64) -> Found, statement: &[u8]) -> Result<(), PruneError> {
-        let mut swept = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut swept_below = self.swept_below.lock().unwrap_or_else(PoisonError::into_inner);
         if first <= self.first() && self.first_after_repair() != Some(first) {
             return Err(PruneError::Already(self.first()));
         }
@@ -148,8 +148,8 @@ impl Ledger {
             let segment = state.index.find(first).map(|entry| entry.block.segment);
             (segment.map_or_else(|| state.files.close_tail(), Ok)?, state.files.place())
         };
-        let dropped = *swept..first_segment;
-        let new = Base::prepare((&*disk, &dir), &dropped, numbers.into_iter().map(read), statement);
+        let dropped = *swept_below..first_segment;
+        let new = Base::prepare(&*disk, &dir, &dropped, numbers.into_iter().map(read), statement);
         let new = new.inspect_err(|_| base::abandon(&*disk))?;
 
         let mut state = self.state();
@@ -170,7 +170,7 @@ impl Ledger {
         base::mark(&*disk, &dir, &dropped).and(self.store_backlog(state))?;
 
         base::sweep(&*disk, &dropped).map_err(LedgerError::from)?;
-        *swept = first_segment;
+        *swept_below = first_segment;
         Ok(())
     }
 }

@@ -96,7 +96,7 @@ pub(super) fn recover_last(disk: &dyn Disk, dir: &Path, number: u32, index: &mut
     }
     // The segment is appended to again, so a summary from when it was full is stale.
     summary::forget(disk, number)?;
-    write_again(&*file, (synced, end))?;
+    write_again(&*file, synced, end)?;
     // The segment's directory entry may not be durable either.
     disk.sync_names()?;
     Ok(Tail { head, file, len: end, summary })

@@ -138,8 +138,10 @@ impl Kind {
         self,
         disk: &dyn Disk,
         group: GroupId,
-        (instance, origin): (InstanceId, StateSource),
-        (version, content): (Version, &[Bytes]),
+        instance: InstanceId,
+        origin: StateSource,
+        version: Version,
+        content: &[Bytes],
     ) -> Result<Arc<dyn DiskFile>, DiskError> {
         let parts: Vec<&[u8]> = content.iter().map(|part| &part[..]).collect();
         let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len() as u64).sum::<u64>();
@@ -173,7 +175,8 @@ impl Kind {
         disk: &dyn Disk,
         group: GroupId,
         instance: InstanceId,
-        (bytes_max, extent): (u64, Extent),
+        bytes_max: u64,
+        extent: Extent,
     ) -> Result<Content, Unusable> {
         let file = disk.open(&self.name(instance))?;
         let bytes = file.len()?;

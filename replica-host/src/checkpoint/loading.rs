@@ -84,8 +84,9 @@ impl CheckpointStore {
         instance: InstanceId,
         loading: Loading,
     ) -> Result<(StateFile, StateSource, Version, Vec<Bytes>), Unusable> {
-        let bounds = (CONTENT_BYTES_MAX, Extent::Listing(TABLE_BYTES_MAX));
-        let Content { file, version, origin, bytes } = Kind::State.read(&*self.disk, self.group, instance, bounds)?;
+        let extent = Extent::Listing(TABLE_BYTES_MAX);
+        let Content { file, version, origin, bytes } =
+            Kind::State.read(&*self.disk, self.group, instance, CONTENT_BYTES_MAX, extent)?;
         let (layout, parts) = match version {
             Version::Whole => (Layout::whole(instance, bytes.len(), Manifest::of(&bytes)?), vec![bytes]),
             Version::Listed => {
@@ -151,8 +152,7 @@ impl CheckpointStore {
     }
 
     pub(super) fn load_certificate(&self, instance: InstanceId) -> Result<StableCheckpoint, Unusable> {
-        let content =
-            Kind::Certificate.read(&*self.disk, self.group, instance, (CERTIFICATE_BYTES_MAX, Extent::All))?;
+        let content = Kind::Certificate.read(&*self.disk, self.group, instance, CERTIFICATE_BYTES_MAX, Extent::All)?;
         let mut reader = Reader::new(content.bytes);
         let stable = StableCheckpoint::decode(&mut reader)?;
         reader.finish()?;

@@ -277,7 +277,7 @@ impl Content {
     fn write(&mut self, offset: usize, bytes: &[u8]) {
         let (begin, end) = (offset.min(self.live.len()), offset + bytes.len());
         write_into(&mut self.live, offset, bytes);
-        self.soil(begin..end);
+        self.mark_dirty(begin..end);
     }
 
     fn truncate(&mut self, bytes: usize) {
@@ -287,10 +287,10 @@ impl Content {
             range.end = range.end.min(bytes);
             range.start < range.end
         });
-        self.soil(old..bytes);
+        self.mark_dirty(old..bytes);
     }
 
-    fn soil(&mut self, mut new: Range<usize>) {
+    fn mark_dirty(&mut self, mut new: Range<usize>) {
         if new.is_empty() {
             return;
         }

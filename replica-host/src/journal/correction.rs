@@ -10,7 +10,7 @@ use super::start::START_NAME;
 use crate::disk::{Disk, DiskError, flipped_bit};
 
 /// Corrects flipped bits in the journal on this disk, which must not be open. Returns a message for each bit.
-pub(crate) fn set_bits_back(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
+pub(crate) fn correct_flipped_bits(disk: &dyn Disk) -> Result<Vec<String>, DiskError> {
     let mut names: Vec<String> = segment::numbers(disk)?.into_iter().map(segment::name).collect();
     let last = names.last().cloned();
     names.extend(disk.list()?.into_iter().filter(|name| name == START_NAME));

@@ -50,7 +50,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bodies::Bodies;
-pub(crate) use correction::set_bits_back;
+pub(crate) use correction::correct_flipped_bits;
 pub use error::JournalError;
 use frame::{HEAD_BYTES, Position};
 use index::Index;
@@ -78,7 +78,7 @@ pub struct Journal {
     /// Once this flag is set, the journal switches to [`Format::Packed`].
     may_pack: Option<Arc<AtomicBool>>,
     /// The replica to record as the journal's [`owner`] when the next decision is written.
-    claimant: Option<ReplicaId>,
+    pending_owner: Option<ReplicaId>,
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
@@ -199,7 +199,7 @@ impl Journal {
         let shared = Arc::new(Shared::new(Arc::clone(&disk), group, index));
         for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
             match shared.locate(digest, place)? {
-                Some(body) => survey.show_early(body),
+                Some(body) => survey.mark_for_replay(body),
                 // The body may have been in the truncated part of the journal. The replica decides whether that
                 // matters.
                 None if survey.first > 0 => {}
@@ -218,7 +218,7 @@ impl Journal {
             group,
             options,
             may_pack: None,
-            claimant: None,
+            pending_owner: None,
             shared,
             bodies: survey.bodies,
             segment,
@@ -247,7 +247,7 @@ impl Journal {
 
     /// Notes this replica as the [`owner`] before the next decision is written.
     pub(crate) const fn claim_at_next_decision(&mut self, me: ReplicaId) {
-        self.claimant = Some(me);
+        self.pending_owner = Some(me);
     }
 
     /// A reader of what is committed.
@@ -304,7 +304,7 @@ impl Journal {
         if self.may_pack.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
             self.options.format = Format::Packed;
         }
-        if let Some(me) = self.claimant.take_if(|_| matches!(record, Record::Decided(_))) {
+        if let Some(me) = self.pending_owner.take_if(|_| matches!(record, Record::Decided(_))) {
             owner::claim(&*self.disk, me)?;
         }
         let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;

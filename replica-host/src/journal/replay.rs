@@ -40,7 +40,7 @@ enum Place {
 
 impl Replay {
     pub(crate) fn new(shared: Arc<Shared>, survey: &mut Survey) -> Self {
-        survey.show_waiting();
+        survey.mark_undecided_for_replay();
         let end = (survey.end.segment.number, survey.end.offset);
         let (early, from) = (std::mem::take(&mut survey.early), survey.from);
         Self { summary: survey.summary, shared, early, from, scan: Some(Place::Begin(survey.first)), end }

@@ -138,7 +138,7 @@ impl Survey {
             self.summary.torn = Some(Torn { segment: segment.number, offset: u64::from(bad.offset), bytes });
         }
         if self.options.durability == Durability::Full {
-            write_again(&*self.end.segment.file, (u64::from(self.synced), u64::from(self.end.offset)))?;
+            write_again(&*self.end.segment.file, u64::from(self.synced), u64::from(self.end.offset))?;
         }
         make_durable(disk, &self.end.segment, self.options)
     }
@@ -192,7 +192,7 @@ impl Survey {
                         continue;
                     }
                     match body.or(known) {
-                        Some(body) => self.show_early(body),
+                        Some(body) => self.mark_for_replay(body),
                         None => self.forgotten.push((instance, digest, position)),
                     }
                 }
@@ -205,17 +205,17 @@ impl Survey {
     }
 
     /// Marks a body for replay, unless it will be replayed anyway.
-    pub(crate) fn show_early(&mut self, body: Position) {
+    pub(crate) fn mark_for_replay(&mut self, body: Position) {
         if self.from.is_none_or(|from| body < from) {
             self.early.insert(body);
         }
     }
 
     /// Ends the pass: undecided bodies are replayed too.
-    pub(crate) fn show_waiting(&mut self) {
+    pub(crate) fn mark_undecided_for_replay(&mut self) {
         let waiting: Vec<Position> = self.bodies.waiting().collect();
         for body in waiting {
-            self.show_early(body);
+            self.mark_for_replay(body);
         }
     }
 }

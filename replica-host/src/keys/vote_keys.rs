@@ -141,7 +141,7 @@ impl VoteKeys {
     }
 
     /// Has this replica bound two vote keys?
-    pub(crate) fn is_convicted(&self, replica: ReplicaId) -> bool {
+    pub(crate) fn has_two_vote_keys(&self, replica: ReplicaId) -> bool {
         self.votes.load().get(replica.index()).and_then(Option::as_ref).is_some_and(|bound| bound.conflicting.is_some())
     }
 
@@ -256,7 +256,7 @@ mod tests {
             assert!(teller.bindings().iter().filter(|binding| hearer.bind(binding).is_err()).count() > 0);
             assert!(vote_keys.iter().all(|key| holds(hearer, 0, key)));
             assert!(!holds(hearer, 1, &vote_keys[0]), "nobody signs for a correct replica");
-            assert!(hearer.is_convicted(ReplicaId(0)) && !hearer.is_convicted(ReplicaId(1)));
+            assert!(hearer.has_two_vote_keys(ReplicaId(0)) && !hearer.has_two_vote_keys(ReplicaId(1)));
             assert_eq!(hearer.binding_count(), 3, "two are kept, however many there are");
         }
     }

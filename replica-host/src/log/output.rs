@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Standard error. Each write must be a whole line.
 #[must_use]
 pub fn stderr() -> Box<dyn Write> {
-    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stderr(), PATIENCE).ok());
+    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stderr(), WRITE_WAIT_MAX).ok());
     match OUTPUT.as_deref() {
         Some(output) => Box::new(output),
         None => Box::new(io::stderr()),
@@ -20,7 +20,7 @@ pub fn stderr() -> Box<dyn Write> {
 /// Standard output, for a program that shows its progress there. It must be flushed before the process ends.
 #[must_use]
 pub fn stdout() -> Box<dyn Write> {
-    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), PATIENCE).ok());
+    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), WRITE_WAIT_MAX).ok());
     match OUTPUT.as_deref() {
         Some(output) => Box::new(output),
         None => Box::new(io::stdout()),
@@ -43,7 +43,7 @@ pub fn finish(text: &str) {
 struct Output {
     queue: Mutex<Queue>,
     changed: Condvar,
-    patience: Duration,
+    write_wait_max: Duration,
 }
 
 #[derive(Default)]
@@ -58,8 +58,8 @@ struct Queue {
 }
 
 impl Output {
-    fn start(sink: impl Write + Send + 'static, patience: Duration) -> io::Result<Arc<Self>> {
-        let output = Arc::new(Self { queue: Mutex::default(), changed: Condvar::new(), patience });
+    fn start(sink: impl Write + Send + 'static, write_wait_max: Duration) -> io::Result<Arc<Self>> {
+        let output = Arc::new(Self { queue: Mutex::default(), changed: Condvar::new(), write_wait_max });
         let draining = Arc::clone(&output);
         std::thread::Builder::new().name("log".to_owned()).spawn(move || draining.drain(sink))?;
         Ok(output)
@@ -101,7 +101,8 @@ impl Write for &Output {
         queue.queued += 1;
         let number = queue.queued;
         self.changed.notify_all();
-        let waiting = self.changed.wait_timeout_while(queue, self.patience, |it| it.written < number && !it.is_stalled);
+        let waiting =
+            self.changed.wait_timeout_while(queue, self.write_wait_max, |it| it.written < number && !it.is_stalled);
         let (mut queue, waited) = waiting.unwrap_or_else(PoisonError::into_inner);
         queue.is_stalled |= waited.timed_out();
         Ok(line.len())
@@ -113,7 +114,7 @@ impl Write for &Output {
     }
 }
 
-const PATIENCE: Duration = Duration::from_millis(500);
+const WRITE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(10);
 

@@ -22,7 +22,7 @@ use crate::tls::ALPN_MESH_2;
 
 /// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
 /// up. Otherwise the peer could have links made and cut without a pause.
-const REST_MAX: Duration = Duration::from_millis(50);
+const REDIAL_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
 pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
@@ -45,21 +45,21 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     let mut down_since = Instant::now();
     let mut up = peer.up.subscribe();
     loop {
-        let (end, stood_for) = run_once(shared, peer, down_since, &mut up).await;
-        if matches!(end, LinkEnd::Unheard) {
+        let (end, up_for) = run_once(shared, peer, down_since, &mut up).await;
+        if matches!(end, LinkEnd::EventsClosed) {
             return;
         }
-        if stood_for.is_none() {
+        if up_for.is_none() {
             log_failure(shared, peer, &end);
         }
         let mut rest = Duration::ZERO;
-        if let Some(time) = stood_for {
+        if let Some(time) = up_for {
             on_cut(shared, peer);
             down_since = Instant::now();
             if time >= shared.limits.steady_after {
                 wait = shared.limits.redial_min;
             } else {
-                rest = shared.limits.redial_min.min(REST_MAX);
+                rest = shared.limits.redial_min.min(REDIAL_DELAY_MAX);
             }
         }
         let rested = Instant::now() + rest;
@@ -105,18 +105,18 @@ async fn run_once(
             return (end, None);
         }
     };
-    let stands_since = Instant::now();
-    if stands_since - down_since > shared.limits.outdated_after {
+    let up_since = Instant::now();
+    if up_since - down_since > shared.limits.outdated_after {
         forget_outdated(peer);
     }
     peer.meter.on_connected();
-    peer.show_up();
+    peer.signal_link_up();
     // Ignore the signal that our own link has just raised: it is no reason to dial again.
     up.mark_unchanged();
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
-        return (LinkEnd::Unheard, None);
+        return (LinkEnd::EventsClosed, None);
     }
-    let standing = async {
+    let running = async {
         tokio::select! {
             end = write_frames(shared, peer, writer, control) => end,
             end = read_answers(shared, peer, &mut reader) => end,
@@ -129,13 +129,13 @@ async fn run_once(
         is_logged = true;
         tracing::info!(%replica, member = peer.member(), address = peer.addresses(), held_back, "link stands");
     };
-    let end = peer.link_pace.during(standing, log).await;
+    let end = peer.link_pace.during(running, log).await;
     if is_logged {
         tracing::info!(%replica, member = peer.member(), address = peer.addresses(), "link is down: {end}");
     }
     peer.meter.on_disconnected();
     let heard = shared.events.send(MeshEvent::Disconnected(peer.replica)).await;
-    (heard.map_or(LinkEnd::Unheard, |()| end), Some(stands_since.elapsed()))
+    (heard.map_or(LinkEnd::EventsClosed, |()| end), Some(up_since.elapsed()))
 }
 
 /// Connects, and exchanges Hellos.
@@ -324,7 +324,7 @@ enum LinkEnd {
     Unexpected,
     /// The receiver of the mesh's events is gone.
     #[error("the node is stopping")]
-    Unheard,
+    EventsClosed,
 }
 
 impl LinkEnd {

@@ -87,7 +87,7 @@ pub(super) async fn run_link<R, W>(
     peer.replace_inbound(replaced.clone(), source);
     shared.announcements.forget_notices(from);
     peer.meter.on_inbound();
-    peer.show_up();
+    peer.signal_link_up();
     let end = tokio::select! {
         end = receive(shared, peer, reader, writer) => end,
         () = replaced.cancelled() => LinkEnd::Replaced,

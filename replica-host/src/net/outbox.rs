@@ -2,7 +2,7 @@
 //! Both the bytes and the number of frames are bounded.
 //!
 //! Producers never wait, so a stalled connection blocks nothing else. At the bound a producer is either refused
-//! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_over_oldest`]). Frames stay across reconnects unless
+//! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_evicting_oldest`]). Frames stay across reconnects unless
 //! [`Outbox::clear`] is called.
 
 use std::collections::VecDeque;
@@ -73,7 +73,7 @@ impl Outbox {
     }
 
     /// Queues a frame, evicting the oldest if there is no capacity. Returns how many were evicted.
-    pub fn push_over_oldest(&self, frame: Bytes) -> usize {
+    pub fn push_evicting_oldest(&self, frame: Bytes) -> usize {
         let mut queue = self.lock();
         if queue.is_closed {
             return 0;
@@ -206,9 +206,9 @@ mod tests {
         assert_eq!(outbox.push(frame(1, 15)), Ok(()));
         assert_eq!(outbox.push(frame(2, 15)), Ok(()));
         assert_eq!(outbox.push(frame(3, 15)), Err(Full), "60 bytes");
-        assert_eq!(outbox.push_over_oldest(frame(3, 15)), 1);
+        assert_eq!(outbox.push_evicting_oldest(frame(3, 15)), 1);
         assert_eq!((outbox.bytes(), outbox.occupancy()), (40, (2, 3)));
-        assert_eq!(outbox.push_over_oldest(frame(4, 200)), 2, "alone, even a large one is taken");
+        assert_eq!(outbox.push_evicting_oldest(frame(4, 200)), 2, "alone, even a large one is taken");
         assert_eq!(outbox.push(frame(5, 0)), Err(Full));
         assert_eq!(outbox.pop().unwrap()[4], 4);
         for kind in 1..=3 {

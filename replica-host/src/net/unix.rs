@@ -134,7 +134,7 @@ impl Drop for Name {
 
 fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> {
     let is_socket = fs::symlink_metadata(path).is_ok_and(|found| found.file_type().is_socket());
-    if is_socket && knock(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
+    if is_socket && try_connect(path).is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused) {
         fs::remove_file(path)?;
     }
     // Set the mode between `bind` and `listen`: nobody can connect until then, so nobody gets in under the default
@@ -154,7 +154,7 @@ fn listen(path: &Path, mode: Option<u32>) -> io::Result<(UnixListener, FileId)> 
 }
 
 /// Tries to connect to a socket, without waiting for a listener whose queue is full.
-fn knock(path: &Path) -> io::Result<()> {
+fn try_connect(path: &Path) -> io::Result<()> {
     let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
     socket.set_nonblocking(true)?;
     socket.connect(&SockAddr::unix(path)?)
@@ -217,6 +217,6 @@ mod tests {
         fs::remove_file(&path).unwrap();
         let _third = UnixListener::bind(&path).unwrap();
         drop(socket);
-        knock(&path).unwrap();
+        try_connect(&path).unwrap();
     }
 }

@@ -137,7 +137,8 @@ impl<F: From<HostFault> + Send + 'static> Checkpointing<F> {
     pub(crate) fn install(
         &self,
         stable: StableCheckpoint,
-        (sessions, pieces): (Bytes, Vec<Bytes>),
+        sessions: Bytes,
+        pieces: Vec<Bytes>,
         application: &mut impl Application<Fault = F>,
     ) -> Result<(), F> {
         let (instance, bytes) = (stable.instance(), pieces.iter().map(Bytes::len).sum::<usize>());

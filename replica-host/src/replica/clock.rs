@@ -38,8 +38,8 @@ impl Reading {
         // The clock pauses once a commit has taken longer than usual.
         let until = self.commit.map_or(now, |begun| now.min(begun + COMMIT_USUAL));
         let passed = until.saturating_duration_since(self.read_at);
-        let forgiven = late.saturating_sub(self.late).min(passed) / SLOWER * (SLOWER - 1);
-        self.elapsed += passed - forgiven;
+        let discounted = late.saturating_sub(self.late).min(passed) / OVERLOAD_SLOWDOWN * (OVERLOAD_SLOWDOWN - 1);
+        self.elapsed += passed - discounted;
         (self.read_at, self.late) = (now, late.max(self.late));
         self.elapsed
     }
@@ -95,7 +95,7 @@ impl Clock {
     }
 
     fn read(&self) -> (MutexGuard<'_, Reading>, Duration) {
-        let late = self.pools.iter().map(WorkPool::time_in_arrears).sum();
+        let late = self.pools.iter().map(WorkPool::time_overloaded).sum();
         let mut reading = self.reading.lock().unwrap_or_else(PoisonError::into_inner);
         let elapsed = reading.advance(late);
         (reading, elapsed)
@@ -107,7 +107,7 @@ const COMMIT_USUAL: Duration = Duration::from_millis(50);
 
 /// The factor by which overload slows the clock. An attacker that overloads a node can prolong the time until a dead
 /// leader is replaced by the same factor.
-const SLOWER: u32 = 4;
+const OVERLOAD_SLOWDOWN: u32 = 4;
 
 const PAUSED_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
@@ -133,7 +133,7 @@ mod tests {
             let (started, before) = (Instant::now(), clock.now());
             std::thread::sleep(step);
             let (after, passed) = (clock.now(), started.elapsed());
-            assert!(after >= before.after(step / SLOWER), "it goes on");
+            assert!(after >= before.after(step / OVERLOAD_SLOWDOWN), "it goes on");
             assert!(after.after(step / 2) <= before.after(passed), "from {before:?} to {after:?} in {passed:?}");
         }
         let asked = tokio::time::Instant::now();

@@ -102,12 +102,13 @@ impl DiskThread {
         durable: mpsc::Sender<T>,
         clock: Clock,
     ) -> Result<(Self, mpsc::Sender<Batch<T>>), DiskFault> {
-        Self::start_with(journal, (CommitQueue::in_order(COMMIT_REQUESTS_BYTES_MAX), queue_max), durable, clock)
+        Self::start_with(journal, CommitQueue::in_order(COMMIT_REQUESTS_BYTES_MAX), queue_max, durable, clock)
     }
 
     pub(super) fn start_with<T: Send + 'static>(
         journal: Journal,
-        (queue, queue_max): (CommitQueue<T>, usize),
+        queue: CommitQueue<T>,
+        queue_max: usize,
         durable: mpsc::Sender<T>,
         clock: Clock,
     ) -> Result<(Self, mpsc::Sender<Batch<T>>), DiskFault> {

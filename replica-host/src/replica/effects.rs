@@ -92,7 +92,7 @@ impl Performer {
     /// Performs one action, or passes it to the executor. `None` if the executor has ended.
     async fn perform(&mut self, action: Action) -> Option<()> {
         self.observer.observe(&action);
-        let timely_until = self.timeliness.judge(&action, Instant::now().into_std());
+        let timely_until = self.timeliness.note_action(&action, Instant::now().into_std());
         if is_execution(&action) {
             return self.jobs.send(Job::Perform(action, timely_until)).await;
         }

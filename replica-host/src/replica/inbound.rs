@@ -63,7 +63,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
                 MeshEvent::Frame { from, message, credit } => {
                     let line = lines.entry(from).or_insert_with(|| {
                         let (line, frames) = mpsc::unbounded_channel();
-                        tokio::spawn(Stage::Intake.follow(Arc::clone(&self).hear(from, frames)));
+                        tokio::spawn(Stage::Intake.follow(Arc::clone(&self).receive_from(from, frames)));
                         line
                     });
                     drop(line.send((message, credit)));
@@ -74,7 +74,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
 
     /// Receives one member's messages, whose number its credit bounds. Short ones are checked in this task, so a flood
     /// of them takes only one of the runtime's threads. A message that has to wait goes on in a task of its own.
-    async fn hear(self: Arc<Self>, from: ReplicaId, mut frames: mpsc::UnboundedReceiver<(Bytes, Credit)>) {
+    async fn receive_from(self: Arc<Self>, from: ReplicaId, mut frames: mpsc::UnboundedReceiver<(Bytes, Credit)>) {
         let key = self.mesh.key_of(from).unwrap_or_else(|| Spki::from_der(Bytes::new()));
         let share = Arc::new(Share { work: self.pool.client(key), waiting: WaitingRoom::default() });
         while let Some((message, credit)) = frames.recv().await {
@@ -91,7 +91,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
     async fn receive(self: Arc<Self>, from: ReplicaId, message: Bytes, share: Arc<Share>, credit: Credit) {
         let (bytes, knew_all, this) = (message.len(), self.mesh.keyring().knows_all(), Arc::clone(&self));
         let check = move || Stage::Decode.within(|| this.open(message, from));
-        let opened = if self.mesh.keyring().is_convicted(from) {
+        let opened = if self.mesh.keyring().has_two_vote_keys(from) {
             // Skip the check: the sender is reported below, as is one whose second vote key turns up during the check.
             None
         } else if bytes <= CHECKED_AT_ONCE_BYTES_MAX {
@@ -106,7 +106,7 @@ impl<F: From<HostFault> + Send + 'static> Inbound<F> {
         }
         // Drop the messages of a member with two vote keys. Any signature verifies for such a member, and the first
         // release would refuse our proofs with such a vote in them.
-        if self.mesh.keyring().is_convicted(from) {
+        if self.mesh.keyring().has_two_vote_keys(from) {
             return self.misbehaviour.note(from, "two vote keys");
         }
         match opened {

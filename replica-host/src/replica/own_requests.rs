@@ -30,7 +30,7 @@ pub struct OwnRequests {
     /// The lowest open session, as last named by the local replica.
     lowest_open: SessionId,
     /// Whether it was logged that no session number is left.
-    is_shut_out: bool,
+    has_logged_no_session_left: bool,
 }
 
 /// At this many unacknowledged requests new ones are dropped: they would be refused too, and timers fire again.
@@ -51,7 +51,7 @@ impl OwnRequests {
             last: Sequence(0),
             not_held: BTreeMap::new(),
             lowest_open: SessionId(0),
-            is_shut_out: false,
+            has_logged_no_session_left: false,
         }
     }
 
@@ -117,7 +117,7 @@ impl OwnRequests {
     /// a session as ended. Logs once if none is.
     fn has_number_left(&mut self) -> bool {
         let has_one = self.lowest_open > self.session;
-        if !has_one && !std::mem::replace(&mut self.is_shut_out, true) {
+        if !has_one && !std::mem::replace(&mut self.has_logged_no_session_left, true) {
             tracing::error!(
                 "{NO_SESSION_LEFT}: this node asks for nothing any more, neither that blocks be cut in time nor that another node lead. Give its channels another set of consenters"
             );

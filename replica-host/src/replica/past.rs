@@ -85,8 +85,11 @@ pub fn open(
 /// Replaces an unusable journal by an empty one. A damaged journal is moved aside, and `on_set_aside` gets its defect
 /// and the prefix of its files. The checkpoint stays, but [`open`] no longer expects its mark.
 pub(super) fn replace<E>(
-    (disk, group, options): (&Arc<dyn Disk>, GroupId, JournalOptions),
-    (checkpoints, newest): (&CheckpointStore, Option<&Found>),
+    disk: &Arc<dyn Disk>,
+    group: GroupId,
+    options: JournalOptions,
+    checkpoints: &CheckpointStore,
+    newest: Option<&Found>,
     unusable: &Unusable,
     on_set_aside: impl FnOnce(&str, &str),
 ) -> Result<Journal, StartError<E>> {
@@ -106,7 +109,8 @@ pub fn begin_anew(
     unusable: &Unusable,
     on_set_aside: impl FnOnce(&str, &str),
 ) -> anyhow::Result<Journal> {
-    replace(place, checkpoint, unusable, on_set_aside).map_err(StartError::into_cause)
+    let ((disk, group, options), (checkpoints, newest)) = (place, checkpoint);
+    replace(disk, group, options, checkpoints, newest, unusable, on_set_aside).map_err(StartError::into_cause)
 }
 
 /// Writes the first journal of a replica that has never run in this group, so that it votes from its first start. The

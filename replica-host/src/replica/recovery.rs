@@ -112,20 +112,20 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         let newest = opened.newest;
         let disk = journal;
         if self.view.n() == 1 {
-            for correction in journal::set_bits_back(&*disk).map_err(StartError::Correction)? {
+            for correction in journal::correct_flipped_bits(&*disk).map_err(StartError::Correction)? {
                 tracing::warn!(dir = %self.journal_dir.display(), "{correction}; check the disk");
                 self.damage.count(&correction);
             }
         }
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.find().map_err(StartError::LostVotesMarker)? {
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
+            let restored = self.begin_silent(&disk, checkpoints, newest, &pieces, &Unusable::lost_votes())?;
             lost_votes.clear().map_err(StartError::LostVotesMarker)?;
             return Ok(restored);
         }
         let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
             Err(unusable) => unusable,
-            Ok((journal, replay)) => match self.replay((&checkpoints, newest.as_ref()), &pieces, replay).await? {
+            Ok((journal, replay)) => match self.replay(&checkpoints, newest.as_ref(), &pieces, replay).await? {
                 Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
@@ -150,14 +150,15 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
                 }
             },
         };
-        self.begin_silent(&disk, (checkpoints, newest), &pieces, &unusable)
+        self.begin_silent(&disk, checkpoints, newest, &pieces, &unusable)
     }
 
     /// Starts without a journal, as a non-voting replica that the others repair.
     fn begin_silent(
         &self,
         disk: &Arc<dyn Disk>,
-        (checkpoints, newest): (CheckpointStore, Option<Found>),
+        checkpoints: CheckpointStore,
+        newest: Option<Found>,
         pieces: &[Bytes],
         unusable: &Unusable,
     ) -> Result<Restored<A>, StartError<E>> {
@@ -175,10 +176,9 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
             tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
                 "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
         };
-        let place = (disk, group, self.journal_options);
-        let journal = past::replace(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
-        let Replayed { recovered, application, mut votes, .. } =
-            self.restore((&checkpoints, newest.as_ref()), pieces)?;
+        let journal =
+            past::replace(disk, group, self.journal_options, &checkpoints, newest.as_ref(), unusable, on_set_aside)?;
+        let Replayed { recovered, application, mut votes, .. } = self.restore(&checkpoints, newest.as_ref(), pieces)?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);
         votes.note_all(&resends);
@@ -187,11 +187,12 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
 
     async fn replay(
         &self,
-        stored: (&CheckpointStore, Option<&Found>),
+        checkpoints: &CheckpointStore,
+        newest: Option<&Found>,
         pieces: &[Bytes],
         replay: Replay,
     ) -> Result<Result<Replayed<A>, Unusable>, StartError<E>> {
-        let mut replayed = self.restore(stored, pieces)?;
+        let mut replayed = self.restore(checkpoints, newest, pieces)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
@@ -224,7 +225,8 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     /// Builds the replica and the application as of the checkpoint, before any replay.
     fn restore(
         &self,
-        (checkpoints, newest): (&CheckpointStore, Option<&Found>),
+        checkpoints: &CheckpointStore,
+        newest: Option<&Found>,
         pieces: &[Bytes],
     ) -> Result<Replayed<A>, StartError<E>> {
         let restored = newest.map(past::restored);

@@ -16,7 +16,7 @@ use mod_smart::{
 };
 use tokio::sync::{mpsc, watch};
 
-use self::distances::Distances;
+use self::distances::RoundTripUpdater;
 use self::transfers::Transfers;
 use crate::fault::HostFault;
 use crate::net::directory::MemberIds;
@@ -138,18 +138,29 @@ impl<F, S> Drop for Outbox<F, S> {
     }
 }
 
+/// What the replica task needs besides the replica and its queues.
+pub(crate) struct TaskSetup {
+    /// Names the group in log lines.
+    pub group: GroupId,
+    /// Names the members in log lines.
+    pub ids: MemberIds,
+    pub clock: Clock,
+    pub round_trips: RoundTripUpdater,
+}
+
 /// The most events that are handled before their actions are passed on.
 const EVENTS_PER_BATCH_MAX: usize = 256;
 
 /// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
-    (group, ids, mut replica): (GroupId, MemberIds, Replica),
-    (clock, mut distances): (Clock, Distances),
+    mut replica: Replica,
+    setup: TaskSetup,
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
     status: watch::Sender<ReplicaStatus>,
     metrics: Arc<ProtocolMetrics>,
 ) {
+    let TaskSetup { group, ids, clock, mut round_trips } = setup;
     replica.enable_early_proposals();
     replica.enable_chunk_reuse();
     let mut actions = Vec::new();
@@ -157,7 +168,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     let mut transfers = Transfers::default();
     let mut drops = DropPace::default();
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
-    let mut goes_on_anyway = false;
+    let mut continues_despite_lost_votes = false;
     loop {
         // The effects task takes orphans one at a time.
         if let Ok(place) = outbox.orphans.try_reserve()
@@ -176,7 +187,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
         let now = clock.now();
-        distances.tell(&mut replica, now);
+        round_trips.update(&mut replica, now);
         outbox.vote_guard.retreat.note_received(&event);
         handle(&mut replica, now, event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
@@ -189,7 +200,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
         outbox.vote_guard.retreat.note_sent(&actions);
-        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
+        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !continues_despite_lost_votes) {
             let farewell =
                 Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
             if outbox.batches.send(farewell).await.is_err() {
@@ -202,7 +213,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             if outbox.vote_guard.end(instance).await {
                 return;
             }
-            goes_on_anyway = true;
+            continues_despite_lost_votes = true;
             missed.into_iter().for_each(|event| replica.handle(clock.now(), event, &mut actions));
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
@@ -368,7 +379,11 @@ mod tests {
         }
     }
 
-    /// It stops within a commit's usual time, so a stall of the machine fires no timeout.
+    fn task_setup(group: GroupId) -> TaskSetup {
+        TaskSetup { group, ids: MemberIds::default(), clock: stuck_clock(), round_trips: RoundTripUpdater::default() }
+    }
+
+    /// A clock that stops within a commit's usual time, so a stall of the machine fires no timeout.
     fn stuck_clock() -> Clock {
         let clock = Clock::start();
         clock.commit_begins();
@@ -399,14 +414,8 @@ mod tests {
         };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
-        let task = tokio::spawn(run(
-            (group, MemberIds::default(), replica),
-            (stuck_clock(), Distances::default()),
-            Inbox { outside, own },
-            outbox,
-            status,
-            Arc::default(),
-        ));
+        let task =
+            tokio::spawn(run(replica, task_setup(group), Inbox { outside, own }, outbox, status, Arc::default()));
 
         let (_request, first) = (
             timeout(DEADLINE, disk.recv()).await.unwrap().unwrap(),
@@ -446,14 +455,8 @@ mod tests {
             no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard,
         };
-        let running = run(
-            (GroupId([0; 32]), MemberIds::default(), replica),
-            (stuck_clock(), Distances::default()),
-            Inbox { outside, own },
-            outbox,
-            status,
-            Arc::default(),
-        );
+        let running =
+            run(replica, task_setup(GroupId([0; 32])), Inbox { outside, own }, outbox, status, Arc::default());
         timeout(DEADLINE, running).await.unwrap();
         let mut actions = Vec::new();
         while let Some(batch) = timeout(DEADLINE, done.recv()).await.unwrap() {

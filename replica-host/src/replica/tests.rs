@@ -298,7 +298,7 @@ impl Validator for Gated {
 }
 
 /// Lets a node hear the others without a replica. Returns what a replica would get, and what is reported.
-fn hear(
+fn start_inbound(
     node: &mut Node,
     dir: &TempDir,
     pool: WorkPool,
@@ -328,7 +328,7 @@ async fn a_member_with_costly_messages_takes_all_threads_but_one_and_holds_up_no
     let (world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
     let (mut nodes, validator) = (world.all().await, Arc::new(Gated::default()));
     let pool = WorkPool::start("test", 3, 8).unwrap();
-    let (mut heard, _) = hear(&mut nodes[0], &dir, pool.clone(), validator.clone());
+    let (mut heard, _) = start_inbound(&mut nodes[0], &dir, pool.clone(), validator.clone());
     let send = |from: usize, body| {
         nodes[from].mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, body)]).encode());
     };
@@ -346,8 +346,8 @@ async fn a_member_with_costly_messages_takes_all_threads_but_one_and_holds_up_no
     assert_eq!(validator.begun.load(Ordering::SeqCst), 2);
 
     // The member may be a correct leader, so the replica's clock must know that its messages are late.
-    let late = pool.time_in_arrears();
-    until(|| pool.time_in_arrears() > late).await;
+    let late = pool.time_overloaded();
+    until(|| pool.time_overloaded() > late).await;
     drop(shut);
     for _ in 0..100 {
         assert_eq!(next_sender(&mut heard).await, 1);
@@ -358,7 +358,7 @@ async fn a_member_with_costly_messages_takes_all_threads_but_one_and_holds_up_no
 async fn the_messages_of_a_member_with_two_vote_keys_are_not_checked() {
     let (world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
     let (mut nodes, validator) = (world.all().await, Arc::new(Gated::default()));
-    let (_heard, seen) = hear(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), validator.clone());
+    let (_heard, seen) = start_inbound(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), validator.clone());
     let other_key = VoteKey::derive(&world.members[2].pinned);
     let second = VoteBinding::sign(GROUP, ReplicaId(1), &other_key, &world.members[1].pinned);
     nodes[0].keyring.bind(&world.binding(1)).unwrap();
@@ -384,7 +384,8 @@ async fn a_check_that_panics_blames_nobody_and_gives_the_members_share_back() {
     let (mut world, key, dir) = (World::new(4), FrontendKey::generate().unwrap(), TempDir::new().unwrap());
     world.limits.inflight_frames_max = 4;
     let mut nodes = world.all().await;
-    let (mut heard, seen) = hear(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), Arc::new(Flawed));
+    let (mut heard, seen) =
+        start_inbound(&mut nodes[0], &dir, WorkPool::start("test", 1, 8).unwrap(), Arc::new(Flawed));
     let send = |body| nodes[1].mesh.send(ReplicaId(0), &Message::Bodies(vec![request(&key, 1, body)]).encode());
     // More than the member has credit or threads.
     for _ in 0..20 {

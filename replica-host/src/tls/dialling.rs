@@ -15,7 +15,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{TlsError, told_apart};
+use super::{TlsError, classify_io_error};
 use crate::net::tcp;
 
 /// What the attempts of one dial share.
@@ -72,7 +72,7 @@ impl Dialling {
         let stream = tcp::prepared(TcpStream::connect(address).await?);
         self.connector.connect(self.name.clone(), stream).await.map_err(|error| {
             let kind = error.kind();
-            self.note(told_apart(error));
+            self.note(classify_io_error(error));
             io::Error::from(kind)
         })
     }

@@ -80,7 +80,7 @@ async fn another_key_than_the_pinned_one_is_refused_by_name() {
     let listening = server_config(&server.identity, &ALL, ClientAuth::Requested).unwrap();
     let trust = ServerTrust::Pinned(other.identity.spki().unwrap());
     let (_, dialled) = handshake(listening, client_config(None, ALPN_MESH, trust).unwrap()).await;
-    let error = told_apart(dialled.unwrap_err()).to_string();
+    let error = classify_io_error(dialled.unwrap_err()).to_string();
     assert!(error.contains(&server.identity.spki().unwrap().to_string()), "{error}");
 }
 
@@ -102,7 +102,7 @@ async fn a_foreign_authority_and_an_unknown_protocol_are_refused() {
     let listening = server_config(&server.identity, &[ALPN_GRPC], ClientAuth::Requested).unwrap();
     let foreign = ServerTrust::Authorities(vec![made().authority]);
     let (_, dialled) = handshake(listening.clone(), client_config(None, ALPN_GRPC, foreign).unwrap()).await;
-    assert_matches!(told_apart(dialled.unwrap_err()), TlsError::Protocol(_));
+    assert_matches!(classify_io_error(dialled.unwrap_err()), TlsError::Protocol(_));
     let trust = ServerTrust::Pinned(server.identity.spki().unwrap());
     let (accepted, _) = handshake(listening, client_config(None, ALPN_MESH, trust).unwrap()).await;
     assert!(accepted.is_err());

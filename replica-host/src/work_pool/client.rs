@@ -38,7 +38,7 @@ struct Share {
     large_frames: Arc<Semaphore>,
     /// The threads that this client's messages as a member may take, in all groups together.
     threads: Arc<Semaphore>,
-    seats: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
+    sessions: Mutex<BTreeMap<(GroupId, FrontendId), Arc<CancellationToken>>>,
 }
 
 /// A client of a pool.
@@ -96,7 +96,7 @@ impl Clients {
             quota: Arc::new(Semaphore::new(CLIENT_BYTES_MAX)),
             large_frames: Arc::new(Semaphore::new(LARGE_FRAMES_MAX)),
             threads: Arc::new(Semaphore::new(threads.saturating_sub(1).max(1))),
-            seats: Mutex::default(),
+            sessions: Mutex::default(),
         });
         shares.insert(owner.clone(), Arc::downgrade(&share));
         share
@@ -165,14 +165,14 @@ impl ClientWork {
             turn.extend(Arc::clone(turns).acquire_owned().await);
         }
         reader.allow(FRAME_BYTES_MAX);
-        Ok((read_while_it_goes_on(reader, STALLED_MAX).await?, Some(turn)))
+        Ok((read_unless_stalled(reader, STALLED_MAX).await?, Some(turn)))
     }
 
     /// Registers a new session of a frontend, and ends any earlier one, whose connection was lost unnoticed.
     #[must_use]
     pub fn sit(&self, group: GroupId, frontend: FrontendId) -> Seat {
         let taken = Arc::new(CancellationToken::new());
-        if let Some(earlier) = lock(&self.share.seats).insert((group, frontend), Arc::clone(&taken)) {
+        if let Some(earlier) = lock(&self.share.sessions).insert((group, frontend), Arc::clone(&taken)) {
             earlier.cancel();
         }
         Seat { share: Arc::clone(&self.share), frontend: (group, frontend), taken }
@@ -201,15 +201,15 @@ impl Seat {
 
 impl Drop for Seat {
     fn drop(&mut self) {
-        let mut seats = lock(&self.share.seats);
-        if seats.get(&self.frontend).is_some_and(|sitting| Arc::ptr_eq(sitting, &self.taken)) {
-            seats.remove(&self.frontend);
+        let mut sessions = lock(&self.share.sessions);
+        if sessions.get(&self.frontend).is_some_and(|registered| Arc::ptr_eq(registered, &self.taken)) {
+            sessions.remove(&self.frontend);
         }
     }
 }
 
 /// Reads a frame unless it stalls, so that a connection that was lost unnoticed does not keep a permit for ever.
-pub(super) async fn read_while_it_goes_on<R: AsyncRead + Unpin>(
+pub(super) async fn read_unless_stalled<R: AsyncRead + Unpin>(
     reader: &mut FrameReader<R>,
     stall_timeout: Duration,
 ) -> Result<Option<Frame>, FrameError> {

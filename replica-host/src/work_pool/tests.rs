@@ -98,6 +98,6 @@ async fn a_large_frame_that_stands_still_is_given_up() {
     let (mut near, far) = tokio::io::duplex(frame.len());
     near.write_all(&frame[..frame.len() / 2]).await.unwrap();
     let mut reader = FrameReader::new(far, frame.len());
-    let error = client::read_while_it_goes_on(&mut reader, Duration::from_millis(20)).await.unwrap_err();
+    let error = client::read_unless_stalled(&mut reader, Duration::from_millis(20)).await.unwrap_err();
     assert!(error.to_string().contains("does not come"), "{error}");
 }

@@ -35,7 +35,7 @@ struct Queue {
     jobs: VecDeque<(Instant, Job)>,
     /// When each job that is [`HeldBack`] came, the oldest first.
     held_back: VecDeque<Instant>,
-    arrears: Arrears,
+    overload: OverloadTime,
     sleeping: usize,
     is_closed: bool,
 }
@@ -46,9 +46,9 @@ impl Queue {
     }
 
     /// Adds the oldest waiting job's lateness to the total. Call it before a job stops waiting.
-    fn count_arrears(&mut self) {
+    fn count_overload(&mut self) {
         if let Some(since) = self.waits_since() {
-            self.arrears.on_taken(since, Instant::now());
+            self.overload.on_taken(since, Instant::now());
         }
     }
 }
@@ -59,7 +59,7 @@ pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 impl Drop for HeldBack<'_> {
     fn drop(&mut self) {
         let mut queue = self.0.lock();
-        queue.count_arrears();
+        queue.count_overload();
         if let Ok(place) = queue.held_back.binary_search(&self.1) {
             queue.held_back.remove(place);
         }
@@ -87,9 +87,9 @@ impl WorkThreads {
     /// The total time for which the pool was overloaded: its oldest job had waited longer than it would if the
     /// processors kept up.
     #[must_use]
-    pub fn time_in_arrears(&self) -> Duration {
+    pub fn time_overloaded(&self) -> Duration {
         let queue = self.shared.lock();
-        queue.arrears.total(queue.waits_since(), Instant::now())
+        queue.overload.total(queue.waits_since(), Instant::now())
     }
 
     pub(super) fn hold_back(&self) -> HeldBack<'_> {
@@ -132,7 +132,7 @@ impl Shared {
     fn next(&self) -> Option<Job> {
         let mut queue = self.lock();
         loop {
-            queue.count_arrears();
+            queue.count_overload();
             if let Some((_, job)) = queue.jobs.pop_front() {
                 return Some(job);
             }
@@ -153,13 +153,13 @@ impl Shared {
 
 /// The time for which work was late.
 #[derive(Debug, Default)]
-struct Arrears {
+struct OverloadTime {
     /// The time up to which lateness is included in `total`.
     counted: Option<Instant>,
     total: Duration,
 }
 
-impl Arrears {
+impl OverloadTime {
     fn on_taken(&mut self, since: Instant, now: Instant) {
         self.total = self.total(Some(since), now);
         self.counted = Some(now);
@@ -218,17 +218,17 @@ mod tests {
     #[test]
     fn arrears_are_the_time_in_which_a_job_waits_longer_than_usual_each_moment_counted_once() {
         let (begin, ms) = (Instant::now(), Duration::from_millis);
-        let mut arrears = Arrears::default();
-        assert_eq!(arrears.total(None, begin + ms(500)), ms(0), "nothing waits");
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL), ms(0), "it waits, as usual");
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL + ms(30)), ms(30));
-        arrears.on_taken(begin, begin + WAIT_USUAL + ms(30));
+        let mut overload = OverloadTime::default();
+        assert_eq!(overload.total(None, begin + ms(500)), ms(0), "nothing waits");
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL), ms(0), "it waits, as usual");
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL + ms(30)), ms(30));
+        overload.on_taken(begin, begin + WAIT_USUAL + ms(30));
         // The next one came at the same time.
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL + ms(35)), ms(35));
-        arrears.on_taken(begin, begin + WAIT_USUAL + ms(35));
-        assert_eq!(arrears.total(None, begin + ms(900)), ms(35));
-        arrears.on_taken(begin + ms(900), begin + ms(901));
-        assert_eq!(arrears.total(Some(begin + ms(901)), begin + ms(901)), ms(35));
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL + ms(35)), ms(35));
+        overload.on_taken(begin, begin + WAIT_USUAL + ms(35));
+        assert_eq!(overload.total(None, begin + ms(900)), ms(35));
+        overload.on_taken(begin + ms(900), begin + ms(901));
+        assert_eq!(overload.total(Some(begin + ms(901)), begin + ms(901)), ms(35));
     }
 
     #[test]

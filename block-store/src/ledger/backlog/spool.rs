@@ -78,7 +78,7 @@ impl Spool {
             (spool.len, spool.has_unreadable_end) = (end, true);
             spool.gaps += 1;
         }
-        match write_again(&*file, (0, from)).map_err(LedgerError::from) {
+        match write_again(&*file, 0, from).map_err(LedgerError::from) {
             Err(error) if !error.is_damage() => Err(error),
             _ => Ok(spool),
         }

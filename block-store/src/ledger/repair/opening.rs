@@ -29,7 +29,7 @@ pub(super) fn recover(
     flaws: &mut Flaws,
 ) -> Result<Recovered, LedgerError> {
     let mut opening =
-        Opening { disk: &*disk, dir, flaws, index: Index::default(), since_block: Vec::new(), early: Vec::new() };
+        Opening { disk: &*disk, dir, flaws, index: Index::default(), gaps_since_block: Vec::new(), early: Vec::new() };
     let Some(Start { segment: first, base, statement }) = opening.start()? else {
         // Nothing intact is left that a block could follow.
         front::set_aside_all(&*disk, &front::unused_prefix(&*disk)?)?;
@@ -55,7 +55,7 @@ struct Opening<'a> {
     flaws: &'a mut Flaws,
     index: Index,
     /// The segments with a gap since the last intact block, each with the height at which the gap was found.
-    since_block: Vec<(u32, u64)>,
+    gaps_since_block: Vec<(u32, u64)>,
     /// Certificates found since the last intact block whose own blocks have not been seen.
     early: Vec<Found>,
 }
@@ -69,7 +69,7 @@ struct Start {
 }
 
 /// A file as it is on the disk. One that is missing has no handle and no bytes.
-struct Read {
+struct FileContent {
     file: Option<Arc<dyn DiskFile>>,
     len: u64,
     salvage: Salvage,
@@ -144,7 +144,7 @@ impl Opening<'_> {
     /// Indexes a full segment, and returns its length.
     fn full(&mut self, number: u32) -> Result<u64, LedgerError> {
         let name = segment::segment_name(number);
-        if self.since_block.is_empty()
+        if self.gaps_since_block.is_empty()
             && let Ok(file) = self.disk.open(&name)
             && let (Ok(Ok(head)), Ok(len)) = (segment::read_head(&*file), file.len())
             && head.number == number
@@ -152,7 +152,7 @@ impl Opening<'_> {
         {
             return Ok(len);
         }
-        let Read { len, salvage, .. } = self.read(&name, number)?;
+        let FileContent { len, salvage, .. } = self.read(&name, number)?;
         self.enter(number, &salvage)?;
         Ok(len)
     }
@@ -161,7 +161,7 @@ impl Opening<'_> {
     /// records.
     fn last(&mut self, number: u32) -> Result<Option<u64>, LedgerError> {
         let name = segment::segment_name(number);
-        let Read { file, mut len, mut salvage, unreadable_until } = self.read(&name, number)?;
+        let FileContent { file, mut len, mut salvage, unreadable_until } = self.read(&name, number)?;
         let Some(file) = file else {
             self.disk.create(&name)?;
             return Ok(None);
@@ -184,7 +184,7 @@ impl Opening<'_> {
         }
         self.enter(number, &salvage)?;
         // Rewrite only from `salvage.synced` on: earlier bytes are durable, and may be unreadable.
-        match write_again(&*file, (salvage.synced.min(len), len)).map_err(LedgerError::from) {
+        match write_again(&*file, salvage.synced.min(len), len).map_err(LedgerError::from) {
             Err(error) if error.is_damage() => file.sync()?,
             written => written?,
         }
@@ -203,13 +203,13 @@ impl Opening<'_> {
     }
 
     /// Reads a file, finds its intact records, and corrects single flipped bits on the disk.
-    fn read(&mut self, name: &str, segment: u32) -> Result<Read, LedgerError> {
+    fn read(&mut self, name: &str, segment: u32) -> Result<FileContent, LedgerError> {
         let file = match self.disk.open(name) {
             Err(error) if error.source.kind() == ErrorKind::NotFound => None,
             file => Some(file?),
         };
         let (mut bytes, unreadable_until) = match &file {
-            Some(file) => salvage::load_and_tell(&**file, file.len()?)?,
+            Some(file) => salvage::load_with_unreadable_end(&**file, file.len()?)?,
             None => (Vec::new(), 0),
         };
         let path = self.dir.join(name);
@@ -217,7 +217,7 @@ impl Opening<'_> {
         if let Some(file) = &file {
             self.flaws.set_back(&**file, &path, &salvage.corrected)?;
         }
-        Ok(Read { file, len: bytes.len() as u64, salvage, unreadable_until })
+        Ok(FileContent { file, len: bytes.len() as u64, salvage, unreadable_until })
     }
 
     fn enter(&mut self, segment: u32, salvage: &Salvage) -> Result<(), LedgerError> {
@@ -242,8 +242,8 @@ impl Opening<'_> {
     }
 
     fn note_gap(&mut self, segment: u32) {
-        if self.since_block.last().is_none_or(|(last, _)| *last != segment) {
-            self.since_block.push((segment, self.index.height()));
+        if self.gaps_since_block.last().is_none_or(|(last, _)| *last != segment) {
+            self.gaps_since_block.push((segment, self.index.height()));
         }
     }
 
@@ -271,17 +271,17 @@ impl Opening<'_> {
             return Err(damaged("a block that does not follow the one before it: the file is of another chain"));
         }
         if number > height {
-            if self.since_block.is_empty() {
+            if self.gaps_since_block.is_empty() {
                 self.flaws.note(position.segment, damaged("blocks are missing before this one").to_string());
                 self.note_gap(position.segment);
             }
-            let (missing, segments) = (number - height, self.since_block.len() as u64);
+            let (missing, segments) = (number - height, self.gaps_since_block.len() as u64);
             if missing > segments * SEGMENT_BLOCKS_MAX {
                 return Err(damaged("a block whose number is far beyond those before it"));
             }
             // Spread the lost blocks evenly over the damaged segments, so that no segment gets the blocks of several.
             for at in 0..missing {
-                self.index.push(Position::lost(self.since_block[(at * segments / missing) as usize].0));
+                self.index.push(Position::lost(self.gaps_since_block[(at * segments / missing) as usize].0));
             }
             self.flaws.lost.extend(height..number);
         }
@@ -290,7 +290,7 @@ impl Opening<'_> {
                 self.index.certify(early.number, early.position);
             }
         }
-        self.since_block.clear();
+        self.gaps_since_block.clear();
         self.index.append(position, Tip { number, header_hash: hashes.1 });
         Ok(())
     }
@@ -298,8 +298,8 @@ impl Opening<'_> {
     /// Completes the index. Certificates are written nearly in order, so one that is absent below a later one is marked
     /// as lost.
     fn finish(self) -> Index {
-        let Self { mut index, flaws, since_block, .. } = self;
-        flaws.cut_at = since_block.first().map(|(_, height)| *height).filter(|height| *height == index.height());
+        let Self { mut index, flaws, gaps_since_block, .. } = self;
+        flaws.cut_at = gaps_since_block.first().map(|(_, height)| *height).filter(|height| *height == index.height());
         let has_certificate = |number: &u64| index.find(*number).is_some_and(|entry| entry.certificate.is_some());
         let highest = (index.certified()..index.height()).rfind(has_certificate);
         for number in index.certified()..highest.unwrap_or(0) {

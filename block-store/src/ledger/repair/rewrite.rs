@@ -23,7 +23,7 @@ type Replacements = BTreeMap<u64, Arc<StoredBlock>>;
 
 /// A damaged segment.
 #[derive(Clone, Copy)]
-struct Old<'a> {
+struct DamagedSegment<'a> {
     bytes: &'a [u8],
     gaps: &'a [Range<u64>],
     /// Whether the segment's damage may have cost the newest blocks of the ledger.
@@ -91,7 +91,7 @@ impl Ledger {
     }
 
     fn rewrite_all(&self, segments: &BTreeSet<u32>, given: &Replacements) -> Result<(), LedgerError> {
-        let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.swept_below.lock().unwrap_or_else(PoisonError::into_inner);
         for &segment in segments.range(..BASE_SEGMENT) {
             let Some(flaw) = self.flaws().files.get(&segment).cloned() else { continue };
             self.rewrite(segment, &flaw.gaps, given)?;
@@ -141,7 +141,7 @@ impl Ledger {
         // The blocks that replace those lost at the ledger's end must be durable before the damaged bytes are
         // discarded.
         self.sync_files()?;
-        let loaded = old.map(|file| salvage::load_and_tell(&*file, file.len()?)).transpose()?;
+        let loaded = old.map(|file| salvage::load_with_unreadable_end(&*file, file.len()?)).transpose()?;
         let (mut old, unreadable_until) = loaded.unwrap_or_default();
         let end = records.iter().map(|(.., place)| place.range().end).max().unwrap_or(0);
         if is_cut && unreadable_until > end {
@@ -153,7 +153,7 @@ impl Ledger {
             return Ok(());
         }
         let head = Head::new(segment).map_err(|source| LedgerError::Io { path: dir.join(NEW), source })?;
-        let written = write(&*disk, head, Old { bytes: &old, gaps, is_cut }, &records, given)
+        let written = write(&*disk, head, DamagedSegment { bytes: &old, gaps, is_cut }, &records, given)
             .inspect_err(|_| drop(disk.remove(NEW)))?;
 
         let mut state = self.state();
@@ -194,7 +194,7 @@ impl Ledger {
 fn write(
     disk: &dyn Disk,
     head: Head,
-    Old { bytes: old, gaps, is_cut }: Old<'_>,
+    DamagedSegment { bytes: old, gaps, is_cut }: DamagedSegment<'_>,
     records: &[(Kind, u64, Position)],
     given: &Replacements,
 ) -> Result<Rewritten, LedgerError> {

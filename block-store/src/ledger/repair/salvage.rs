@@ -50,12 +50,12 @@ struct Run {
 
 /// The first `len` bytes of a file, with zeros for what the disk cannot read.
 pub(super) fn load(file: &dyn DiskFile, len: u64) -> Result<Vec<u8>, LedgerError> {
-    load_and_tell(file, len).map(|(bytes, _)| bytes)
+    load_with_unreadable_end(file, len).map(|(bytes, _)| bytes)
 }
 
 /// Reads the first `len` bytes of a file, with zeros for unreadable pages. Also returns where the last unreadable page
 /// ends, or 0 if there is none.
-pub(super) fn load_and_tell(file: &dyn DiskFile, len: u64) -> Result<(Vec<u8>, u64), LedgerError> {
+pub(super) fn load_with_unreadable_end(file: &dyn DiskFile, len: u64) -> Result<(Vec<u8>, u64), LedgerError> {
     let (mut bytes, mut unreadable_until) = (vec![0; len as usize], 0);
     if file.read_at(0, &mut bytes).is_ok() {
         return Ok((bytes, 0));
@@ -89,12 +89,12 @@ impl Salvage {
         let (mut runs, mut budget) = (Vec::new(), SEARCH_FACTOR * bytes.len());
         let mut next = (bytes.len() > HEAD_BYTES).then_some((HEAD_BYTES, true));
         while let Some((start, is_certain)) = next {
-            let run = salvage.read_run(bytes, (segment, path), start, is_certain)?;
+            let run = salvage.read_run(bytes, segment, path, start, is_certain)?;
             next = resume(bytes, &run, &mut budget);
             runs.push(run);
         }
         let mut end = HEAD_BYTES;
-        for run in borne_out(runs).into_iter().filter(|run| !run.bytes.is_empty()) {
+        for run in confirmed_runs(runs).into_iter().filter(|run| !run.bytes.is_empty()) {
             salvage.gaps.extend((end < run.bytes.start).then_some(end as u64..run.bytes.start as u64));
             salvage.records.extend(run.records);
             end = run.bytes.end;
@@ -116,7 +116,8 @@ impl Salvage {
     fn read_run(
         &mut self,
         bytes: &mut [u8],
-        (segment, path): (u32, &Path),
+        segment: u32,
+        path: &Path,
         start: usize,
         is_certain: bool,
     ) -> Result<Run, LedgerError> {
@@ -176,7 +177,7 @@ fn resume(bytes: &[u8], run: &Run, budget: &mut usize) -> Option<(usize, bool)> 
 }
 
 /// Keeps the runs that are certain, and those whose last block fits before the next kept run. Empties the others.
-fn borne_out(mut runs: Vec<Run>) -> Vec<Run> {
+fn confirmed_runs(mut runs: Vec<Run>) -> Vec<Run> {
     let mut next: Option<Found> = None;
     for run in runs.iter_mut().rev() {
         let mut blocks = run.records.iter().filter(|found| found.kind == Kind::Block);

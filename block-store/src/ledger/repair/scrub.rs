@@ -75,7 +75,7 @@ impl Ledger {
     /// Verifies about `bytes_max` further bytes. Returns how many were read, or `None` when the round is over. Findings
     /// go into the [damage report](Ledger::damage_report).
     pub fn scrub(&self, scrub: &mut Scrub, bytes_max: u64) -> Result<Option<u64>, LedgerError> {
-        let _alone = self.swept.lock().unwrap_or_else(PoisonError::into_inner);
+        let _alone = self.swept_below.lock().unwrap_or_else(PoisonError::into_inner);
         let state = self.state();
         let (first, (last, _), (disk, _)) = (state.files.first_segment(), state.files.tail(), state.files.place());
         let (lowest, highest) = *scrub.ends.get_or_insert((first, last));

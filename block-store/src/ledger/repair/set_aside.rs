@@ -9,7 +9,7 @@ use crate::ledger::{Ledger, LedgerError, Tip};
 
 /// How the records of `damaged-*` files enter a ledger: as copies, or as index positions that point into those files.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Taking {
+enum ImportMode {
     Copies,
     Positions,
 }
@@ -29,18 +29,18 @@ impl Ledger {
 
     /// Appends those blocks of the `damaged-*` files that continue the chain. The files stay.
     pub fn take_back_set_aside(&self) -> Result<(), LedgerError> {
-        self.take_set_aside(Taking::Copies)
+        self.take_set_aside(ImportMode::Copies)
     }
 
     /// Indexes those blocks of the `damaged-*` files that continue the chain, without copying them. Afterwards the
     /// ledger must only be read, on a disk that keeps changes in memory: its segments lack those blocks.
     pub fn read_set_aside_in_place(&self) -> Result<(), LedgerError> {
-        self.take_set_aside(Taking::Positions)
+        self.take_set_aside(ImportMode::Positions)
     }
 }
 
 impl Ledger {
-    fn take_set_aside(&self, taking: Taking) -> Result<(), LedgerError> {
+    fn take_set_aside(&self, taking: ImportMode) -> Result<(), LedgerError> {
         let ((disk, dir), before) = (self.state().files.place(), self.height());
         let mut names = names(&*disk)?;
         if names.is_empty() {
@@ -62,7 +62,7 @@ impl Ledger {
             let mut shared = 0;
             for name in &files[from..] {
                 let (bytes, salvage) = self.read_set_aside(name)?;
-                let in_place = (taking == Taking::Positions).then(|| self.state().files.number_set_aside(name));
+                let in_place = (taking == ImportMode::Positions).then(|| self.state().files.number_set_aside(name));
                 for found in &salvage.records {
                     // A corrected bit is still wrong in the file, so such a record is copied instead of read in place.
                     let range = found.position.range();

@@ -192,7 +192,7 @@ fn a_place_beyond_its_file_is_refused_before_any_chunk_is_loaded() {
         table.u64(0);
         table.u32(bytes);
     }
-    Kind::State.write(&disk, GROUP, (InstanceId(1), StateSource::Ours), (Version::Listed, &[table.finish()])).unwrap();
+    Kind::State.write(&disk, GROUP, InstanceId(1), StateSource::Ours, Version::Listed, &[table.finish()]).unwrap();
     assert!(open(&disk).1.damaged[0].reason.starts_with("its chunk 1,"));
 }
 

@@ -8,7 +8,7 @@ use super::fixture::*;
 use super::truncating::{replayed, segments, served, write, written};
 use crate::disk::{Disk as _, MemDisk};
 use crate::journal::limits::DAMAGED_KEPT_MAX;
-use crate::journal::{segment, set_aside, set_bits_back};
+use crate::journal::{correct_flipped_bits, segment, set_aside};
 
 fn asides(disk: &MemDisk) -> Vec<String> {
     disk.list().unwrap().into_iter().filter(|name| name.starts_with("damaged-")).collect()
@@ -88,7 +88,7 @@ fn moving_aside_that_is_interrupted_leaves_the_damaged_journal_or_an_empty_one()
 fn any_single_bit_is_set_back_and_two_are_left_alone() {
     let (disk, journal) = written(10);
     journal.truncator().truncate(InstanceId(6)).unwrap();
-    assert!(set_bits_back(&disk).unwrap().is_empty());
+    assert!(correct_flipped_bits(&disk).unwrap().is_empty());
     for name in ["journal.start".to_owned(), segment::name(segments(&disk)[0])] {
         let whole = disk.content(&name).unwrap();
         for at in 0..whole.len() {
@@ -96,7 +96,7 @@ fn any_single_bit_is_set_back_and_two_are_left_alone() {
                 let mut changed = whole.clone();
                 changed[at] ^= mask;
                 disk.plant(&name, &changed);
-                assert_eq!(set_bits_back(&disk).unwrap().len(), usize::from(is_set_back), "{name} {at}");
+                assert_eq!(correct_flipped_bits(&disk).unwrap().len(), usize::from(is_set_back), "{name} {at}");
                 assert_eq!(disk.content(&name).as_ref(), Some(if is_set_back { &whole } else { &changed }));
             }
         }
@@ -112,5 +112,5 @@ fn a_record_that_may_be_a_torn_write_is_not_corrected() {
     let last = changed.iter().rposition(|byte| *byte != 0).unwrap();
     changed[last] ^= 1;
     disk.plant(&name, &changed);
-    assert_eq!((set_bits_back(&disk).unwrap(), disk.content(&name)), (Vec::new(), Some(changed)));
+    assert_eq!((correct_flipped_bits(&disk).unwrap(), disk.content(&name)), (Vec::new(), Some(changed)));
 }

@@ -36,7 +36,7 @@ impl<const BITS: usize> Tables<BITS> {
     /// Drops the tables of silent keys, and calls `prepare` if there is space. Returns whether the key has a table now.
     pub(super) fn offer(&self, key: &[u8; 32], now: u64, prepare: impl FnOnce() -> Option<PreparedKey<BITS>>) -> bool {
         let write = || self.entries.write().unwrap_or_else(PoisonError::into_inner);
-        write().retain(|_, entry| now < *entry.used_at.get_mut() + SILENCE);
+        write().retain(|_, entry| now < *entry.used_at.get_mut() + IDLE_VERIFICATIONS_MAX);
         let Some(prepared) = (self.len() < self.keys_max).then(prepare).flatten() else { return false };
         let mut entries = write();
         let has_capacity = entries.len() < self.keys_max;
@@ -56,4 +56,4 @@ impl<const BITS: usize> Tables<BITS> {
 }
 
 /// A key loses its table once this many signatures of other keys were verified since its last one.
-pub(super) const SILENCE: u64 = 32 << 10;
+pub(super) const IDLE_VERIFICATIONS_MAX: u64 = 32 << 10;

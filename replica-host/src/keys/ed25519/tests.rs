@@ -154,9 +154,9 @@ fn only_a_silent_key_loses_its_table_to_another() {
     let (tables, keys) = (Tables::<SMALL_BITS>::new(2), [0, 1, 2].map(|number| signed(number, b"").0));
     assert!(keys[..2].iter().all(|key| tables.offer(key, 0, || PreparedKey::new(key))));
     assert!(tables.get(&keys[0], 1).is_some());
-    assert!(!tables.offer(&keys[2], tables::SILENCE - 1, || panic!("a table without space")));
-    assert!(tables.offer(&keys[2], tables::SILENCE, || PreparedKey::new(&keys[2])));
-    assert_eq!(keys.map(|key| tables.get(&key, tables::SILENCE).is_some()), [true, false, true]);
+    assert!(!tables.offer(&keys[2], tables::IDLE_VERIFICATIONS_MAX - 1, || panic!("a table without space")));
+    assert!(tables.offer(&keys[2], tables::IDLE_VERIFICATIONS_MAX, || PreparedKey::new(&keys[2])));
+    assert_eq!(keys.map(|key| tables.get(&key, tables::IDLE_VERIFICATIONS_MAX).is_some()), [true, false, true]);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use rustls_pki_types::CertificateDer;
 use tokio::sync::mpsc;
 
 use super::Socket;
-use super::places::{Entrance, Owner, Peer, PlaceLimits, Places, Priority};
+use super::places::{Admission, Owner, Peer, PlaceLimits, Places, Priority};
 use crate::tls::Spki;
 
 /// A connection that an acceptor has admitted.
@@ -65,7 +65,7 @@ fn acceptor_with(limits: PlaceLimits, classify: Option<Arc<Classifier>>) -> (Acc
 
 impl Acceptor {
     /// Asks for a place among the open connections. Returns the outcome and the peer's priority.
-    pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Entrance, Priority) {
+    pub(super) fn enter(&self, peer: SocketAddr, certificates: &[CertificateDer<'static>]) -> (Admission, Priority) {
         let (priority, owner) = match (&self.classify, certificates.first()) {
             (None, _) => (Priority::Client, None),
             (Some(_), None) => (Priority::Stranger, None),

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::server::TlsStream;
 
 use super::acceptor::{Accepted, Acceptor};
-use super::places::{Entrance, Owner, Place, Priority};
+use super::places::{Admission, Owner, Place, Priority};
 use super::{Shared, Socket, count};
 use crate::tls::{self, Protocol, TlsError};
 
@@ -130,12 +130,12 @@ fn enter(
 ) -> Option<(Place, Priority)> {
     let (entrance, priority) = acceptor.enter(peer, certificates);
     match entrance {
-        Entrance::Free(place) => Some((place, priority)),
-        Entrance::InPlaceOfAnother(place) => {
+        Admission::Free(place) => Some((place, priority)),
+        Admission::AfterEviction(place) => {
             count(&shared.tally.connections_displaced);
             Some((place, priority))
         }
-        Entrance::Full => {
+        Admission::Full => {
             reject_overload(peer, shared);
             None
         }

@@ -101,11 +101,11 @@ pub(super) struct Presence {
 
 /// The outcome of a new connection's request for a place.
 #[derive(Debug)]
-pub(super) enum Entrance {
+pub(super) enum Admission {
     /// The connection got a free place.
     Free(Place),
     /// The connection got the place of an evicted one.
-    InPlaceOfAnother(Place),
+    AfterEviction(Place),
     /// The connection is refused.
     Full,
 }
@@ -116,25 +116,25 @@ impl Places {
     }
 
     /// Finds a place for a new connection of `peer`, evicting another connection if necessary.
-    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Entrance {
+    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Admission {
         let mut taken = self.lock();
-        let leaver = match self.who_leaves(&taken, &peer) {
-            Leaver::Nobody => None,
-            Leaver::Of(owner) => Some(owner),
-            Leaver::NobodyCan => return Entrance::Full,
+        let evicted = match self.choose_eviction(&taken, &peer) {
+            Eviction::Nobody => None,
+            Eviction::Of(owner) => Some(owner),
+            Eviction::Impossible => return Admission::Full,
         };
-        let has_left = leaver.is_some();
-        if let Some(owner) = leaver {
-            dismiss_idlest(&mut taken, &owner);
+        let has_evicted = evicted.is_some();
+        if let Some(owner) = evicted {
+            evict_idlest(&mut taken, &owner);
         }
         let presence = Arc::new(Presence::default());
         presence.touch();
         taken.entry(peer.clone()).or_default().push(Arc::clone(&presence));
         let place = Place { places: Arc::clone(self), peer, presence };
-        if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
+        if has_evicted { Admission::AfterEviction(place) } else { Admission::Free(place) }
     }
 
-    fn who_leaves(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Leaver {
+    fn choose_eviction(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Eviction {
         let own = taken.get(peer).map_or(0, Vec::len);
         let own_max = match peer.priority {
             Priority::Stranger => self.limits.strangers_max,
@@ -142,35 +142,35 @@ impl Places {
             Priority::Member => self.limits.per_member_max,
         };
         if own > 0 && own >= own_max {
-            return Leaver::Of(peer.clone());
+            return Eviction::Of(peer.clone());
         }
         let strangers = taken.iter().filter(|(other, _)| other.priority == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
         let is_full = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
         let is_one_too_many = peer.priority == Priority::Stranger && strangers >= self.limits.strangers_max;
         if !is_full && !is_one_too_many {
-            return Leaver::Nobody;
+            return Eviction::Nobody;
         }
-        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };
+        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Eviction::Impossible };
         // Members can be malicious too: beyond the places that they need, they rank as clients.
         if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
             && busiest.priority == Priority::Member
             && places.len() > PREFERRED_PLACES_MAX
         {
-            return Leaver::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
+            return Eviction::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
         }
         if lowest > peer.priority {
-            return Leaver::NobodyCan;
+            return Eviction::Impossible;
         }
         let of_lowest = || taken.iter().filter(|(other, _)| other.priority == lowest);
         let Some((busiest, most)) = of_lowest().map(|(other, places)| (other, places.len())).max_by_key(|it| it.1)
         else {
-            return Leaver::NobodyCan;
+            return Eviction::Impossible;
         };
         // A difference of one must not make peers evict each other for ever.
         if lowest < peer.priority || most >= own + 2 {
-            return Leaver::Of(busiest.clone());
+            return Eviction::Of(busiest.clone());
         }
         let now = now_ms();
         let idlest =
@@ -178,8 +178,8 @@ impl Places {
         let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == peer);
         let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
         match idlest {
-            Some((other, idle)) if idle >= self.limits.idle_after => Leaver::Of(other.clone()),
-            _ => Leaver::NobodyCan,
+            Some((other, idle)) if idle >= self.limits.idle_after => Eviction::Of(other.clone()),
+            _ => Eviction::Impossible,
         }
     }
 
@@ -189,18 +189,18 @@ impl Places {
 }
 
 /// The peer that has to give up a place.
-enum Leaver {
+enum Eviction {
     Nobody,
     Of(Peer),
-    NobodyCan,
+    Impossible,
 }
 
-fn dismiss_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
+fn evict_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
     let Some(places) = taken.get_mut(owner) else { return };
     let now = now_ms();
     let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
     if let Some(at) = idlest {
-        places.remove(at).dismiss();
+        places.remove(at).evict();
     }
     if places.is_empty() {
         taken.remove(owner);
@@ -234,7 +234,7 @@ impl Presence {
     }
 
     /// Has the connection been evicted? If not, `waker` is woken when it is.
-    pub(super) fn is_dismissed(&self, half: Half, waker: &Waker) -> bool {
+    pub(super) fn is_evicted(&self, half: Half, waker: &Waker) -> bool {
         match half {
             Half::Reading => self.reader.register(waker),
             Half::Writing => self.writer.register(waker),
@@ -242,7 +242,7 @@ impl Presence {
         self.dismissal.is_cancelled()
     }
 
-    fn dismiss(&self) {
+    fn evict(&self) {
         self.dismissal.cancel();
         self.reader.wake();
         self.writer.wake();
@@ -290,13 +290,13 @@ mod tests {
 
     fn enter(places: &Arc<Places>, priority: Priority, number: u8) -> Option<Place> {
         match places.enter(peer(priority, number)) {
-            Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
-            Entrance::Full => None,
+            Admission::Free(place) | Admission::AfterEviction(place) => Some(place),
+            Admission::Full => None,
         }
     }
 
     fn stays(place: &Place) -> bool {
-        !place.presence.is_dismissed(Half::Reading, Waker::noop())
+        !place.presence.is_evicted(Half::Reading, Waker::noop())
     }
 
     #[test]
@@ -310,7 +310,7 @@ mod tests {
         let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert_matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_));
+        assert_matches!(places.enter(peer(Priority::Stranger, 0)), Admission::Free(_));
     }
 
     #[test]

@@ -61,7 +61,7 @@ impl Socket {
 
     /// Fails once the connection is evicted, and wakes a waiting task then.
     fn check(&self, half: Half, cx: &Context<'_>) -> io::Result<()> {
-        if self.place.presence.is_dismissed(half, cx.waker()) {
+        if self.place.presence.is_evicted(half, cx.waker()) {
             return Err(io::Error::new(io::ErrorKind::ConnectionAborted, "its place went to another connection"));
         }
         Ok(())

@@ -256,12 +256,12 @@ async fn strangers_take_no_place_from_frontends_nor_from_members() {
     crate::net::descriptors::raise_limit();
     let [server, member, client] = ["server", "member", "client"].map(certificate);
     let (member_key, client_key) = (member.spki().unwrap(), client.spki().unwrap());
-    let judge = move |certificate: &CertificateDer<'static>| match Spki::of_certificate(certificate).unwrap() {
+    let classify = move |certificate: &CertificateDer<'static>| match Spki::of_certificate(certificate).unwrap() {
         key if key == member_key => Priority::Member,
         key if key == client_key => Priority::Client,
         _ => Priority::Stranger,
     };
-    let (frontend, accepted) = classifying_acceptor(FRONTEND_PLACES, Arc::new(judge));
+    let (frontend, accepted) = classifying_acceptor(FRONTEND_PLACES, Arc::new(classify));
     let acceptors = Acceptors { frontend: Some(frontend), ..Acceptors::default() };
     let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let listener = listener.start(Security::Tls(config(&server)), acceptors, ListenerLimits::default());

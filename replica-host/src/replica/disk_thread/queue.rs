@@ -34,7 +34,8 @@ pub(crate) struct Ended;
 /// Joins the input of a disk thread with both ends of its output.
 pub(crate) fn batch_queue<T>(
     disk: mpsc::Sender<Batch<T>>,
-    (effects, durable): (mpsc::WeakSender<T>, mpsc::Receiver<T>),
+    effects: mpsc::WeakSender<T>,
+    durable: mpsc::Receiver<T>,
 ) -> (BatchSender<T>, BatchReceiver<T>) {
     let in_flight = Arc::<AtomicUsize>::default();
     (BatchSender { disk, effects, in_flight: Arc::clone(&in_flight) }, BatchReceiver { durable, in_flight })
@@ -89,7 +90,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_batch_without_records_passes_the_disk_thread_but_no_earlier_batch() {
         let ((disk, mut at_disk), (released, durable)) = (mpsc::channel(8), mpsc::channel(8));
-        let (mut sender, mut receiver) = batch_queue(disk, (released.downgrade(), durable));
+        let (mut sender, mut receiver) = batch_queue(disk, released.downgrade(), durable);
         let batch = |records, then| Batch { records, then };
         for number in [1, 11] {
             sender.send(batch(Vec::new(), number)).await.unwrap();

@@ -130,7 +130,7 @@ impl<A: Application> Executor<A> {
             Action::Truncate(mark) => self.checkpointing.truncate(mark),
             Action::FindChunks { instance, digests } => self.checkpointing.find_chunks(instance, digests),
             Action::InstallPieces { checkpoint, sessions, pieces } => {
-                self.checkpointing.install(checkpoint, (sessions, pieces), application)?;
+                self.checkpointing.install(checkpoint, sessions, pieces, application)?;
             }
             _ => unreachable!("the effects task performs the others, and the replica task enables the reuse of chunks"),
         }

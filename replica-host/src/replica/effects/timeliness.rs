@@ -38,7 +38,7 @@ impl Timeliness {
 
     /// Notes an action that is about to be performed. If the action executes a batch, returns until when the execution
     /// counts as timely.
-    pub(super) fn judge(&mut self, action: &Action, now: Instant) -> Option<Instant> {
+    pub(super) fn note_action(&mut self, action: &Action, now: Instant) -> Option<Instant> {
         self.wake(now);
         let voted = match action {
             Action::DeliverTentatively(tentative) => self.voted.get(&tentative.instance).copied(),
@@ -91,7 +91,7 @@ mod tests {
         let mut timeliness = Timeliness::after(&[vote(1)], start);
         let mut at = |second, action| {
             let now = start + Duration::from_secs(second);
-            let is_timely = timeliness.judge(&action, now).is_some_and(|until| now <= until);
+            let is_timely = timeliness.note_action(&action, now).is_some_and(|until| now <= until);
             voted_in(&action).is_none().then_some(is_timely)
         };
         assert_eq!((at(0, vote(1)), at(0, execute(1))), (None, Some(false)), "repeated after a restart");

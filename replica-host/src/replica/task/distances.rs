@@ -11,18 +11,18 @@ use crate::mesh::MeshHandle;
 
 /// Updates a replica's round-trip times periodically. The default value does nothing.
 #[derive(Default)]
-pub(crate) struct Distances {
+pub(crate) struct RoundTripUpdater {
     source: Option<(MeshHandle, View)>,
     may_enlarge: Option<Arc<AtomicBool>>,
     due: Time,
 }
 
-impl Distances {
+impl RoundTripUpdater {
     pub(crate) fn of(mesh: &MeshHandle, view: &View, may_enlarge: Option<Arc<AtomicBool>>) -> Self {
         Self { source: Some((mesh.clone(), view.clone())), may_enlarge, due: Time(0) }
     }
 
-    pub(super) fn tell(&mut self, replica: &mut Replica, now: Time) {
+    pub(super) fn update(&mut self, replica: &mut Replica, now: Time) {
         let Some((mesh, view)) = self.source.as_ref().filter(|_| now >= self.due) else { return };
         self.due = now.after(INTERVAL);
         replica.set_round_trips(view.replicas().filter_map(|peer| Some((peer, mesh.round_trip(peer)?))));

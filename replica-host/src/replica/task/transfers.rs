@@ -47,7 +47,7 @@ impl Transfers {
     fn note_position(&mut self, now: Instant, position: Position) {
         match position {
             Position::Transferring => self.ran_at = Some(now),
-            Position::Level if self.ran_at.is_some_and(|at| now >= at + CALM) => self.in_a_row = 0,
+            Position::Level if self.ran_at.is_some_and(|at| now >= at + RESET_AFTER) => self.in_a_row = 0,
             Position::Level | Position::Behind => {}
         }
     }
@@ -67,7 +67,7 @@ impl Position {
 
 /// How long after a transfer the replica must be level with the group before the count is reset. Right after one it may
 /// seem level only because it has not heard yet how far the others are.
-const CALM: Duration = Duration::from_secs(5);
+const RESET_AFTER: Duration = Duration::from_secs(5);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
