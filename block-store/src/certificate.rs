@@ -219,8 +219,8 @@ impl CertificateVerifier {
         view.is_quorum(members) && self.verify(header, slot0) == Verdict::Certified
     }
 
-    /// Do these signatures certify a block of which nothing else is known? Then an organisation counts for no more signers
-    /// than it runs consenters, so that it cannot pose as several.
+    /// Do these signatures certify a block of which nothing else is known? Then an organisation counts for no more
+    /// signers than it runs consenters, so that it cannot pose as several.
     #[must_use]
     pub fn certifies_alone(&self, header: &BlockHeader, slot0: &Metadata, seats: &Seats) -> bool {
         let Self(verifier) = self;

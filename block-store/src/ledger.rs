@@ -81,7 +81,7 @@ pub struct Ledger {
     swept_below: Mutex<u32>,
     /// A copy of the index's first block number, for readers that must not take the state lock.
     first: AtomicU64,
-    /// See [`Ledger::offer_from`].
+    /// The first block that an announced pruning will keep, or 0. See [`Ledger::offer_from`].
     offered_from: AtomicU64,
     /// A copy of the index's tip, for readers that must not take the state lock.
     tip: Mutex<Option<Tip>>,

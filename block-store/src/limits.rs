@@ -19,8 +19,8 @@ pub const LEDGER_SYNC_INTERVAL: Duration = Duration::from_millis(200);
 /// Size at which a ledger begins a new segment file. A single record may be larger.
 pub const LEDGER_SEGMENT_BYTES: u64 = 64 * 1024 * 1024;
 
-/// Longest record of a ledger. It holds any block that a group can cut, with its signatures: a node that could not store
-/// one would stop again at every start.
+/// Longest record of a ledger. It holds any block that a group can cut, with its signatures: a node that could not
+/// store one would stop again at every start.
 pub const LEDGER_RECORD_BYTES_MAX: usize = 107 * 1024 * 1024;
 
 /// The most bytes that move from a ledger's backlog into the ledger in one step, under one lock.

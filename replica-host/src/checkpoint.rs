@@ -62,7 +62,7 @@ pub struct Checkpoint {
 pub struct SharedCheckpoint {
     /// The last instance that the state includes.
     pub instance: InstanceId,
-    /// The session windows.
+    /// The replicated part of the protocol core: the session windows.
     pub sessions: Bytes,
     /// The state of the application.
     pub application: Snapshot,
@@ -240,7 +240,7 @@ impl CheckpointStore {
     /// written.
     ///
     /// # Errors
-    /// As for [`CheckpointStore::save`].
+    /// The state is too large, or the disk fails, as with [`CheckpointStore::save`].
     pub fn save_shared(&self, checkpoint: &SharedCheckpoint) -> Result<Manifest, CheckpointError> {
         let state = self.cut(checkpoint)?;
         let _one_at_a_time = lock(&self.changing);
@@ -269,7 +269,7 @@ impl CheckpointStore {
     /// Makes a transferred state durable, with its certificate.
     ///
     /// # Errors
-    /// As for [`CheckpointStore::save`]; or the certificate names another state.
+    /// The certificate names another state, the state is too large, or the disk fails.
     pub fn install(&self, stable: &StableCheckpoint, checkpoint: &Checkpoint) -> Result<(), CheckpointError> {
         self.install_shared(stable, &checkpoint.clone().into())
     }
@@ -278,7 +278,7 @@ impl CheckpointStore {
     /// signed it have cut it.
     ///
     /// # Errors
-    /// As for [`CheckpointStore::install`].
+    /// The certificate names another state, the state is too large, or the disk fails.
     pub fn install_shared(
         &self,
         stable: &StableCheckpoint,

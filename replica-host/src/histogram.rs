@@ -25,7 +25,6 @@ impl Histogram {
         self.sum_micros.fetch_add(micros, Ordering::Relaxed);
     }
 
-    /// The counts now.
     #[must_use]
     pub fn read(&self) -> Distribution {
         Distribution {

@@ -204,7 +204,7 @@ impl<F> ReplicaBuilder<F> {
     /// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
     ///
     /// # Errors
-    /// See [`Self::start`].
+    /// The disk or the application fails, or what is stored belongs to another group or history.
     pub async fn start_from_pieces<A: Application<Fault = F>, E: From<F>>(
         self,
         make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,

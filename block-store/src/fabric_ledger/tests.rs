@@ -111,7 +111,7 @@ fn a_chain_that_cannot_be_looked_into_is_listed_and_fails() {
     let dir = tempfile::tempdir().unwrap();
     let chain = dir.path().join(CHAINS).join("a");
     fs::create_dir(dir.path().join(CHAINS)).unwrap();
-    // Unlike missing rights, this fails for root too.
+    // A symbolic link to itself cannot be read even by root, unlike a folder without permissions.
     std::os::unix::fs::symlink(&chain, &chain).unwrap();
     assert_eq!(chains(dir.path()).unwrap().len(), 1);
     assert!(FabricBlocks::open(&chain).next().unwrap().is_err());

@@ -269,11 +269,11 @@ fn replace_slot0(metadata: &[u8], slot0: &Bytes) -> Result<BytesMut, MalformedBl
 /// Part of the format: a packed block begins with so many plain bytes.
 pub(super) const HEADER_FIELD_BYTES_MAX: usize = 128;
 
-/// Field 1, length-delimited.
+/// The protobuf key of a block's `header`: field 1, length-delimited.
 const HEADER_KEY: u8 = 0x0a;
-/// Field 2, length-delimited.
+/// The protobuf key of a block's `data`: field 2, length-delimited.
 const DATA_KEY: u8 = 0x12;
-/// Field 3, length-delimited.
+/// The protobuf key of a block's `metadata`: field 3, length-delimited.
 const METADATA_KEY: u8 = 0x1a;
 
 #[cfg(test)]

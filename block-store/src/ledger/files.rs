@@ -220,7 +220,7 @@ impl Files {
         Ok((file, path))
     }
 
-    /// What has to be synced; `None` if everything is durable.
+    /// The sync that would make the last segment durable; `None` if everything is durable already.
     pub fn begin_sync(&self) -> Result<Option<SyncStep>, LedgerError> {
         self.refuse_after_failure()?;
         let is_dirty = self.tail_len > self.synced_len;

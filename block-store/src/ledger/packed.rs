@@ -4,9 +4,9 @@
 //! the block's first 128 bytes | its length u32 | (pieces + 1) x offset u32 | pieces, packed
 //! ```
 //!
-//! The first bytes hold the header, which can thus be read like that of a plain block. Each piece of [`PIECE_BYTES`] can
-//! be unpacked alone. Offsets and numbers count from the first byte, so a block needs no other record, and damage to
-//! one spoils no other.
+//! The first bytes hold the header, which can thus be read like that of a plain block. Each piece of [`PIECE_BYTES`]
+//! can be unpacked alone. Offsets and numbers count from the first byte, so a block needs no other record, and damage
+//! to one spoils no other.
 
 use std::ops::Range;
 

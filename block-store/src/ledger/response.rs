@@ -36,7 +36,7 @@ fn put_head(out: &mut BytesMut, block_len: usize) {
 const NOT_COMPRESSED: u8 = 0;
 /// The most bytes before the block: gRPC's flag and four-byte length, then the protobuf key and varint length.
 const HEAD_BYTES_MAX: usize = 5 + 1 + 5;
-/// Field 2, length-delimited.
+/// The protobuf key of `DeliverResponse.block`: field 2, length-delimited.
 const BLOCK_KEY: u8 = 0x12;
 
 #[cfg(test)]

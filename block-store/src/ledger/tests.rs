@@ -173,7 +173,7 @@ fn only_the_next_block_of_the_chain_is_taken() {
     assert_matches!(refused(4, real(4)), LedgerError::WrongNumber { number: 4, given: 4, height: 3 });
     let stranger = chain::make(3, &[9; 32], vec![Bytes::from_static(b"entry")]);
     assert_matches!(refused(3, stranger), LedgerError::WrongPrevious { number: 3 });
-    // The same again changes nothing, with or without signatures; another block in its place is a fork.
+    // Appending a stored block again changes nothing, with or without signatures; another block in its place is a fork.
     for number in 0..3 {
         ledger.append(number, bare(&real(number))).unwrap();
         ledger.append(number, real(number)).unwrap();
@@ -374,7 +374,7 @@ fn a_damaged_ledger_keeps_what_comes_before_the_damage() {
         assert!(damage.found.to_string().contains(&name), "{}", damage.found);
         assert_eq!(disk.content(&format!("{}{name}", damage.set_aside)), Some(damaged), "for whoever looks into it");
         let height = ledger.height();
-        // The certificate of the last one may be behind the damage.
+        // Compare without signatures: the last block's certificate may be behind the damage.
         assert!((0..height).all(|number| bare(&block(&ledger, number)) == bare(&blocks[number as usize])));
         for (number, missing) in (height..).zip(&blocks[height as usize..]) {
             ledger.append(number, missing.clone()).unwrap();
@@ -556,7 +556,7 @@ fn a_failed_write_is_told_until_the_ledger_advances() {
     let dir = dir();
     let ledger = small(dir.path());
     ledger.append(0, real(0)).unwrap();
-    // Unlike permissions, this stops root too.
+    // A folder under the next segment's name makes the write fail even for root, unlike missing permissions.
     fs::create_dir(segment(dir.path(), 1)).unwrap();
     let append = || ledger.append(ledger.height(), follow(&ledger, 30_000));
     assert!((0..10).any(|_| append().is_err()));
@@ -566,7 +566,7 @@ fn a_failed_write_is_told_until_the_ledger_advances() {
     assert_eq!(ledger.write_fault(), None);
 }
 
-/// The heights do not move then, and an idle channel has no next block.
+/// A certificate above a gap moves no height, and an idle channel has no next block that would clear the fault.
 #[test]
 fn a_failed_write_of_a_certificate_above_a_gap_is_not_told_once_it_is_made_good() {
     let disk = MemDisk::default();

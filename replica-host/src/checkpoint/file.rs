@@ -45,7 +45,7 @@ pub enum StateSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     All,
-    /// Of a [`Version::Listed`] file, at most so many bytes from the start.
+    /// Of a [`Version::Listed`] file, keep at most this many bytes from the start. Of any other file, keep all.
     Listing(u64),
 }
 
@@ -169,7 +169,7 @@ impl Kind {
         Ok(file)
     }
 
-    /// Reads a file whole and checks it.
+    /// Reads a checkpoint file, and checks its checksum and head.
     pub(super) fn read(
         self,
         disk: &dyn Disk,

@@ -12,7 +12,7 @@ use super::loading::read_verified;
 use super::{CheckpointStore, KEPT, StateFile};
 use crate::disk::DiskError;
 
-/// What is on the disk and known to be good.
+/// The states and certificates that are on the disk and known to be good.
 #[derive(Debug, Default)]
 pub(super) struct Retained {
     pub(super) states: BTreeMap<InstanceId, StateFile>,

@@ -36,7 +36,7 @@ fn certificate(checkpoint: &Checkpoint) -> StableCheckpoint {
     certificate_of(checkpoint.instance, &manifest(checkpoint))
 }
 
-/// Certificates can be collected by the protocol core only, so it is written as its bytes.
+/// Builds a certificate from its encoding, because only the protocol core can collect one.
 fn certificate_of(instance: InstanceId, manifest: &Manifest) -> StableCheckpoint {
     let mut writer = Writer::default();
     writer.u64(instance.0);
@@ -81,7 +81,7 @@ fn certificate_name(instance: u64) -> String {
     Kind::Certificate.name(InstanceId(instance))
 }
 
-/// The same beside an older state.
+/// `found` as it is reported when the state after `instance` is kept beside it.
 fn beside(instance: u64, found: Found) -> Found {
     let older = manifest(&checkpoint(instance));
     Found { older: vec![(InstanceId(instance), older)], ..found }

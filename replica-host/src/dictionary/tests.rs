@@ -90,7 +90,7 @@ fn both_ends_forget_at_the_same_point_and_stay_within_their_bound() {
     let mut twin = certificate(1, 3000);
     let mut definitions = 0;
     for seed in 2..400 {
-        // It has the key of the one before, and replaces it in the packer only.
+        // The twin has the look-up key of the certificate before, and replaces that one in the packer only.
         twin[100..108].copy_from_slice(format!("{seed:08}").as_bytes());
         stream.send(&[&certificate(seed, 1000)[..], &twin].concat());
         definitions += usize::from(stream.send(&frequent).unwrap() > 10);

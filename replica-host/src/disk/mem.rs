@@ -87,7 +87,7 @@ impl MemDisk {
         state.denied.push(id);
     }
 
-    /// Ends the failures.
+    /// Ends the simulated failures.
     pub fn heal(&self) {
         let mut state = self.state();
         (state.failure, state.lacks_descriptors) = (None, false);
@@ -202,7 +202,7 @@ struct State {
     names_synced: BTreeMap<String, u64>,
     files: BTreeMap<u64, Content>,
     files_made: u64,
-    /// Counts crashes.
+    /// How many crashes there have been. A file handle from an earlier generation is dead.
     generation: u64,
     failure: Option<Failure>,
     lacks_descriptors: bool,

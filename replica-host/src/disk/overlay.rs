@@ -1,7 +1,7 @@
 //! A [`Disk`] that shows a directory and never changes it.
 //!
-//! A file that is written to is first copied into memory. So the code that recovers at a start can also say what a start
-//! would find.
+//! A file that is written to is first copied into memory. So the code that recovers at a start can also say what a
+//! start would find.
 
 use std::collections::BTreeSet;
 use std::path::Path;

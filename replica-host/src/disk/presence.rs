@@ -33,8 +33,8 @@ pub fn is_dir(path: &Path) -> Result<bool, DiskError> {
     Ok(find(path)?.is_some_and(|it| it.is_dir()))
 }
 
-/// Is this the name of something that a file system, a file server or an archiver keeps for itself, such as `.snapshot`,
-/// `.nfs0001` or `._name`? Nothing that we read back has such a name, and it may be unreadable.
+/// Is this the name of something that a file system, a file server or an archiver keeps for itself, such as
+/// `.snapshot`, `.nfs0001` or `._name`? Nothing that we read back has such a name, and it may be unreadable.
 #[must_use]
 pub fn is_foreign(name: impl AsRef<OsStr>) -> bool {
     let name = name.as_ref();

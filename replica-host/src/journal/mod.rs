@@ -19,9 +19,9 @@
 //!   each body that is undecided or precedes the checkpoint without being settled by it, until the replay ends.
 //!
 //! The files cannot show that their end is lost, because only a later commit proves that an earlier one was durable.
-//! Damage that no such frame follows looks like a commit that a loss of power has torn, and is cut off. A shortened last
-//! segment, missing last segments and an old copy all look like a journal that ends there. So any number of commits can
-//! be lost without an error, with votes that were sent and requests that were acknowledged.
+//! Damage that no such frame follows looks like a commit that a loss of power has torn, and is cut off. A shortened
+//! last segment, missing last segments and an old copy all look like a journal that ends there. So any number of
+//! commits can be lost without an error, with votes that were sent and requests that were acknowledged.
 //!
 //! The replica notices that only from outside: if the journal has no record left, if it lacks the mark of the replica's
 //! own newest checkpoint ([`crate::replica::past`]), or if a proof has an ACCEPT that it lacks
@@ -115,11 +115,11 @@ pub struct JournalOptions {
     pub segment_bytes: u32,
     /// The format to write. An opened segment of an earlier format takes no further commit.
     pub format: Format,
-    /// See [`limits::BODIES_WAITING_MAX`].
+    /// The most undecided bodies whose positions are in memory. See [`limits::BODIES_WAITING_MAX`].
     pub bodies_waiting_max: usize,
-    /// See [`limits::BODIES_RECENT_MAX`].
+    /// How many decided bodies keep their positions in memory. See [`limits::BODIES_RECENT_MAX`].
     pub bodies_recent_max: usize,
-    /// See [`limits::DECISIONS_INDEXED_MAX`].
+    /// The most decisions whose positions are in memory. See [`limits::DECISIONS_INDEXED_MAX`].
     pub decisions_indexed_max: usize,
 }
 
@@ -151,7 +151,7 @@ pub enum Durability {
 pub struct Commit {
     /// Records written.
     pub records: u64,
-    /// Bytes, frames included.
+    /// Bytes written, frame heads included.
     pub bytes: u64,
     /// How long the sync took, if there was one.
     pub sync: Option<Duration>,

@@ -220,7 +220,7 @@ mod tests {
         journal.reader().flaw()
     }
 
-    /// Each has an instance.
+    /// A journal of two segments, each with the records of one instance.
     fn two_segments() -> (MemDisk, Journal) {
         let disk = MemDisk::default();
         let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
@@ -475,7 +475,7 @@ mod tests {
         let (mut journal, _) = try_open(&disk, small_segments(100), 0).unwrap();
         commit(&mut journal, &instance(1));
         commit(&mut journal, &[Record::Mark(InstanceId(1))]);
-        // As if it were older than those that are held.
+        // Forget the descriptors, as if the closed segment were older than those that are held.
         journal.watch = Watch::default();
         disk.run_out_of_descriptors();
         assert_eq!(flaw(&mut journal), None);

@@ -29,7 +29,7 @@ pub struct FrontendKey {
 }
 
 impl FrontendKey {
-    /// A new key.
+    /// Generates a new random key.
     ///
     /// # Errors
     /// The system gives no randomness.

@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// This test program runs again, because the hook is that of the whole process.
+    /// Runs the test program again as a child, because a panic hook belongs to the whole process.
     #[test]
     fn a_panic_holds_up_no_thread_while_the_standard_error_is_not_read_and_is_printed_later() {
         const IS_CHILD: &str = "PANICS_IN_THIS_PROCESS";

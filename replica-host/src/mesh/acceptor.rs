@@ -48,7 +48,7 @@ struct Inner {
 /// The outcomes of inbound connections.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct MeshAcceptorCounters {
-    /// Links taken.
+    /// Connections that became links.
     pub accepted: u64,
     /// Connections with a certificate that no group names.
     pub strangers: u64,

@@ -62,7 +62,7 @@ impl PeerCounters {
     }
 }
 
-/// The live counters.
+/// The live counters of the links with one peer.
 #[derive(Debug, Default)]
 pub(super) struct Meter {
     connected: AtomicBool,

@@ -91,7 +91,7 @@ async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut w
     }
 }
 
-/// One attempt: why it ended, and how long the link was up, if it came up.
+/// Dials the peer once and runs the link. Returns why it ended, and how long the link was up, if it came up.
 async fn run_once(
     shared: &Shared,
     peer: &PeerState,

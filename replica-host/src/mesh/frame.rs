@@ -19,7 +19,7 @@ use crate::settings::handshake::HandshakeParameters;
 /// The version of the protocol that this crate speaks.
 pub const MESH_VERSION: u16 = 1;
 
-/// What comes over a link.
+/// A frame of the mesh protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MeshFrame {
     /// Identifies the sender; the first frame of either side.

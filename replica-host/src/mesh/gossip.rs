@@ -19,7 +19,7 @@ use super::announcements::Announcements;
 use super::frame::MeshFrame;
 use crate::keys::VoteKeys;
 
-/// What one connection has sent.
+/// The vote keys and credentials that one connection has sent.
 #[derive(Debug)]
 pub(super) struct Gossip {
     keyring: Arc<VoteKeys>,
@@ -131,7 +131,7 @@ mod tests {
         assert_eq!(told(old), both[..1]);
     }
 
-    /// Nodes of earlier versions object to a second one.
+    /// Nodes of earlier versions reject a second credential for one frontend.
     #[test]
     fn of_several_credentials_for_one_frontend_one_is_told() {
         let (keyring, known) = (Arc::new(VoteKeys::new(GROUP, Vec::new())), Arc::new(Introductions::default()));

@@ -142,7 +142,7 @@ async fn while_a_peer_is_heard_and_cannot_be_reached_yet_the_waits_stay_short() 
     let node = world.start(0).await;
     let mut recovering = world.join_as(1, 0).await;
     assert_matches!(recovering.receive().await, Some(MeshFrame::Hello(_)));
-    // Doubled each time, so many waits would take hours.
+    // If the wait were doubled each time, this many dials would take hours.
     until(|| node.counters(1).dials_failed >= 20).await;
 }
 
@@ -184,7 +184,7 @@ async fn a_certificate_that_nobody_pinned_is_refused_unheard() {
     let nodes = world.all().await;
     let stranger = certificate("stranger");
     let mut fake = world.dial_as(&stranger, 0).await;
-    // It may be closed before or after our Hello is written.
+    // The connection may be closed before or after our Hello is written.
     let _ = fake.writer.write_frame(world.hello(1).encode()).await;
     let _ = fake.writer.flush().await;
     assert_eq!(fake.receive().await, None);

@@ -2,8 +2,8 @@
 //! Both the bytes and the number of frames are bounded.
 //!
 //! Producers never wait, so a stalled connection blocks nothing else. At the bound a producer is either refused
-//! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_evicting_oldest`]). Frames stay across reconnects unless
-//! [`Outbox::clear`] is called.
+//! ([`Outbox::push`]) or evicts the oldest frames ([`Outbox::push_evicting_oldest`]). Frames stay across reconnects
+//! unless [`Outbox::clear`] is called.
 
 use std::collections::VecDeque;
 use std::future::poll_fn;

@@ -572,7 +572,7 @@ mod tests {
     async fn a_full_output_holds_the_input_back_and_a_dropped_one_ends_the_thread() {
         let (thread, batches, mut durable) = start(journal(MemDisk::default(), Durability::None), 4);
         let metrics = thread.metrics();
-        // So many always fit, and leave the thread something to pass on when its output is dropped.
+        // This many batches always fit, and leave the thread something to pass on when its output is dropped.
         let mut sent = 4 + 4;
         for number in 0..sent {
             batches.send(batch(number)).await.unwrap();

@@ -81,7 +81,7 @@ impl ProtocolMetrics {
     }
 }
 
-/// Feeds [`ProtocolMetrics`].
+/// Derives the [`ProtocolMetrics`] from the actions that the replica performs.
 #[derive(Debug)]
 pub(super) struct Observer {
     metrics: Arc<ProtocolMetrics>,
@@ -183,7 +183,7 @@ mod tests {
         observer.instances.start(InstanceId(1), at(70));
         observer.instances.start(InstanceId(1), at(90));
         observer.on_delivered(InstanceId(1), [resent, fetched].into_iter(), at(100));
-        // This replica did not vote in it.
+        // This replica did not vote in instance 2.
         observer.on_delivered(InstanceId(2), [].into_iter(), at(200));
         let ProtocolFigures { requests_held, request_latency, decision_latency, .. } = metrics.read();
         assert_eq!((requests_held, request_latency.count(), request_latency.sum_s()), (1, 1, 0.1));

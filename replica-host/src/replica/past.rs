@@ -114,7 +114,8 @@ pub fn begin_anew(
 }
 
 /// Writes the first journal of a replica that has never run in this group, so that it votes from its first start. The
-/// caller must know that: after a lost disk, such a replica could contradict itself. Any other journal is left as it is.
+/// caller must know that: after a lost disk, such a replica could contradict itself. Any other journal is left as it
+/// is.
 ///
 /// # Errors
 /// The disk fails, or the journal is another group's or version's.

@@ -77,8 +77,8 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
-    /// The disk fails, its content belongs to another member, group, version or history, or a repair is needed and the group
-    /// has no other members.
+    /// The disk fails, its content belongs to another member, group, version or history, or a repair is needed and the
+    /// group has no other members.
     pub(super) async fn run(self) -> Result<Restored<A>, StartError<E>> {
         let journal = disk(&self.journal_dir)?;
         let (me, path) = (self.me, self.journal_dir.clone());

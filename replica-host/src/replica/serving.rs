@@ -29,8 +29,8 @@ pub struct Serving {
     damage: Arc<DamageSeen>,
 }
 
-/// Damage found at the start, by a scrub or while reading for another member, for log lines and status displays. Damaged
-/// data is never sent. The other members repair the journal at the next start.
+/// Damage found at the start, by a scrub or while reading for another member, for log lines and status displays.
+/// Damaged data is never sent. The other members repair the journal at the next start.
 #[derive(Debug, Default)]
 pub struct DamageSeen {
     count: AtomicU64,

@@ -297,7 +297,8 @@ impl Validator for Gated {
     }
 }
 
-/// Lets a node hear the others without a replica. Returns what a replica would get, and what is reported.
+/// Runs a node's inbound task without a replica. Returns the events that a replica would get, and the misbehaviour that
+/// is reported.
 fn start_inbound(
     node: &mut Node,
     dir: &TempDir,
@@ -369,7 +370,7 @@ async fn the_messages_of_a_member_with_two_vote_keys_are_not_checked() {
     assert_eq!(validator.begun.load(Ordering::SeqCst), 0);
 }
 
-/// Has a bug that [`COSTLY`] requests meet.
+/// A validator with a bug that [`COSTLY`] requests trigger.
 struct Flawed;
 
 impl Validator for Flawed {
@@ -430,7 +431,8 @@ async fn a_start_with_the_keys_of_another_member_does_not_lock_the_owner_out() {
     Member::start(&world, 2, &dir).await;
 }
 
-/// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start member 1.
+/// Why the builder does not start member 0 on what `prepare` leaves, and why the released function does not start
+/// member 1.
 async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, anyhow::Error) {
     let (world, dirs) = (World::new(4), [TempDir::new().unwrap(), TempDir::new().unwrap()]);
     let _prepared = dirs.each_ref().map(|dir| prepare(dir.path().join("journal")));

@@ -1,8 +1,8 @@
 //! Delegated certificates: a member's long-term key vouches for a TLS key that no configuration names.
 //!
 //! The delegated key is made at the start and never leaves the process, so there is no file to steal and nothing to
-//! expire. Its self-signed certificate has an extension with the long-term key and that key's signature over the delegated
-//! one. Whoever proves the delegated key in a handshake counts as the owner of the long-term key.
+//! expire. Its self-signed certificate has an extension with the long-term key and that key's signature over the
+//! delegated one. Whoever proves the delegated key in a handshake counts as the owner of the long-term key.
 //!
 //! Earlier releases know only the named keys, so a delegate is shown only where those fail.
 

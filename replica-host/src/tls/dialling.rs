@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::{TlsError, classify_io_error};
 use crate::net::tcp;
 
-/// What the attempts of one dial share.
+/// The state that the attempts at the addresses of one server name share.
 pub(super) struct Dialling {
     name: ServerName<'static>,
     connector: TlsConnector,

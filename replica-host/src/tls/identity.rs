@@ -65,8 +65,8 @@ impl TlsIdentity {
         self.renewable.as_deref().map(|it| (it.certificate.as_path(), it.key.as_path()))
     }
 
-    /// Makes `next` the [current](Self::current) form of this identity and its clones. Listeners show it from their next
-    /// handshake on.
+    /// Makes `next` the [current](Self::current) form of this identity and its clones. Listeners show it from their
+    /// next handshake on.
     pub fn renew(&self, next: &Self) {
         if let Some(renewable) = &self.renewable {
             *renewable.current.write().unwrap_or_else(PoisonError::into_inner) = next.certified_key();

@@ -35,7 +35,8 @@ impl Spki {
         }
     }
 
-    /// The key by which the holder of a certificate is known: the long-term key that has vouched for it, or else its own.
+    /// The key by which the holder of a certificate is known: the long-term key that has vouched for it, or else its
+    /// own.
     ///
     /// # Errors
     /// The certificate does not parse.

@@ -17,7 +17,7 @@ fn made() -> Made {
     made_until(4000)
 }
 
-/// One that ends when this year begins; it begins with the last day of 2019.
+/// A leaf that is valid from the last day of 2019 until `year` begins.
 fn made_until(year: i32) -> Made {
     let authority_key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let mut authority = rcgen::CertificateParams::default();
@@ -124,7 +124,7 @@ async fn required_certificates_come_from_an_authority_or_a_pin() {
     assert!(!is_served(None).await);
 }
 
-/// Which is why `General.Cluster.TLSHandshakeTimeShift` has nothing to shift here.
+/// Since expiry is ignored, `General.Cluster.TLSHandshakeTimeShift` has nothing to shift here.
 #[tokio::test(start_paused = true)]
 async fn a_node_is_known_by_its_key_after_its_certificate_has_ended() {
     let ended = made_until(2020);

@@ -31,7 +31,7 @@ pub(super) struct Clients {
     large_frames: Arc<Semaphore>,
 }
 
-/// One client's share.
+/// One client's share of the pool: its quotas and its frontends' sessions.
 #[derive(Debug)]
 struct Share {
     quota: Arc<Semaphore>,

@@ -58,7 +58,7 @@ fn a_ledger_knows_the_bytes_that_it_keeps_below_its_first_block() {
     assert!((file - 100..file).contains(&ledger.kept_bytes()), "all but its head and its statement");
 }
 
-/// What a ledger that begins at `first` keeps.
+/// The numbers of the blocks that a ledger keeps when it is pruned below `first`.
 fn kept(first: u64) -> Vec<u64> {
     let is_kept = |number: &u64| number + 1 == first || CONFIGS.contains(number) || CONFIGS.contains(&(number + 1));
     (0..first).filter(is_kept).collect()

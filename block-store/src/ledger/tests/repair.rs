@@ -199,7 +199,7 @@ fn a_block_that_nobody_gives_back_stays_lost_across_other_repairs_and_starts_unt
 #[test]
 fn damage_at_the_end_is_reported_until_the_chain_goes_on() {
     let (sound, ledger) = whole();
-    // The statement that the last block was durable must lie in its own file.
+    // The `Synced` record that covers the last block must lie in that block's own file.
     grow(&ledger, HEIGHT + 1);
     let (truth, last) = (blocks(&ledger), place(&ledger, HEIGHT));
     let (disk, found) = damaged(&sound, Finder::Start, |disk| destroy(disk, last));

@@ -7,7 +7,7 @@ use replica_host::disk::{Disk, DiskError, DiskFile, MemDisk};
 
 use crate::ledger::error::EIO;
 
-/// One of its files cannot be read from this offset on.
+/// A disk on which one file cannot be read from some offset on.
 #[derive(Debug)]
 pub(super) struct Unreadable {
     pub disk: MemDisk,

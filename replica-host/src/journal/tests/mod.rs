@@ -10,5 +10,5 @@ mod setting_aside;
 mod speed;
 mod truncating;
 
-/// What the fixture writes.
+/// The segment format that the fixture writes.
 const FORMAT: super::Format = super::Format::Plain;

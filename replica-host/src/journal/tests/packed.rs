@@ -21,7 +21,7 @@ use self::fixture::*;
 use crate::disk::{Disk as _, MemDisk};
 use crate::journal::{Format, Journal, JournalError, JournalOptions, segment};
 
-/// What the fixture writes.
+/// The segment format that the fixture writes.
 const FORMAT: Format = Format::Packed;
 
 fn formats(disk: &MemDisk) -> Vec<u8> {

@@ -237,7 +237,7 @@ impl World {
     }
 }
 
-/// Waits that do not make a test long.
+/// Mesh limits with short waits, which keep tests fast.
 fn quick() -> MeshLimits {
     let redial = Duration::from_millis(20);
     MeshLimits {
@@ -272,7 +272,7 @@ impl Node {
         }
     }
 
-    /// The next so many messages, by sender.
+    /// The next `count` messages, by sender.
     pub(crate) async fn messages(&mut self, count: usize) -> BTreeMap<u16, Vec<Bytes>> {
         let mut by_sender: BTreeMap<u16, Vec<Bytes>> = BTreeMap::new();
         for _ in 0..count {

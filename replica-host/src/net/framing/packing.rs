@@ -175,7 +175,7 @@ mod tests {
             Self { reader, writer }
         }
 
-        /// Returns the bytes on the wire.
+        /// Writes a frame to the other end, and returns its size on the wire.
         async fn write(&mut self, to: &mut Self, payload: &[u8]) -> usize {
             self.writer.write_frame(encode_frame(2, &[payload])).await.unwrap();
             self.writer.flush().await.unwrap();
@@ -184,7 +184,7 @@ mod tests {
             bytes
         }
 
-        /// The same, and the other end reads the payload.
+        /// Writes a frame, checks that the other end reads its payload, and returns its size on the wire.
         async fn send(&mut self, to: &mut Self, payload: &[u8]) -> usize {
             let bytes = self.write(to, payload).await;
             let mut frame = to.reader.read_frame().await.unwrap().unwrap();

@@ -73,7 +73,7 @@ async fn next(acceptor: &mut mpsc::Receiver<Accepted>) -> Accepted {
     timeout(DEADLINE, acceptor.recv()).await.unwrap().unwrap()
 }
 
-/// Both ends are the ends of the same connection.
+/// Asserts that `dialled` and `accepted` are the two ends of one connection.
 async fn assert_joined(mut dialled: Dialled, mut accepted: Accepted) {
     dialled.write_all(b"ping").await.unwrap();
     dialled.flush().await.unwrap();
@@ -314,7 +314,7 @@ async fn idle_connections_from_one_address_keep_nobody_out_who_comes_from_anothe
     let mut accepted = next(&mut grpc).await;
     let mut bytes = [0; 3];
     timeout(DEADLINE, accepted.socket.read_exact(&mut bytes)).await.unwrap().unwrap();
-    // The oldest of them is evicted, and its server notices at once.
+    // The oldest idle connection is evicted, and its server notices at once.
     let (_, served) = &mut idle[0];
     assert_eq!(
         timeout(DEADLINE, served.socket.read(&mut bytes)).await.unwrap().unwrap_err().kind(),
