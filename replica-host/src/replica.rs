@@ -57,7 +57,7 @@ use self::own_votes::{LostVotesMarker, VoteGuard};
 use self::progress::Progress;
 use self::recovery::{Form, Recovery, Restored};
 use self::serving::{DamageSeen, Serving};
-use self::task::distances::Distances;
+use self::task::distances::RoundTripUpdater;
 use self::task::{Inbox, Outbox, ReplicaStatus};
 use self::vote_arrivals::VoteArrivals;
 use crate::application::{Application, Clients, Validator};
@@ -95,9 +95,9 @@ pub struct ReplicaSetup<F> {
     pub clients: Arc<dyn Clients>,
     /// The pool in which the caller verifies its clients' requests. Leader timeouts stretch while it is overloaded.
     pub client_pool: WorkPool,
-    /// Verifies the members' messages. It needs threads of its own: a proposal that waits behind the requests of
-    /// clients makes a group slower the more it has to do. One member gets all of them but one, so give it one thread
-    /// more than there are processors.
+    /// Verifies the members' messages. This pool needs threads of its own: a proposal that waits behind the requests of
+    /// clients makes a group slower the more it has to do. One member may use all its threads but one, so give the pool
+    /// one thread more than there are processors.
     pub member_pool: WorkPool,
     /// Gets the first fault, after which the caller must stop.
     pub faults: Faults<F>,
@@ -122,11 +122,11 @@ pub struct ReplicaHandle<C> {
     pub disk: Arc<DiskMetrics>,
     /// The checkpoints on disk.
     pub checkpoints: Arc<CheckpointStore>,
-    /// Damage that the start has found in the journal or a checkpoint, or a read for another member.
+    /// Damage to the journal or a checkpoint that was found at the start, or by a read for another member.
     pub damage: Arc<DamageSeen>,
 }
 
-/// Starts a replica. It takes what every replica needs, and has a method for each option.
+/// Starts a replica. Takes what every replica needs, and has a method for each option.
 pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
@@ -165,7 +165,8 @@ impl<F> ReplicaBuilder<F> {
         self
     }
 
-    /// The replica votes for [large batches](LargeBatches), and proposes them once this flag says that all members do.
+    /// Makes the replica vote for [large batches](LargeBatches), and propose them once this flag says that all members
+    /// vote for them.
     #[must_use]
     pub fn enlarging_batches_once(mut self, may_enlarge: Arc<AtomicBool>) -> Self {
         self.may_enlarge = Some(may_enlarge);
@@ -203,7 +204,7 @@ impl<F> ReplicaBuilder<F> {
     /// pieces. A state that was cut by piece is never in one buffer, so a piece that is replaced frees its memory.
     ///
     /// # Errors
-    /// See [`Self::start`].
+    /// The disk or the application fails, or what is stored belongs to another group or history.
     pub async fn start_from_pieces<A: Application<Fault = F>, E: From<F>>(
         self,
         make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
@@ -218,7 +219,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
     let ReplicaSetup { me, view, limits, dir, journal_dir, durability, mesh: (mesh, events), faults, .. } = setup;
-    // Before the journal exists: a journal without the replica's own binding is taken for one of the first release.
+    // Store the vote keys before the journal exists: a journal without the replica's own binding is taken for one of
+    // the first release.
     let vote_keys = VoteKeyStore::open(&dir, Arc::clone(mesh.keyring())).map_err(StartError::VoteKeys)?;
     let clock = Clock::slowed_by(vec![setup.client_pool, setup.member_pool.clone()]);
     let (budget, lost_votes) = (DecisionBudget::new(limits.fetch_interval), LostVotesMarker::of(&dir));
@@ -245,11 +247,11 @@ async fn launch<A: Application, E: From<A::Fault>>(
 
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
-    let output = (released.downgrade(), durable);
+    let to_effects = released.downgrade();
     let journal = journal.packing_once(may_pack);
-    let queue = (CommitQueue::default(), BATCHES_MAX);
-    let (disk_thread, batches) = DiskThread::start_with(journal, queue, released, clock.clone())?;
-    let (mut batches, durable) = batch_queue(batches, output);
+    let queue = CommitQueue::default();
+    let (disk_thread, batches) = DiskThread::start_with(journal, queue, BATCHES_MAX, released, clock.clone())?;
+    let (mut batches, durable) = batch_queue(batches, to_effects, durable);
     let (inbox, outside) = mpsc::channel(INBOX_MAX);
     let (own_sender, own) = mpsc::channel(OWN_MAX);
     let (control, controls) = mpsc::channel(CONTROLS_MAX);
@@ -313,9 +315,9 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let send_early = move |message: Message| links.send_others(&message.encode());
     let outbox = Outbox { send_early, batches, deferred, orphans: orphan_sender, no_ops, vote_guard };
     let metrics = Arc::clone(&handle.protocol);
-    let distances = Distances::of(&mesh, &view, may_enlarge);
-    let ordered = (view.group(), mesh.ids().clone(), replica);
-    let ordering = task::run(ordered, (clock, distances), Inbox { outside, own }, outbox, status_sender, metrics);
+    let round_trips = RoundTripUpdater::of(&mesh, &view, may_enlarge);
+    let task_setup = task::TaskSetup { group: view.group(), ids: mesh.ids().clone(), clock, round_trips };
+    let ordering = task::run(replica, task_setup, Inbox { outside, own }, outbox, status_sender, metrics);
     faults.spawn_vital("ordering", mesh.until_closed(Stage::Order.follow(ordering)));
 
     let inbound = Inbound {
@@ -333,7 +335,8 @@ async fn launch<A: Application, E: From<A::Fault>>(
     Ok(handle)
 }
 
-/// The fault is reported before the queues close, so that it comes before the faults that follow from it.
+/// Runs the executor, and reports its fault before its queues close, so that the fault comes before those that follow
+/// from it.
 async fn execute<A: Application>(mut executor: Executor<A>, faults: Faults<A::Fault>) {
     if let Err(fault) = executor.run().await {
         faults.report(fault);
@@ -380,8 +383,8 @@ const INBOX_MAX: usize = 1024;
 
 /// Events that a replica may have queued for itself: two votes per open instance in a regency, one STOPDATA per
 /// regency, one checkpoint with its vote per interval, and the requests from the application's timers. After a restart
-/// it gets its votes of all open instances again.
+/// the replica gets its votes of all open instances again.
 const OWN_MAX: usize = 4096;
 
-/// Batches that may wait on either side of the disk.
+/// Batches that may wait before the disk thread, and as many after it.
 const BATCHES_MAX: usize = 256;

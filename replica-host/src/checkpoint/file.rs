@@ -33,12 +33,11 @@ pub(super) enum Version {
     Listed = 3,
 }
 
-/// Where a state comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum StateSource {
-    /// This replica took it, when the checkpoint's mark was durable in its journal.
+    /// This replica took the state itself, after the checkpoint's mark was durable in its journal.
     Ours,
-    /// It came by state transfer, or the journal that it belongs to is lost.
+    /// The state came by state transfer, or the journal that it belongs to is lost.
     Others,
 }
 
@@ -46,7 +45,7 @@ pub enum StateSource {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Extent {
     All,
-    /// Of a [`Version::Listed`] file, at most so many bytes from the start.
+    /// Of a [`Version::Listed`] file, keep at most this many bytes from the start. Of any other file, keep all.
     Listing(u64),
 }
 
@@ -83,7 +82,7 @@ pub(super) enum Unusable {
     Disk(DiskError),
     OtherGroup(GroupId),
     Defect(Defect),
-    /// Its checksum is right, but this release does not know this part of it.
+    /// The file's checksum is right, but this release does not know the part of its format that is described here.
     Unknown(String),
 }
 
@@ -139,8 +138,10 @@ impl Kind {
         self,
         disk: &dyn Disk,
         group: GroupId,
-        (instance, origin): (InstanceId, StateSource),
-        (version, content): (Version, &[Bytes]),
+        instance: InstanceId,
+        origin: StateSource,
+        version: Version,
+        content: &[Bytes],
     ) -> Result<Arc<dyn DiskFile>, DiskError> {
         let parts: Vec<&[u8]> = content.iter().map(|part| &part[..]).collect();
         let size = |parts: &[&[u8]]| parts.iter().map(|part| part.len() as u64).sum::<u64>();
@@ -168,13 +169,14 @@ impl Kind {
         Ok(file)
     }
 
-    /// Reads a file whole and checks it.
+    /// Reads a checkpoint file, and checks its checksum and head.
     pub(super) fn read(
         self,
         disk: &dyn Disk,
         group: GroupId,
         instance: InstanceId,
-        (bytes_max, extent): (u64, Extent),
+        bytes_max: u64,
+        extent: Extent,
     ) -> Result<Content, Unusable> {
         let file = disk.open(&self.name(instance))?;
         let bytes = file.len()?;
@@ -251,7 +253,7 @@ pub(super) fn is_left_behind(file: &str) -> bool {
     kinds.iter().any(|kind| file.strip_suffix(TEMPORARY).is_some_and(|name| kind.parse(name).is_some()))
 }
 
-/// Where the content begins.
+/// The size of a checkpoint file's head, after which the content begins.
 pub(super) const HEAD_BYTES: usize = 8 + 4 + 32 + 8 + 4 + 8;
 
 pub(super) const OVERHEAD_BYTES: u64 = HEAD_BYTES as u64 + 4;

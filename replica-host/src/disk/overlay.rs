@@ -1,7 +1,7 @@
 //! A [`Disk`] that shows a directory and never changes it.
 //!
-//! A file that is written to is first copied into memory. So the code that recovers at a start can also say what a start
-//! would find.
+//! A file that is written to is first copied into memory. So the code that recovers at a start can also say what a
+//! start would find.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -27,10 +27,10 @@ struct OverlayFile {
 }
 
 impl OverlayDisk {
-    /// Shows a directory that exists, and keeps a process that would write to it out.
+    /// Opens an existing directory, and locks it against processes that would write to it.
     ///
     /// # Errors
-    /// It cannot be read, or another process holds it.
+    /// The directory cannot be read, or another process holds it.
     pub fn open(root: &Path) -> Result<Self, DiskError> {
         let below = Arc::new(DirDisk::open_to_read(root)?);
         let untouched = Arc::new(Mutex::new(below.list()?.into_iter().collect()));

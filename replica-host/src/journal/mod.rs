@@ -19,9 +19,9 @@
 //!   each body that is undecided or precedes the checkpoint without being settled by it, until the replay ends.
 //!
 //! The files cannot show that their end is lost, because only a later commit proves that an earlier one was durable.
-//! Damage that no such frame follows looks like a commit that a loss of power has torn, and is cut off. A shortened last
-//! segment, missing last segments and an old copy all look like a journal that ends there. So any number of commits can
-//! be lost without an error, with votes that were sent and requests that were acknowledged.
+//! Damage that no such frame follows looks like a commit that a loss of power has torn, and is cut off. A shortened
+//! last segment, missing last segments and an old copy all look like a journal that ends there. So any number of
+//! commits can be lost without an error, with votes that were sent and requests that were acknowledged.
 //!
 //! The replica notices that only from outside: if the journal has no record left, if it lacks the mark of the replica's
 //! own newest checkpoint ([`crate::replica::past`]), or if a proof has an ACCEPT that it lacks
@@ -50,7 +50,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bodies::Bodies;
-pub(crate) use correction::set_bits_back;
+pub(crate) use correction::correct_flipped_bits;
 pub use error::JournalError;
 use frame::{HEAD_BYTES, Position};
 use index::Index;
@@ -75,31 +75,31 @@ pub struct Journal {
     disk: Arc<dyn Disk>,
     group: GroupId,
     options: JournalOptions,
-    /// Raises the format of `options` once it is set.
+    /// Once this flag is set, the journal switches to [`Format::Packed`].
     may_pack: Option<Arc<AtomicBool>>,
-    /// Becomes the [`owner`] with the next decision.
-    claimant: Option<ReplicaId>,
+    /// The replica to record as the journal's [`owner`] when the next decision is written.
+    pending_owner: Option<ReplicaId>,
     shared: Arc<Shared>,
     bodies: Bodies,
     segment: Arc<Segment>,
-    /// The certificates that were written to the segment since it was opened.
+    /// Knows the X.509 certificates that were written to the current segment since it was opened.
     packer: Packer,
     /// By how many bytes packing has shortened the segment.
     saved: usize,
     /// Checksum of the last frame.
     chain: u32,
-    /// How far the segment is synced, committed and written: `synced <= committed <= written`. The first two differ
-    /// only without durability.
+    /// Offsets up to which the current segment is synced, committed and written: `synced <= committed <= written`. The
+    /// first two differ only with [`Durability::None`].
     synced: u32,
     committed: u32,
     written: u32,
-    /// Frames that follow `written`.
+    /// Appended frames that are not written yet. They belong at offset `written`.
     buffer: Vec<u8>,
-    /// What readers learn of at the commit.
+    /// Decisions of the pending commit. They and `marks` enter the readers' index when the commit is done.
     decided: Vec<(InstanceId, Position)>,
     marks: Vec<(InstanceId, u32)>,
     commit: Commit,
-    /// The bytes of `commit` with packed bodies at their full length.
+    /// The size of the pending commit, with packed bodies at their full length.
     uncommitted_bytes: u64,
     is_stopped: bool,
     watch: Watch,
@@ -108,18 +108,18 @@ pub struct Journal {
 /// How a journal is kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JournalOptions {
-    /// Is a commit durable?
+    /// Whether commits are synced.
     pub durability: Durability,
     /// Bytes after which a segment takes no further commit. Packed bodies count with their full length, so that
     /// reading a segment takes no longer in one format than in the other.
     pub segment_bytes: u32,
     /// The format to write. An opened segment of an earlier format takes no further commit.
     pub format: Format,
-    /// See [`limits::BODIES_WAITING_MAX`].
+    /// The most undecided bodies whose positions are in memory. See [`limits::BODIES_WAITING_MAX`].
     pub bodies_waiting_max: usize,
-    /// See [`limits::BODIES_RECENT_MAX`].
+    /// How many decided bodies keep their positions in memory. See [`limits::BODIES_RECENT_MAX`].
     pub bodies_recent_max: usize,
-    /// See [`limits::DECISIONS_INDEXED_MAX`].
+    /// The most decisions whose positions are in memory. See [`limits::DECISIONS_INDEXED_MAX`].
     pub decisions_indexed_max: usize,
 }
 
@@ -139,7 +139,7 @@ impl Default for JournalOptions {
 /// What a commit promises.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Durability {
-    /// Everything in it survives a loss of power.
+    /// Everything in a commit survives a loss of power.
     #[default]
     Full,
     /// Nothing is synced: for comparison only. A loss of power can leave a journal that does not open.
@@ -151,7 +151,7 @@ pub enum Durability {
 pub struct Commit {
     /// Records written.
     pub records: u64,
-    /// Bytes, frames included.
+    /// Bytes written, frame heads included.
     pub bytes: u64,
     /// How long the sync took, if there was one.
     pub sync: Option<Duration>,
@@ -166,16 +166,15 @@ pub struct Summary {
     pub records: u64,
     /// Bytes of records, without frames.
     pub bytes: u64,
-    /// What was cut off at the end.
+    /// The torn tail that was cut off, if any.
     pub torn: Option<Torn>,
 }
 
 /// A tail that was torn by a loss of power. Nothing in it had been acted on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Torn {
-    /// Number of the segment.
     pub segment: u32,
-    /// Where it was cut off.
+    /// The offset at which the segment was cut off.
     pub offset: u64,
     /// How many bytes were lost.
     pub bytes: u64,
@@ -200,13 +199,14 @@ impl Journal {
         let shared = Arc::new(Shared::new(Arc::clone(&disk), group, index));
         for (instance, digest, place) in std::mem::take(&mut survey.forgotten) {
             match shared.locate(digest, place)? {
-                Some(body) => survey.show_early(body),
-                // The truncated part may have held it. The replica decides whether that matters.
+                Some(body) => survey.mark_for_replay(body),
+                // The body may have been in the truncated part of the journal. The replica decides whether that
+                // matters.
                 None if survey.first > 0 => {}
                 None => return Err(JournalError::BodyMissing { instance, digest }),
             }
         }
-        // A restoration that was cut off only takes space.
+        // Remove the leftover of an interrupted segment restoration, which only takes space.
         if disk.open(watch::COPY_NAME).is_ok() {
             drop(disk.remove(watch::COPY_NAME));
         }
@@ -218,7 +218,7 @@ impl Journal {
             group,
             options,
             may_pack: None,
-            claimant: None,
+            pending_owner: None,
             shared,
             bodies: survey.bodies,
             segment,
@@ -240,14 +240,14 @@ impl Journal {
         Ok((journal, replay))
     }
 
-    /// Goes on in [`Format::Packed`] with the first commit after the flag is set.
+    /// Makes the journal switch to [`Format::Packed`] with the first commit after `may_pack` is set.
     pub(crate) fn packing_once(self, may_pack: Option<Arc<AtomicBool>>) -> Self {
         Self { may_pack, ..self }
     }
 
     /// Notes this replica as the [`owner`] before the next decision is written.
     pub(crate) const fn claim_at_next_decision(&mut self, me: ReplicaId) {
-        self.claimant = Some(me);
+        self.pending_owner = Some(me);
     }
 
     /// A reader of what is committed.
@@ -256,13 +256,12 @@ impl Journal {
         JournalReader::new(Arc::clone(&self.shared))
     }
 
-    /// Deletes what is no longer needed.
+    /// A handle that deletes the segments which a checkpoint has made unnecessary.
     #[must_use]
     pub fn truncator(&self) -> Truncator {
         Truncator::new(Arc::clone(&self.shared))
     }
 
-    /// What its commits promise.
     #[must_use]
     pub const fn durability(&self) -> Durability {
         self.options.durability
@@ -305,7 +304,7 @@ impl Journal {
         if self.may_pack.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
             self.options.format = Format::Packed;
         }
-        if let Some(me) = self.claimant.take_if(|_| matches!(record, Record::Decided(_))) {
+        if let Some(me) = self.pending_owner.take_if(|_| matches!(record, Record::Decided(_))) {
             owner::claim(&*self.disk, me)?;
         }
         let is_full = self.committed as usize + self.saved >= self.options.segment_bytes as usize;
@@ -316,7 +315,7 @@ impl Journal {
         let requests = if let Record::Decided(decided) = record { &decided.requests[..] } else { &[] };
         let size = entry::size(requests.len(), &encoded);
         let offset = self.written as usize + self.buffer.len();
-        // Packing can make a record a little longer.
+        // Allow for twice the size, because packing can make a record a little longer.
         if size > RECORD_BYTES_MAX || offset + HEAD_BYTES + 2 * size > u32::MAX as usize {
             return Err(JournalError::TooLarge { bytes: size });
         }

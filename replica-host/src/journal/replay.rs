@@ -23,7 +23,7 @@ pub struct Replay {
     shared: Arc<Shared>,
     /// The bodies to replay that precede `from`.
     early: BTreeSet<Position>,
-    /// Every body from here on is replayed; none if there is no such position.
+    /// Every body from this position on is replayed. `None` if no record is about an instance after the checkpoint.
     from: Option<Position>,
     /// What is read next; none at the end.
     scan: Option<Place>,
@@ -40,13 +40,13 @@ enum Place {
 
 impl Replay {
     pub(crate) fn new(shared: Arc<Shared>, survey: &mut Survey) -> Self {
-        survey.show_waiting();
+        survey.mark_undecided_for_replay();
         let end = (survey.end.segment.number, survey.end.offset);
         let (early, from) = (std::mem::take(&mut survey.early), survey.from);
         Self { summary: survey.summary, shared, early, from, scan: Some(Place::Begin(survey.first)), end }
     }
 
-    /// What the first reading found.
+    /// What the first pass over the journal found.
     #[must_use]
     pub const fn summary(&self) -> Summary {
         self.summary

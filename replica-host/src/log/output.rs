@@ -10,7 +10,7 @@ use std::time::Duration;
 /// Standard error. Each write must be a whole line.
 #[must_use]
 pub fn stderr() -> Box<dyn Write> {
-    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stderr(), PATIENCE).ok());
+    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stderr(), WRITE_WAIT_MAX).ok());
     match OUTPUT.as_deref() {
         Some(output) => Box::new(output),
         None => Box::new(io::stderr()),
@@ -20,7 +20,7 @@ pub fn stderr() -> Box<dyn Write> {
 /// Standard output, for a program that shows its progress there. It must be flushed before the process ends.
 #[must_use]
 pub fn stdout() -> Box<dyn Write> {
-    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), PATIENCE).ok());
+    static OUTPUT: LazyLock<Option<Arc<Output>>> = LazyLock::new(|| Output::start(io::stdout(), WRITE_WAIT_MAX).ok());
     match OUTPUT.as_deref() {
         Some(output) => Box::new(output),
         None => Box::new(io::stdout()),
@@ -32,8 +32,8 @@ pub fn say(text: &str) {
     drop(stderr().write_all(text.as_bytes()));
 }
 
-/// Writes the last words of a process, which must be able to end although nobody reads them. They may quote untrusted
-/// text, so every line but the first is indented.
+/// Writes the final message of a process, and waits only a limited time for a reader, so that the process can end. The
+/// message may quote untrusted text, so every line but the first is indented.
 pub fn finish(text: &str) {
     let text = super::printable::in_lines(text).split_inclusive('\n').collect::<Vec<_>>().join("  ");
     let mut output = stderr();
@@ -43,7 +43,7 @@ pub fn finish(text: &str) {
 struct Output {
     queue: Mutex<Queue>,
     changed: Condvar,
-    patience: Duration,
+    write_wait_max: Duration,
 }
 
 #[derive(Default)]
@@ -53,13 +53,13 @@ struct Queue {
     queued: u64,
     written: u64,
     lost: u64,
-    /// Has somebody waited in vain since the queue was last empty?
+    /// Whether a writer has timed out waiting since the queue was last empty. Writers do not wait while this is set.
     is_stalled: bool,
 }
 
 impl Output {
-    fn start(sink: impl Write + Send + 'static, patience: Duration) -> io::Result<Arc<Self>> {
-        let output = Arc::new(Self { queue: Mutex::default(), changed: Condvar::new(), patience });
+    fn start(sink: impl Write + Send + 'static, write_wait_max: Duration) -> io::Result<Arc<Self>> {
+        let output = Arc::new(Self { queue: Mutex::default(), changed: Condvar::new(), write_wait_max });
         let draining = Arc::clone(&output);
         std::thread::Builder::new().name("log".to_owned()).spawn(move || draining.drain(sink))?;
         Ok(output)
@@ -76,7 +76,7 @@ impl Output {
                 // The queue still counts as stalled, so this thread does not wait for itself.
                 tracing::warn!(lost, "lines of the log were dropped, because standard error was not read");
             }
-            // A reader that has gone is no reason to stop either.
+            // Ignore write errors: a reader that has gone is no reason to stop the process.
             drop(sink.write_all(&bytes).and_then(|()| sink.flush()));
             let mut queue = self.queue();
             queue.written = queued;
@@ -101,7 +101,8 @@ impl Write for &Output {
         queue.queued += 1;
         let number = queue.queued;
         self.changed.notify_all();
-        let waiting = self.changed.wait_timeout_while(queue, self.patience, |it| it.written < number && !it.is_stalled);
+        let waiting =
+            self.changed.wait_timeout_while(queue, self.write_wait_max, |it| it.written < number && !it.is_stalled);
         let (mut queue, waited) = waiting.unwrap_or_else(PoisonError::into_inner);
         queue.is_stalled |= waited.timed_out();
         Ok(line.len())
@@ -113,7 +114,7 @@ impl Write for &Output {
     }
 }
 
-const PATIENCE: Duration = Duration::from_millis(500);
+const WRITE_WAIT_MAX: Duration = Duration::from_millis(500);
 
 const FLUSH_TIME_MAX: Duration = Duration::from_secs(10);
 

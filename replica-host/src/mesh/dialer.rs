@@ -20,9 +20,9 @@ use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, 
 use crate::net::restart::needs_restart;
 use crate::tls::ALPN_MESH_2;
 
-/// After a link that did not last, even a peer that shows up waits for `redial_min`, up to this long. Otherwise it
-/// could have links made and cut without a pause.
-const REST_MAX: Duration = Duration::from_millis(50);
+/// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
+/// up. Otherwise the peer could have links made and cut without a pause.
+const REDIAL_DELAY_MAX: Duration = Duration::from_millis(50);
 
 /// Keeps a link to the peer up until the mesh ends.
 pub(super) async fn keep_dialling(shared: Arc<Shared>, peer: Arc<PeerState>) {
@@ -45,21 +45,21 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     let mut down_since = Instant::now();
     let mut up = peer.up.subscribe();
     loop {
-        let (end, stood_for) = run_once(shared, peer, down_since, &mut up).await;
-        if matches!(end, LinkEnd::Unheard) {
+        let (end, up_for) = run_once(shared, peer, down_since, &mut up).await;
+        if matches!(end, LinkEnd::EventsClosed) {
             return;
         }
-        if stood_for.is_none() {
+        if up_for.is_none() {
             log_failure(shared, peer, &end);
         }
         let mut rest = Duration::ZERO;
-        if let Some(time) = stood_for {
+        if let Some(time) = up_for {
             on_cut(shared, peer);
             down_since = Instant::now();
             if time >= shared.limits.steady_after {
                 wait = shared.limits.redial_min;
             } else {
-                rest = shared.limits.redial_min.min(REST_MAX);
+                rest = shared.limits.redial_min.min(REDIAL_DELAY_MAX);
             }
         }
         let rested = Instant::now() + rest;
@@ -70,7 +70,7 @@ async fn redial(shared: &Shared, peer: &PeerState) {
     }
 }
 
-/// A link that stood is down.
+/// Notes the loss of an established link, and warns if such losses suggest that this node runs twice.
 fn on_cut(shared: &Shared, peer: &PeerState) {
     peer.twins().on_cut();
     if let Some(sign) = shared.sign_of_own_twin()
@@ -91,7 +91,7 @@ async fn pause(limits: &MeshLimits, peer: &PeerState, wait: Duration, up: &mut w
     }
 }
 
-/// One attempt: why it ended, and how long the link was up, if it came up.
+/// Dials the peer once and runs the link. Returns why it ended, and how long the link was up, if it came up.
 async fn run_once(
     shared: &Shared,
     peer: &PeerState,
@@ -105,36 +105,37 @@ async fn run_once(
             return (end, None);
         }
     };
-    let stands_since = Instant::now();
-    if stands_since - down_since > shared.limits.outdated_after {
+    let up_since = Instant::now();
+    if up_since - down_since > shared.limits.outdated_after {
         forget_outdated(peer);
     }
     peer.meter.on_connected();
-    peer.show_up();
-    // Our own link is no reason to dial again.
+    peer.signal_link_up();
+    // Ignore the signal that our own link has just raised: it is no reason to dial again.
     up.mark_unchanged();
     if shared.events.send(MeshEvent::Connected(peer.replica)).await.is_err() {
-        return (LinkEnd::Unheard, None);
+        return (LinkEnd::EventsClosed, None);
     }
-    let standing = async {
+    let running = async {
         tokio::select! {
             end = write_frames(shared, peer, writer, control) => end,
             end = read_answers(shared, peer, &mut reader) => end,
         }
     };
-    // A peer that cuts every link must not fill the log. A link gets both lines or none, so the last one is true.
+    // Rate-limited, so that a peer that cuts every link cannot fill the log. A link gets both its lines or none, so the
+    // last line is true.
     let (replica, mut is_logged) = (peer.replica, false);
     let log = |held_back: u64| {
         is_logged = true;
         tracing::info!(%replica, member = peer.member(), address = peer.addresses(), held_back, "link stands");
     };
-    let end = peer.link_pace.during(standing, log).await;
+    let end = peer.link_pace.during(running, log).await;
     if is_logged {
         tracing::info!(%replica, member = peer.member(), address = peer.addresses(), "link is down: {end}");
     }
     peer.meter.on_disconnected();
     let heard = shared.events.send(MeshEvent::Disconnected(peer.replica)).await;
-    (heard.map_or(LinkEnd::Unheard, |()| end), Some(stands_since.elapsed()))
+    (heard.map_or(LinkEnd::EventsClosed, |()| end), Some(up_since.elapsed()))
 }
 
 /// Connects, and exchanges Hellos.
@@ -177,7 +178,7 @@ impl SentControlMessages {
     }
 }
 
-/// Our Hello, the same in both directions.
+/// Our encoded Hello, which is the same on inbound and outbound links.
 pub(super) fn hello(shared: &Shared) -> Bytes {
     let (binding, terms) = (shared.binding.clone(), shared.parameters.clone());
     MeshFrame::Hello(Hello { group: shared.group, replica: shared.me, binding, terms }).encode()
@@ -235,7 +236,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
             }
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());
-        // A vote key goes before the proofs that need it.
+        // Send new vote keys first, because proofs in the other frames may need them.
         frames.splice(..0, gossip.new_vote_keys());
         let (writing, since) = (write_all(&mut writer, frames), Instant::now());
         match timeout(shared.limits.write_time_max(bytes), writing).await {
@@ -247,7 +248,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
     }
 }
 
-/// What waits behind the first frame, as much as fits into one write.
+/// `first` and the frames queued behind it, until they fill one write.
 fn waiting(peer: &PeerState, first: Bytes) -> Vec<Bytes> {
     let mut bytes = first.len();
     let mut frames = vec![first];
@@ -267,7 +268,7 @@ async fn write_all<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, frames: V
     writer.flush().await
 }
 
-/// The acceptor sends only signs of life.
+/// Reads the acceptor's side of an outbound link, which carries only pongs, until the link ends.
 async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, reader: &mut FrameReader<R>) -> LinkEnd {
     loop {
         let frame = match timeout(shared.limits.silence_max, reader.read_frame()).await {
@@ -285,7 +286,8 @@ async fn read_answers<R: AsyncRead + Unpin>(shared: &Shared, peer: &PeerState, r
     }
 }
 
-/// A peer that is down for hours must not fill the log. Failed attempts have their own pace, so that they hide no link.
+/// Logs a failed dial, rate-limited so that a peer that is down for hours does not fill the log. The limit is separate
+/// from that of links, so that failures hide no link.
 fn log_failure(shared: &Shared, peer: &PeerState, end: &LinkEnd) {
     let (replica, member, address) = (peer.replica, peer.member(), peer.addresses());
     if shared.is_quiescent.load(Ordering::Relaxed) {
@@ -322,15 +324,15 @@ enum LinkEnd {
     Unexpected,
     /// The receiver of the mesh's events is gone.
     #[error("the node is stopping")]
-    Unheard,
+    EventsClosed,
 }
 
 impl LinkEnd {
-    /// The reason, if the peer runs and has turned us away.
+    /// The reason for the refusal, if the peer is running and has refused the link.
     fn refusal(&self) -> Option<String> {
         match self {
             Self::Refused(why) => Some(why.clone()),
-            // It has proved its key, and gives a stranger no reason.
+            // The peer has proved its key in TLS, and closes the connection of a stranger without giving a reason.
             Self::Unanswered => Some(self.to_string()),
             _ => None,
         }

@@ -30,14 +30,14 @@ pub(super) struct Recovery<M> {
     pub(super) me: ReplicaId,
     pub(super) view: View,
     pub(super) limits: Limits,
-    /// Contains the folder of checkpoints.
+    /// The group's folder, which contains the folder of checkpoints.
     pub(super) dir: PathBuf,
     pub(super) journal_dir: PathBuf,
     pub(super) journal_options: JournalOptions,
     pub(super) form: Form,
     pub(super) founding: Founding,
     pub(super) large_batches: LargeBatches,
-    /// Takes the damage that is found.
+    /// Records the damage that the recovery finds.
     pub(super) damage: Arc<DamageSeen>,
     /// Makes the application from the pieces of a snapshot, or in its initial state.
     pub(super) make: M,
@@ -47,7 +47,7 @@ pub(super) struct Recovery<M> {
 pub(super) enum Form {
     /// As a single piece.
     Whole,
-    /// See [`CheckpointStore::open_shared`].
+    /// In pieces that the application may keep, see [`CheckpointStore::open_shared`].
     Pieces,
 }
 
@@ -77,8 +77,8 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
     /// Loads the newest checkpoint and executes every later decision again.
     ///
     /// # Errors
-    /// The disk fails, its content belongs to another member, group, version or history, or a repair is needed and the group
-    /// has no other members.
+    /// The disk fails, its content belongs to another member, group, version or history, or a repair is needed and the
+    /// group has no other members.
     pub(super) async fn run(self) -> Result<Restored<A>, StartError<E>> {
         let journal = disk(&self.journal_dir)?;
         let (me, path) = (self.me, self.journal_dir.clone());
@@ -112,20 +112,20 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         let newest = opened.newest;
         let disk = journal;
         if self.view.n() == 1 {
-            for correction in journal::set_bits_back(&*disk).map_err(StartError::Correction)? {
+            for correction in journal::correct_flipped_bits(&*disk).map_err(StartError::Correction)? {
                 tracing::warn!(dir = %self.journal_dir.display(), "{correction}; check the disk");
                 self.damage.count(&correction);
             }
         }
         let lost_votes = LostVotesMarker::of(&self.dir);
         if lost_votes.find().map_err(StartError::LostVotesMarker)? {
-            let restored = self.begin_silent(&disk, (checkpoints, newest), &pieces, &Unusable::lost_votes())?;
+            let restored = self.begin_silent(&disk, checkpoints, newest, &pieces, &Unusable::lost_votes())?;
             lost_votes.clear().map_err(StartError::LostVotesMarker)?;
             return Ok(restored);
         }
         let unusable = match past::open(&disk, group, self.journal_options, newest.as_ref())? {
             Err(unusable) => unusable,
-            Ok((journal, replay)) => match self.replay((&checkpoints, newest.as_ref()), &pieces, replay).await? {
+            Ok((journal, replay)) => match self.replay(&checkpoints, newest.as_ref(), &pieces, replay).await? {
                 Ok(Replayed { recovered, application, pending_checkpoint, mut votes }) => {
                     let mut resends = Vec::new();
                     let replica = recovered.finish(&mut resends);
@@ -150,20 +150,21 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
                 }
             },
         };
-        self.begin_silent(&disk, (checkpoints, newest), &pieces, &unusable)
+        self.begin_silent(&disk, checkpoints, newest, &pieces, &unusable)
     }
 
     /// Starts without a journal, as a non-voting replica that the others repair.
     fn begin_silent(
         &self,
         disk: &Arc<dyn Disk>,
-        (checkpoints, newest): (CheckpointStore, Option<Found>),
+        checkpoints: CheckpointStore,
+        newest: Option<Found>,
         pieces: &[Bytes],
         unusable: &Unusable,
     ) -> Result<Restored<A>, StartError<E>> {
         let (group, at) = (self.view.group(), instance_of(newest.as_ref()));
         match unusable {
-            // An old copy is no fault of the disk.
+            // Lost votes are not recorded as damage: an old copy of the data folder is no fault of the disk.
             _ if *unusable == Unusable::lost_votes() => {}
             Unusable::Damaged(what) => self.damage.note_journal(what),
             Unusable::Empty if newest.is_some() => tracing::error!(dir = %self.journal_dir.display(),
@@ -175,10 +176,9 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
             tracing::error!(dir = %self.journal_dir.display(), checkpoint = %at,
                 "{what}. The journal was moved aside whole, to files that begin with {prefix}: this replica may have forgotten what it signed, and stays silent until the others have repaired it");
         };
-        let place = (disk, group, self.journal_options);
-        let journal = past::replace(place, (&checkpoints, newest.as_ref()), unusable, on_set_aside)?;
-        let Replayed { recovered, application, mut votes, .. } =
-            self.restore((&checkpoints, newest.as_ref()), pieces)?;
+        let journal =
+            past::replace(disk, group, self.journal_options, &checkpoints, newest.as_ref(), unusable, on_set_aside)?;
+        let Replayed { recovered, application, mut votes, .. } = self.restore(&checkpoints, newest.as_ref(), pieces)?;
         let mut resends = Vec::new();
         let replica = recovered.finish_silent(nonce()?, &mut resends);
         votes.note_all(&resends);
@@ -187,11 +187,12 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
 
     async fn replay(
         &self,
-        stored: (&CheckpointStore, Option<&Found>),
+        checkpoints: &CheckpointStore,
+        newest: Option<&Found>,
         pieces: &[Bytes],
         replay: Replay,
     ) -> Result<Result<Replayed<A>, Unusable>, StartError<E>> {
-        let mut replayed = self.restore(stored, pieces)?;
+        let mut replayed = self.restore(checkpoints, newest, pieces)?;
         let mut actions = Vec::new();
         for record in replay {
             let record = match record {
@@ -221,10 +222,11 @@ impl<A: Application, E: From<A::Fault>, M: Fn(Option<Vec<Bytes>>) -> Result<A, E
         Ok(Ok(replayed))
     }
 
-    /// The state at the checkpoint, before any replay.
+    /// Builds the replica and the application as of the checkpoint, before any replay.
     fn restore(
         &self,
-        (checkpoints, newest): (&CheckpointStore, Option<&Found>),
+        checkpoints: &CheckpointStore,
+        newest: Option<&Found>,
         pieces: &[Bytes],
     ) -> Result<Replayed<A>, StartError<E>> {
         let restored = newest.map(past::restored);

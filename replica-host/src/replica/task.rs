@@ -1,7 +1,7 @@
 //! The task that owns a replica: it turns events into batches of actions for the disk thread.
 //!
-//! It makes no protocol decision. The actions after a record are performed only when it is durable.
-//! Early proposals wait for nothing, so this task sends them itself.
+//! The task makes no protocol decision. The actions after a record are performed only when the record is durable. Early
+//! proposals wait for nothing, so this task sends them itself.
 
 pub(super) mod distances;
 mod transfers;
@@ -16,7 +16,7 @@ use mod_smart::{
 };
 use tokio::sync::{mpsc, watch};
 
-use self::distances::Distances;
+use self::distances::RoundTripUpdater;
 use self::transfers::Transfers;
 use crate::fault::HostFault;
 use crate::net::directory::MemberIds;
@@ -33,7 +33,7 @@ use crate::replica::own_votes::VoteGuard;
 pub struct ReplicaStatus {
     /// The current regency.
     pub regency: Regency,
-    /// Whether the synchronization phase of that regency has completed here.
+    /// Whether the synchronization phase of the current regency has completed here.
     pub is_synced: bool,
     /// The last regency whose synchronization phase has completed here; until one has, the regency at the start.
     pub regency_begun: Regency,
@@ -45,7 +45,7 @@ pub struct ReplicaStatus {
     pub leader: ReplicaId,
     /// The last delivered instance.
     pub delivered: InstanceId,
-    /// When that instance was delivered. `None` if it was before the process started.
+    /// When the last instance was delivered. `None` if that was before the process started.
     pub progressed: Option<Instant>,
     /// Whether the replica is non-voting because its disk was lost.
     pub is_silent: bool,
@@ -124,17 +124,28 @@ pub(crate) struct Outbox<F, S> {
     pub deferred: Deferred,
     /// Acknowledged requests of evicted clients, which the effects task submits in their place.
     pub orphans: mpsc::Sender<Sealed<Request>>,
-    /// Takes bodies to submit in this replica's name, and the application's body without effect.
+    /// The queue for bodies to submit in this replica's name, and the application's no-op body.
     pub no_ops: (mpsc::Sender<Vec<Bytes>>, Bytes),
-    /// Inspects the actions before they are passed on.
+    /// Checks the actions for lost votes before they are passed on.
     pub vote_guard: VoteGuard<F>,
 }
 
-/// Offers the journal the last decision. If the process ends first, that instance is decided again after the restart.
+/// Sends the held-back records, such as the last decision, to the journal. If the process ends first, that instance is
+/// decided again after the restart.
 impl<F, S> Drop for Outbox<F, S> {
     fn drop(&mut self) {
         batches(self.deferred.take()).into_iter().for_each(|batch| self.batches.try_send(batch));
     }
+}
+
+/// What the replica task needs besides the replica and its queues.
+pub(crate) struct TaskSetup {
+    /// Names the group in log lines.
+    pub group: GroupId,
+    /// Names the members in log lines.
+    pub ids: MemberIds,
+    pub clock: Clock,
+    pub round_trips: RoundTripUpdater,
 }
 
 /// The most events that are handled before their actions are passed on.
@@ -142,13 +153,14 @@ const EVENTS_PER_BATCH_MAX: usize = 256;
 
 /// Runs a replica until its inbox is closed or the disk thread has stopped.
 pub(crate) async fn run<F: From<HostFault>>(
-    (group, ids, mut replica): (GroupId, MemberIds, Replica),
-    (clock, mut distances): (Clock, Distances),
+    mut replica: Replica,
+    setup: TaskSetup,
     mut inbox: Inbox,
     mut outbox: Outbox<F, impl FnMut(Message)>,
     status: watch::Sender<ReplicaStatus>,
     metrics: Arc<ProtocolMetrics>,
 ) {
+    let TaskSetup { group, ids, clock, mut round_trips } = setup;
     replica.enable_early_proposals();
     replica.enable_chunk_reuse();
     let mut actions = Vec::new();
@@ -156,7 +168,7 @@ pub(crate) async fn run<F: From<HostFault>>(
     let mut transfers = Transfers::default();
     let mut drops = DropPace::default();
     // Set once votes are known to be lost but the group cannot tolerate one more silent member.
-    let mut goes_on_anyway = false;
+    let mut continues_despite_lost_votes = false;
     loop {
         // The effects task takes orphans one at a time.
         if let Ok(place) = outbox.orphans.try_reserve()
@@ -175,7 +187,7 @@ pub(crate) async fn run<F: From<HostFault>>(
             () = tokio::time::sleep_until(deadline) => Event::Wake,
         };
         let now = clock.now();
-        distances.tell(&mut replica, now);
+        round_trips.update(&mut replica, now);
         outbox.vote_guard.retreat.note_received(&event);
         handle(&mut replica, now, event, &mut drops, &mut actions);
         for _ in 1..EVENTS_PER_BATCH_MAX {
@@ -188,26 +200,27 @@ pub(crate) async fn run<F: From<HostFault>>(
             replica.handle(clock.now(), Event::Wake, &mut actions);
         }
         outbox.vote_guard.retreat.note_sent(&actions);
-        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !goes_on_anyway) {
+        if let Some(instance) = outbox.vote_guard.votes.note_all(&actions).filter(|_| !continues_despite_lost_votes) {
             let farewell =
                 Batch { records: Vec::new(), then: outbox.vote_guard.retreat.farewell().into_iter().collect() };
             if outbox.batches.send(farewell).await.is_err() {
                 return;
             }
             let missed = fall_silent(&mut inbox, &mut outbox.vote_guard).await;
-            // It may have to wait for the disk. If it goes on, its status is set anew below.
+            // Show the replica as non-voting, since `end` may have to wait for the disk. If the replica goes on, its
+            // status is set anew below.
             status.send_modify(|known| known.is_silent = true);
             if outbox.vote_guard.end(instance).await {
                 return;
             }
-            goes_on_anyway = true;
+            continues_despite_lost_votes = true;
             missed.into_iter().for_each(|event| replica.handle(clock.now(), event, &mut actions));
         }
         replica.take_early_proposals().for_each(&mut outbox.send_early);
         if replica.take_leader_test(now) {
             let (leader, member) = (replica.leader(), ids.of(replica.leader()));
             tracing::info!(%leader, member, "the leader has fallen silent: testing it with an empty request");
-            // A full queue holds requests that test the leader as well.
+            // If the queue is full, the requests in it test the leader just as well.
             drop(outbox.no_ops.0.try_send(vec![outbox.no_ops.1.clone()]));
         }
         transfers.follow(&replica, &actions);
@@ -303,7 +316,8 @@ impl StatusTracker {
         let why = reason.map_or_else(|| "unknown".to_owned(), |reason| reason.to_string());
         if !is_synced {
             tracing::debug!(%regency, %leader, reason = why, "left the regency before");
-            // The leader of the regency that began last is the one that is replaced.
+            // Keep `self.leader`: the next log line names the leader of the regency that began last as the one
+            // replaced.
             (self.regency, self.is_synced) = (regency, is_synced);
             return;
         }
@@ -365,7 +379,11 @@ mod tests {
         }
     }
 
-    /// It stops within a commit's usual time, so a stall of the machine fires no timeout.
+    fn task_setup(group: GroupId) -> TaskSetup {
+        TaskSetup { group, ids: MemberIds::default(), clock: stuck_clock(), round_trips: RoundTripUpdater::default() }
+    }
+
+    /// A clock that stops within a commit's usual time, so a stall of the machine fires no timeout.
     fn stuck_clock() -> Clock {
         let clock = Clock::start();
         clock.commit_begins();
@@ -396,14 +414,8 @@ mod tests {
         };
         let status = watch::channel(ReplicaStatus::default()).0;
         events.send(request(Sequence(1))).await.unwrap();
-        let task = tokio::spawn(run(
-            (group, MemberIds::default(), replica),
-            (stuck_clock(), Distances::default()),
-            Inbox { outside, own },
-            outbox,
-            status,
-            Arc::default(),
-        ));
+        let task =
+            tokio::spawn(run(replica, task_setup(group), Inbox { outside, own }, outbox, status, Arc::default()));
 
         let (_request, first) = (
             timeout(DEADLINE, disk.recv()).await.unwrap().unwrap(),
@@ -443,14 +455,8 @@ mod tests {
             no_ops: (mpsc::channel(1).0, Bytes::new()),
             vote_guard,
         };
-        let running = run(
-            (GroupId([0; 32]), MemberIds::default(), replica),
-            (stuck_clock(), Distances::default()),
-            Inbox { outside, own },
-            outbox,
-            status,
-            Arc::default(),
-        );
+        let running =
+            run(replica, task_setup(GroupId([0; 32])), Inbox { outside, own }, outbox, status, Arc::default());
         timeout(DEADLINE, running).await.unwrap();
         let mut actions = Vec::new();
         while let Some(batch) = timeout(DEADLINE, done.recv()).await.unwrap() {

@@ -15,17 +15,17 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-use super::{TlsError, told_apart};
+use super::{TlsError, classify_io_error};
 use crate::net::tcp;
 
-/// What the attempts of one dial share.
+/// The state that the attempts at the addresses of one server name share.
 pub(super) struct Dialling {
     name: ServerName<'static>,
     connector: TlsConnector,
-    /// The most telling error of a handshake.
+    /// The handshake error to report: a wrong key if there was one, or else the first error.
     failure: Mutex<Option<TlsError>>,
     has_failure: CancellationToken,
-    /// How long the other addresses have from then on.
+    /// How long the other addresses may stay silent once a handshake has failed.
     pub(super) silence_max: Duration,
 }
 
@@ -40,7 +40,8 @@ impl Dialling {
         }
     }
 
-    /// The first connection whose server proves itself. A failed handshake says more than an address that is dead.
+    /// Returns the first connection whose server passes authentication. If none does, a handshake's error is preferred
+    /// to that of a dead address.
     pub(super) async fn first_among(
         self,
         addresses: Vec<SocketAddr>,
@@ -71,12 +72,13 @@ impl Dialling {
         let stream = tcp::prepared(TcpStream::connect(address).await?);
         self.connector.connect(self.name.clone(), stream).await.map_err(|error| {
             let kind = error.kind();
-            self.note(told_apart(error));
+            self.note(classify_io_error(error));
             io::Error::from(kind)
         })
     }
 
-    /// Another key comes first, because the caller then asks for a delegate.
+    /// Records a handshake error. One about a wrong key replaces any other, because the caller then asks for a
+    /// delegate.
     fn note(&self, error: TlsError) {
         self.has_failure.cancel();
         let mut failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner);

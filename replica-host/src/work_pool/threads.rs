@@ -13,7 +13,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-/// A fixed set of threads. They end when this is dropped and what waits is done.
+/// A fixed set of threads. They end once this is dropped and the queued jobs are done.
 #[derive(Debug)]
 pub struct WorkThreads {
     shared: Arc<Shared>,
@@ -31,11 +31,11 @@ struct Shared {
 
 #[derive(Default)]
 struct Queue {
-    /// With when each came.
+    /// The queued jobs, each with the time at which it came.
     jobs: VecDeque<(Instant, Job)>,
     /// When each job that is [`HeldBack`] came, the oldest first.
     held_back: VecDeque<Instant>,
-    arrears: Arrears,
+    overload: OverloadTime,
     sleeping: usize,
     is_closed: bool,
 }
@@ -45,21 +45,21 @@ impl Queue {
         self.jobs.front().map(|(since, _)| *since).into_iter().chain(self.held_back.front().copied()).min()
     }
 
-    /// To be called before a job stops waiting.
-    fn count_arrears(&mut self) {
+    /// Adds the oldest waiting job's lateness to the total. Call it before a job stops waiting.
+    fn count_overload(&mut self) {
         if let Some(since) = self.waits_since() {
-            self.arrears.on_taken(since, Instant::now());
+            self.overload.on_taken(since, Instant::now());
         }
     }
 }
 
-/// A job that waits outside the queue for a thread. It is late like one within.
+/// A job that waits outside the queue for a thread. Its wait counts as lateness like that of a queued job.
 pub(super) struct HeldBack<'a>(&'a Shared, Instant);
 
 impl Drop for HeldBack<'_> {
     fn drop(&mut self) {
         let mut queue = self.0.lock();
-        queue.count_arrears();
+        queue.count_overload();
         if let Ok(place) = queue.held_back.binary_search(&self.1) {
             queue.held_back.remove(place);
         }
@@ -67,10 +67,7 @@ impl Drop for HeldBack<'_> {
 }
 
 impl WorkThreads {
-    /// Starts so many threads, at least one; the name is that of the threads, with a number.
-    ///
-    /// # Errors
-    /// The system gives no thread.
+    /// Starts `threads` threads, at least one, named `name` with a number.
     pub fn start(name: &'static str, threads: usize) -> io::Result<Self> {
         let shared = Arc::new(Shared { name, queue: Mutex::default(), changed: Condvar::new() });
         let pool = Self { shared, count: threads.max(1) };
@@ -87,12 +84,12 @@ impl WorkThreads {
         self.count
     }
 
-    /// The total time for which the oldest job has waited longer than it would if the processors kept up. Grows while
-    /// that is so.
+    /// The total time for which the pool was overloaded: its oldest job had waited longer than it would if the
+    /// processors kept up.
     #[must_use]
-    pub fn time_in_arrears(&self) -> Duration {
+    pub fn time_overloaded(&self) -> Duration {
         let queue = self.shared.lock();
-        queue.arrears.total(queue.waits_since(), Instant::now())
+        queue.overload.total(queue.waits_since(), Instant::now())
     }
 
     pub(super) fn hold_back(&self) -> HeldBack<'_> {
@@ -102,8 +99,7 @@ impl WorkThreads {
         HeldBack(&self.shared, now)
     }
 
-    /// Has a job done by one of the threads, first come, first served. A job that panics ends itself alone, with a line
-    /// in the log.
+    /// Queues a job for the threads, first come, first served. A panic ends only that job, and is logged.
     pub fn spawn(&self, job: impl FnOnce() + Send + 'static) {
         let mut queue = self.shared.lock();
         queue.jobs.push_back((Instant::now(), Box::new(job)));
@@ -127,7 +123,7 @@ impl Shared {
         while let Some(job) = self.next() {
             // A panic affects only its job: the caller learns that no result comes.
             if catch_unwind(AssertUnwindSafe(job)).is_err() {
-                // Whoever has sent the input can send it again.
+                // Rate-limited, because whoever sent the input that caused the panic can send it again.
                 crate::paced!(error!(pool = self.name, "a job panicked"));
             }
         }
@@ -136,7 +132,7 @@ impl Shared {
     fn next(&self) -> Option<Job> {
         let mut queue = self.lock();
         loop {
-            queue.count_arrears();
+            queue.count_overload();
             if let Some((_, job)) = queue.jobs.pop_front() {
                 return Some(job);
             }
@@ -157,19 +153,19 @@ impl Shared {
 
 /// The time for which work was late.
 #[derive(Debug, Default)]
-struct Arrears {
-    /// Up to when it is in the total.
+struct OverloadTime {
+    /// The time up to which lateness is included in `total`.
     counted: Option<Instant>,
     total: Duration,
 }
 
-impl Arrears {
+impl OverloadTime {
     fn on_taken(&mut self, since: Instant, now: Instant) {
         self.total = self.total(Some(since), now);
         self.counted = Some(now);
     }
 
-    /// With what waits since then, if anything does.
+    /// The total lateness as of `now`, including that of a job that has waited since `eldest`.
     fn total(&self, eldest: Option<Instant>, now: Instant) -> Duration {
         let late =
             eldest.map(|since| self.counted.map_or(since + WAIT_USUAL, |counted| counted.max(since + WAIT_USUAL)));
@@ -177,7 +173,7 @@ impl Arrears {
     }
 }
 
-/// A job may wait so long for those before it, and is not late. Where processors keep up few wait at all.
+/// How long a job may wait for earlier ones without counting as late. Where processors keep up, few wait at all.
 const WAIT_USUAL: Duration = Duration::from_millis(2);
 
 impl std::fmt::Debug for Queue {
@@ -222,17 +218,17 @@ mod tests {
     #[test]
     fn arrears_are_the_time_in_which_a_job_waits_longer_than_usual_each_moment_counted_once() {
         let (begin, ms) = (Instant::now(), Duration::from_millis);
-        let mut arrears = Arrears::default();
-        assert_eq!(arrears.total(None, begin + ms(500)), ms(0), "nothing waits");
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL), ms(0), "it waits, as usual");
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL + ms(30)), ms(30));
-        arrears.on_taken(begin, begin + WAIT_USUAL + ms(30));
+        let mut overload = OverloadTime::default();
+        assert_eq!(overload.total(None, begin + ms(500)), ms(0), "nothing waits");
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL), ms(0), "it waits, as usual");
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL + ms(30)), ms(30));
+        overload.on_taken(begin, begin + WAIT_USUAL + ms(30));
         // The next one came at the same time.
-        assert_eq!(arrears.total(Some(begin), begin + WAIT_USUAL + ms(35)), ms(35));
-        arrears.on_taken(begin, begin + WAIT_USUAL + ms(35));
-        assert_eq!(arrears.total(None, begin + ms(900)), ms(35));
-        arrears.on_taken(begin + ms(900), begin + ms(901));
-        assert_eq!(arrears.total(Some(begin + ms(901)), begin + ms(901)), ms(35));
+        assert_eq!(overload.total(Some(begin), begin + WAIT_USUAL + ms(35)), ms(35));
+        overload.on_taken(begin, begin + WAIT_USUAL + ms(35));
+        assert_eq!(overload.total(None, begin + ms(900)), ms(35));
+        overload.on_taken(begin + ms(900), begin + ms(901));
+        assert_eq!(overload.total(Some(begin + ms(901)), begin + ms(901)), ms(35));
     }
 
     #[test]

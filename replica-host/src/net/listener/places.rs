@@ -38,9 +38,10 @@ pub(super) struct Peer {
 /// Whose connections are counted together.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Owner {
-    /// Those of one key.
+    /// The connections of one key.
     Key(Spki),
-    /// Those from one address, or from one network of IPv6, where a host has as many addresses as it likes.
+    /// The connections from one IPv4 address, or from one /64 network of IPv6, where a host has as many addresses as it
+    /// likes.
     Address(IpAddr),
 }
 
@@ -49,13 +50,13 @@ pub(super) enum Owner {
 pub struct PlaceLimits {
     /// Connections that may be open.
     pub connections_max: usize,
-    /// Those of strangers among them.
+    /// The most open connections of all strangers together.
     pub strangers_max: usize,
-    /// Those of one client among them.
+    /// The most open connections of one client.
     pub per_client_max: usize,
-    /// Those of one member among them.
+    /// The most open connections of one member.
     pub per_member_max: usize,
-    /// If no peer has more connections than the newcomer, only one that has been idle this long is evicted.
+    /// If no peer has more connections than the newcomer, only a connection that has been idle this long is evicted.
     pub idle_after: Duration,
 }
 
@@ -72,14 +73,14 @@ impl PlaceLimits {
     }
 }
 
-/// The places of an acceptor.
+/// The open connections of an acceptor, by peer.
 #[derive(Debug)]
 pub(super) struct Places {
     limits: PlaceLimits,
     taken: Mutex<BTreeMap<Peer, Vec<Arc<Presence>>>>,
 }
 
-/// A place; it is free again when this is dropped.
+/// One connection's place among those that an acceptor allows. Freed when dropped.
 #[derive(Debug)]
 pub(super) struct Place {
     places: Arc<Places>,
@@ -87,25 +88,25 @@ pub(super) struct Place {
     pub(super) presence: Arc<Presence>,
 }
 
-/// Whether a connection is alive, and whether it may stay.
+/// When a connection was last active, and whether it has been evicted.
 #[derive(Debug, Default)]
 pub(super) struct Presence {
-    /// When it last received something, in milliseconds since the first connection of this process.
+    /// When the connection last received something, in milliseconds since the first connection of this process.
     last_read_ms: AtomicU64,
     pub(super) dismissal: CancellationToken,
-    /// Reading and writing may be done by two tasks.
+    /// The wakers to notify on eviction. There are two, because reading and writing may be done by different tasks.
     reader: AtomicWaker,
     writer: AtomicWaker,
 }
 
-/// What became of a newcomer.
+/// The outcome of a new connection's request for a place.
 #[derive(Debug)]
-pub(super) enum Entrance {
-    /// It has a place that was free.
+pub(super) enum Admission {
+    /// The connection got a free place.
     Free(Place),
-    /// It has the place of another.
-    InPlaceOfAnother(Place),
-    /// There is none for it.
+    /// The connection got the place of an evicted one.
+    AfterEviction(Place),
+    /// The connection is refused.
     Full,
 }
 
@@ -114,26 +115,26 @@ impl Places {
         Arc::new(Self { limits, taken: Mutex::default() })
     }
 
-    /// A place for a newcomer, if need be that of another.
-    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Entrance {
+    /// Finds a place for a new connection of `peer`, evicting another connection if necessary.
+    pub(super) fn enter(self: &Arc<Self>, peer: Peer) -> Admission {
         let mut taken = self.lock();
-        let leaver = match self.who_leaves(&taken, &peer) {
-            Leaver::Nobody => None,
-            Leaver::Of(owner) => Some(owner),
-            Leaver::NobodyCan => return Entrance::Full,
+        let evicted = match self.choose_eviction(&taken, &peer) {
+            Eviction::Nobody => None,
+            Eviction::Of(owner) => Some(owner),
+            Eviction::Impossible => return Admission::Full,
         };
-        let has_left = leaver.is_some();
-        if let Some(owner) = leaver {
-            dismiss_idlest(&mut taken, &owner);
+        let has_evicted = evicted.is_some();
+        if let Some(owner) = evicted {
+            evict_idlest(&mut taken, &owner);
         }
         let presence = Arc::new(Presence::default());
         presence.touch();
         taken.entry(peer.clone()).or_default().push(Arc::clone(&presence));
         let place = Place { places: Arc::clone(self), peer, presence };
-        if has_left { Entrance::InPlaceOfAnother(place) } else { Entrance::Free(place) }
+        if has_evicted { Admission::AfterEviction(place) } else { Admission::Free(place) }
     }
 
-    fn who_leaves(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Leaver {
+    fn choose_eviction(&self, taken: &BTreeMap<Peer, Vec<Arc<Presence>>>, peer: &Peer) -> Eviction {
         let own = taken.get(peer).map_or(0, Vec::len);
         let own_max = match peer.priority {
             Priority::Stranger => self.limits.strangers_max,
@@ -141,35 +142,35 @@ impl Places {
             Priority::Member => self.limits.per_member_max,
         };
         if own > 0 && own >= own_max {
-            return Leaver::Of(peer.clone());
+            return Eviction::Of(peer.clone());
         }
         let strangers = taken.iter().filter(|(other, _)| other.priority == Priority::Stranger);
         let strangers: usize = strangers.map(|(_, places)| places.len()).sum();
         let is_full = taken.values().map(Vec::len).sum::<usize>() >= self.limits.connections_max;
         let is_one_too_many = peer.priority == Priority::Stranger && strangers >= self.limits.strangers_max;
         if !is_full && !is_one_too_many {
-            return Leaver::Nobody;
+            return Eviction::Nobody;
         }
-        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Leaver::NobodyCan };
+        let Some(lowest) = taken.keys().next().map(|other| other.priority) else { return Eviction::Impossible };
         // Members can be malicious too: beyond the places that they need, they rank as clients.
         if lowest.min(peer.priority) > Priority::Stranger
             && let Some((busiest, places)) = taken.iter().max_by_key(|(_, places)| places.len())
             && busiest.priority == Priority::Member
             && places.len() > PREFERRED_PLACES_MAX
         {
-            return Leaver::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
+            return Eviction::Of(if places.len() >= own + 2 { busiest } else { peer }.clone());
         }
         if lowest > peer.priority {
-            return Leaver::NobodyCan;
+            return Eviction::Impossible;
         }
         let of_lowest = || taken.iter().filter(|(other, _)| other.priority == lowest);
         let Some((busiest, most)) = of_lowest().map(|(other, places)| (other, places.len())).max_by_key(|it| it.1)
         else {
-            return Leaver::NobodyCan;
+            return Eviction::Impossible;
         };
         // A difference of one must not make peers evict each other for ever.
         if lowest < peer.priority || most >= own + 2 {
-            return Leaver::Of(busiest.clone());
+            return Eviction::Of(busiest.clone());
         }
         let now = now_ms();
         let idlest =
@@ -177,8 +178,8 @@ impl Places {
         let candidates = of_lowest().filter(|(other, _)| own == 0 || *other == peer);
         let idlest = candidates.map(|(other, places)| (other, idlest(places))).max_by_key(|(_, idle)| *idle);
         match idlest {
-            Some((other, idle)) if idle >= self.limits.idle_after => Leaver::Of(other.clone()),
-            _ => Leaver::NobodyCan,
+            Some((other, idle)) if idle >= self.limits.idle_after => Eviction::Of(other.clone()),
+            _ => Eviction::Impossible,
         }
     }
 
@@ -188,18 +189,18 @@ impl Places {
 }
 
 /// The peer that has to give up a place.
-enum Leaver {
+enum Eviction {
     Nobody,
     Of(Peer),
-    NobodyCan,
+    Impossible,
 }
 
-fn dismiss_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
+fn evict_idlest(taken: &mut BTreeMap<Peer, Vec<Arc<Presence>>>, owner: &Peer) {
     let Some(places) = taken.get_mut(owner) else { return };
     let now = now_ms();
     let idlest = (0..places.len()).max_by_key(|at| (places[*at].idle(now), std::cmp::Reverse(*at)));
     if let Some(at) = idlest {
-        places.remove(at).dismiss();
+        places.remove(at).evict();
     }
     if places.is_empty() {
         taken.remove(owner);
@@ -232,8 +233,8 @@ impl Presence {
         self.last_read_ms.store(now_ms(), Ordering::Relaxed);
     }
 
-    /// Has the place gone to another? If not, the task of `waker` learns when it does.
-    pub(super) fn is_dismissed(&self, half: Half, waker: &Waker) -> bool {
+    /// Has the connection been evicted? If not, `waker` is woken when it is.
+    pub(super) fn is_evicted(&self, half: Half, waker: &Waker) -> bool {
         match half {
             Half::Reading => self.reader.register(waker),
             Half::Writing => self.writer.register(waker),
@@ -241,7 +242,7 @@ impl Presence {
         self.dismissal.is_cancelled()
     }
 
-    fn dismiss(&self) {
+    fn evict(&self) {
         self.dismissal.cancel();
         self.reader.wake();
         self.writer.wake();
@@ -264,10 +265,11 @@ fn now_ms() -> u64 {
     u64::try_from(BEGIN.get_or_init(Instant::now).elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Places of one peer for which its priority counts: a session and some readers for each of several groups.
+/// Beyond this many connections a member loses its priority over clients. Enough for a session and some readers for
+/// each of several groups.
 const PREFERRED_PLACES_MAX: usize = 32;
 
-/// Twice as long as a frontend is ever silent.
+/// When an idle connection may be evicted: after twice as long as a live frontend is ever silent.
 const IDLE_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
@@ -288,13 +290,13 @@ mod tests {
 
     fn enter(places: &Arc<Places>, priority: Priority, number: u8) -> Option<Place> {
         match places.enter(peer(priority, number)) {
-            Entrance::Free(place) | Entrance::InPlaceOfAnother(place) => Some(place),
-            Entrance::Full => None,
+            Admission::Free(place) | Admission::AfterEviction(place) => Some(place),
+            Admission::Full => None,
         }
     }
 
     fn stays(place: &Place) -> bool {
-        !place.presence.is_dismissed(Half::Reading, Waker::noop())
+        !place.presence.is_evicted(Half::Reading, Waker::noop())
     }
 
     #[test]
@@ -308,7 +310,7 @@ mod tests {
         let members: Vec<_> = (0..4).map(|number| enter(&places, Priority::Member, number).unwrap()).collect();
         assert!(members.iter().all(stays) && !clients.iter().any(stays));
         drop(members);
-        assert_matches!(places.enter(peer(Priority::Stranger, 0)), Entrance::Free(_));
+        assert_matches!(places.enter(peer(Priority::Stranger, 0)), Admission::Free(_));
     }
 
     #[test]

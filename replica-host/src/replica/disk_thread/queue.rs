@@ -10,13 +10,13 @@ use tokio::sync::mpsc;
 
 use super::Batch;
 
-/// The sending end.
+/// Sends batches to the disk thread, or straight to the effects task.
 #[derive(Debug)]
 pub(crate) struct BatchSender<T> {
     disk: mpsc::Sender<Batch<T>>,
-    /// Weak, so that the effects task ends with the disk thread.
+    /// The effects task's queue. Weak, so that the effects task ends with the disk thread.
     effects: mpsc::WeakSender<T>,
-    /// Batches that were sent and not received.
+    /// How many batches were sent and not yet received.
     in_flight: Arc<AtomicUsize>,
 }
 
@@ -34,7 +34,8 @@ pub(crate) struct Ended;
 /// Joins the input of a disk thread with both ends of its output.
 pub(crate) fn batch_queue<T>(
     disk: mpsc::Sender<Batch<T>>,
-    (effects, durable): (mpsc::WeakSender<T>, mpsc::Receiver<T>),
+    effects: mpsc::WeakSender<T>,
+    durable: mpsc::Receiver<T>,
 ) -> (BatchSender<T>, BatchReceiver<T>) {
     let in_flight = Arc::<AtomicUsize>::default();
     (BatchSender { disk, effects, in_flight: Arc::clone(&in_flight) }, BatchReceiver { durable, in_flight })
@@ -65,7 +66,7 @@ impl<T> From<mpsc::Sender<Batch<T>>> for BatchSender<T> {
 }
 
 impl<T> BatchReceiver<T> {
-    /// Cancelling it loses nothing.
+    /// The actions of the next released batch. Cancel-safe.
     pub(crate) async fn recv(&mut self) -> Option<T> {
         let actions = self.durable.recv().await?;
         self.in_flight.fetch_sub(1, Ordering::AcqRel);
@@ -89,7 +90,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_batch_without_records_passes_the_disk_thread_but_no_earlier_batch() {
         let ((disk, mut at_disk), (released, durable)) = (mpsc::channel(8), mpsc::channel(8));
-        let (mut sender, mut receiver) = batch_queue(disk, (released.downgrade(), durable));
+        let (mut sender, mut receiver) = batch_queue(disk, released.downgrade(), durable);
         let batch = |records, then| Batch { records, then };
         for number in [1, 11] {
             sender.send(batch(Vec::new(), number)).await.unwrap();
