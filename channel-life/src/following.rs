@@ -12,24 +12,24 @@ use frontend_client::late_start::Witnesses;
 
 use crate::serving::Sources;
 
-/// The turns of a follower's sources, which are known by their addresses.
+/// Rotates a follower through its block sources, one turn each. A source is identified by its address.
 #[derive(Clone, Debug)]
 pub struct Turns {
     join: Tip,
-    /// Who stands behind the addresses. Without them, any source is believed.
+    /// Maps the sources' addresses to orderers. If `None`, any single source is believed.
     witnesses: Option<Witnesses>,
-    /// How often this follower has been misled before.
+    /// How often this follower has discarded its pulled chain and begun again.
     attempt: usize,
     taken: usize,
-    /// The first block that is missing, when the last turn ended.
+    /// The first block that was missing when the last turn ended.
     next: u64,
     pause: Duration,
     /// The sources that sent a block that does not fit.
     unfitting: BTreeSet<String>,
-    /// The source of the newest block.
+    /// The source that sent the newest pulled block.
     newest_from: Option<String>,
     wait: Wait,
-    /// The newest block that the sources have shown.
+    /// The highest block number that the sources have reported.
     newest: u64,
     /// How often the timeout for a block that exists has doubled, because blocks are large or links slow.
     doublings: u32,
@@ -42,52 +42,52 @@ struct Wait {
     is_lacked: bool,
     has_timed_out: bool,
     contradicting: BTreeSet<String>,
-    /// A source that is out of reach keeps its last answer.
+    /// The sources that have denied this node read access. An unreachable source keeps its last answer.
     forbidding: BTreeSet<String>,
-    /// The blocks that have not continued our chain, since a source was last out of reach.
+    /// How many received blocks have not continued our chain since a source was last unreachable.
     refusals: usize,
 }
 
 impl Wait {
-    /// Notes such a block. A channel may have too few endpoints to include a correct one for certain, and then all of
-    /// them suffice, if they keep to it.
+    /// Counts a block that does not continue our chain, and returns whether to give the chain up. A channel may have
+    /// too few endpoints to be sure of a correct one. Then it is enough that all sources keep contradicting the chain.
     const fn is_hopeless(&mut self, against: usize, sources: usize) -> bool {
         self.refusals += 1;
         against >= sources && self.refusals >= REFUSALS_MAX
     }
 }
 
-/// How a turn has ended.
+/// How a source's turn has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum End {
-    /// Its time is over, or nothing more is needed.
+    /// The turn's time is up, or no more blocks are needed.
     Over,
     /// No block came in time.
     Silent,
     /// The source does not let this node read.
     Forbidden,
-    /// It has pruned the block.
+    /// The source has pruned the requested block.
     Lacks,
-    /// Its block does not verify.
+    /// The source's block does not verify.
     Unfit,
-    /// Its block is signed by the consenters, and follows another one than ours.
+    /// The source's block is signed by the consenters, but does not follow our last block.
     Contradicts,
-    /// Its block fits, and is in the place of the join block.
+    /// The source's block fits our chain and has the join block's number, but is not the join block.
     OtherJoinBlock,
     /// Any other failure.
     Failed,
 }
 
-/// What follows a turn.
+/// What the follower does after a turn.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// The next turn, after this pause.
+    /// Give the next source its turn, after this pause.
     Turn(Duration),
-    /// What was pulled is worth nothing. Fast retries would cure neither a malicious source nor a wrong join block.
+    /// Discard the pulled chain. Fast retries would cure neither a malicious source nor a wrong join block.
     Misled {
-        /// Who gave its newest block.
+        /// The source of the newest block of the discarded chain.
         source: String,
-        /// Before the follower begins again.
+        /// How long to wait before the follower begins again.
         pause: Duration,
     },
     /// The ledger holds another history than the orderers.
@@ -114,13 +114,13 @@ impl Turns {
         }
     }
 
-    /// Whose turn it is.
+    /// The source whose turn it is.
     #[must_use]
     pub fn source<'a, S>(&self, sources: &'a [S]) -> Option<&'a S> {
         sources.get((self.attempt + self.taken) % sources.len().max(1))
     }
 
-    /// How long to wait for this block.
+    /// How long to wait for block `number`.
     #[must_use]
     pub const fn timeout(&self, number: u64) -> Duration {
         if number <= self.join.number {
@@ -130,7 +130,8 @@ impl Turns {
         if number <= self.newest { QUIET_MAX.saturating_mul(1 << doublings) } else { QUIET_MAX }
     }
 
-    /// Whether a turn that has lasted so long ends. Blocks do not prolong it, or a source could give them one by one.
+    /// Whether a turn must end after `lasted`. Blocks do not prolong a turn, or a source could keep it by trickling
+    /// them.
     #[must_use]
     pub fn is_over(&self, lasted: Duration) -> bool {
         lasted >= TURN
@@ -142,29 +143,29 @@ impl Turns {
         block.number == self.join.number && block != self.join
     }
 
-    /// The sources have answered so when they were asked for their newest block.
+    /// Records what the sources answered when they were asked for their newest block.
     pub const fn on_sources(&mut self, sources: Sources) {
         if let Sources::Have(number) = sources {
             self.newest = number;
         }
     }
 
-    /// These stand behind the addresses under the newest configuration, if that forms a group.
+    /// Updates the map from addresses to orderers for the newest configuration. `None` if that forms no group.
     pub fn on_witnesses(&mut self, witnesses: Option<Witnesses>) {
         self.witnesses = witnesses;
     }
 
-    /// The ledger begins at this later block now.
+    /// Starts afresh after a fast-forward has made `first` the ledger's first block.
     pub fn on_fast_forward(&mut self, first: u64) {
         *self = Self { taken: self.taken, ..Self::new(self.join, self.witnesses.take(), self.attempt, first) };
     }
 
-    /// The same orderers have other names from now on, and none may count twice.
+    /// Forgets the answers so far because the orderers' addresses have changed, and no orderer may count twice.
     pub fn on_other_addresses(&mut self) {
         (self.unfitting, self.wait, self.pause) = (BTreeSet::new(), Wait::default(), PAUSE_MIN);
     }
 
-    /// Ends the turn of one of so many sources, after which the blocks from `next` on are missing.
+    /// Ends the turn of `source`. `sources` is the number of all sources, and `next` the first block still missing.
     pub fn on_end(&mut self, (source, sources): (&str, usize), next: u64, end: End) -> Next {
         let has_advanced = std::mem::replace(&mut self.next, next) < next;
         if has_advanced {
@@ -181,7 +182,7 @@ impl Turns {
             End::OtherJoinBlock => return self.misled_by(source),
             End::Silent => {
                 self.wait.forbidding.remove(source);
-                // Behind this address is also an orderer that has nothing against our chain.
+                // This address also leads to an orderer that does not contradict our chain.
                 if self.wait.contradicting.contains(source) {
                     self.wait.refusals = 0;
                 }
@@ -190,7 +191,7 @@ impl Turns {
             End::Lacks => self.wait.is_lacked = true,
             End::Unfit | End::Contradicts if next <= self.join.number => {
                 self.unfitting.insert(source.to_owned());
-                // The source of the pulled chain need never contradict it.
+                // The source that sent the pulled chain may never contradict it, so its answer is not waited for.
                 let giver = self.newest_from.iter().filter(|giver| !self.unfitting.contains(*giver)).count();
                 if self.suffice(&self.unfitting) || self.wait.is_hopeless(self.unfitting.len() + giver, sources) {
                     return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
@@ -210,7 +211,7 @@ impl Turns {
         self.wait.turns += 1;
         self.wait.has_timed_out |= end == End::Silent && !has_advanced && next <= self.newest.max(self.join.number);
         let ends_round = !has_advanced && self.wait.turns.is_multiple_of(sources.max(1));
-        // Only when no source was in time, or a faulty one could buy time to withhold blocks.
+        // Double the timeout only if no source was in time. Otherwise a faulty one could buy time to withhold blocks.
         if ends_round && std::mem::take(&mut self.wait.has_timed_out) {
             self.doublings = DOUBLINGS_MAX.min(self.doublings + 1);
         }
@@ -225,13 +226,13 @@ impl Turns {
         Next::Turn(PAUSE_MIN)
     }
 
-    /// Has each of so many sources been asked for the next block in vain, and one has pruned it?
+    /// Whether all sources have been asked for the next block in vain, and at least one has pruned it.
     #[must_use]
     pub const fn is_starved(&self, sources: usize) -> bool {
         self.wait.is_lacked && self.wait.turns >= sources
     }
 
-    /// Do more orderers forbid this node to read than may be faulty, or all sources that there are?
+    /// Whether read access is denied by more orderers than may be faulty, or by all sources.
     pub fn is_forbidden<'a>(&self, mut sources: impl Iterator<Item = &'a str>) -> bool {
         self.suffice(&self.wait.forbidding) || sources.all(|source| self.wait.forbidding.contains(source))
     }
@@ -247,27 +248,29 @@ impl Turns {
     }
 }
 
-/// One address may lead to several orderers, of which a faulty one must not undo what the others have given.
+/// How many contradicting blocks it takes to give a chain up if the sources are too few to include a correct one for
+/// certain. One address may lead to several orderers, and a faulty one must not undo what the others have sent.
 const REFUSALS_MAX: usize = 16;
 
-/// While the join block is ahead, a block is known to exist.
+/// The initial timeout for a block up to the join block. Such a block is known to exist.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// A channel may be quiet; a source that is silent for so long may also be hiding blocks, and another is asked.
+/// How long a source may be silent before another is asked. The channel may be idle, or the source may hide blocks.
 const QUIET_MAX: Duration = Duration::from_secs(15);
 
-/// Enough for the largest block at 100 kB/s.
+/// How often the block timeout may double. Enough for the largest block at 100 kB/s.
 const DOUBLINGS_MAX: u32 = 7;
 
-/// After the join block, clients may wait for the follower. So no source holds it for more than a minute.
+/// How often the timeout may double after the join block. Clients may be waiting for the follower by then, so no source
+/// may stall it for more than a minute.
 const LATER_DOUBLINGS_MAX: u32 = 2;
 
-/// Each turn costs a connection, and the blocks that were in flight.
+/// The length of a source's turn. Each change of source costs a connection, and the blocks that were in flight.
 const TURN: Duration = Duration::from_secs(15);
 
 /// The pause after a failure.
 pub const PAUSE_MIN: Duration = Duration::from_millis(100);
-/// The longest one, after all sources have failed again and again.
+/// The longest pause, reached after all sources have failed repeatedly.
 pub const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]

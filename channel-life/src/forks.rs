@@ -8,20 +8,19 @@ use fabric_proto::block::Tip;
 
 /// A chain that can be sampled.
 pub trait Chain {
-    /// Its newest block.
     fn tip(&self) -> Option<Tip>;
 
-    /// The header hash of an earlier block, if it is at hand.
+    /// The header hash of a block below the tip, if it is available.
     fn earlier_hash(&self, number: u64) -> Option<[u8; 32]>;
 }
 
-/// What a member reports of its chain: the tip, and its own block where the samples of another member differ. So the
-/// member with the shorter chain learns of a fork too. `before` are the samples of its last report.
+/// The samples that a member reports of its chain: the tip, and its own block wherever another member's sample differs.
+/// So the member with the shorter chain learns of a fork too. `before` holds the samples of its last report.
 pub fn samples<'a>(chain: &impl Chain, before: &[Tip], members: impl Iterator<Item = &'a [Tip]>) -> Vec<Tip> {
     let Some(tip) = chain.tip() else { return Vec::new() };
     let answer = |theirs: &[Tip]| theirs.iter().filter_map(|it| differing(chain, *it)).min_by_key(|own| own.number);
     let mut answers: Vec<Tip> = members.filter_map(answer).collect();
-    // Reports cross, so without the earlier answers two members could swap two numbers for ever.
+    // Reports cross in flight. Unless earlier answers are repeated, two members could swap two numbers for ever.
     if !answers.is_empty() {
         answers.extend(before.iter().skip(1).filter_map(|earlier| sample(chain, earlier.number)));
     }
@@ -34,7 +33,7 @@ pub fn samples<'a>(chain: &impl Chain, before: &[Tip], members: impl Iterator<It
     samples
 }
 
-/// The chain's own block with that number, if it is another one.
+/// Our block with the number of `theirs`, if its hash differs.
 pub fn differing(chain: &impl Chain, theirs: Tip) -> Option<Tip> {
     sample(chain, theirs.number).filter(|own| *own != theirs)
 }
@@ -44,13 +43,13 @@ fn sample(chain: &impl Chain, number: u64) -> Option<Tip> {
     if number == tip.number { Some(tip) } else { Some(Tip { number, header_hash: chain.earlier_hash(number)? }) }
 }
 
-/// Whether these cannot be samples of one chain.
+/// Whether the two lists have different hashes for one block number, and so cannot be samples of one chain.
 #[must_use]
 pub fn contradict(one: &[Tip], other: &[Tip]) -> bool {
     one.iter().any(|one| other.iter().any(|other| one.number == other.number && one != other))
 }
 
-/// One for the tip, and one for each of a few branches.
+/// Samples per channel in a report: one for the tip, and one for each of a few diverging branches.
 pub(crate) const SAMPLES_MAX: usize = 8;
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! The incarnation that leads to a group which has never existed (docs/internals/membership.md#group-marks).
 //!
-//! Remedies name one after disks were lost, and so does a recovery. The lost disks may be the only ones that knew which numbers
-//! are taken. So the number is the time itself, which nothing earlier has used.
+//! An incarnation is needed by the remedies for lost disks, and by a recovery. The lost disks may be the only ones that
+//! knew which numbers are taken. So the number is the current time, which nothing earlier has used.
 
 use std::num::NonZeroU32;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use fabric_channel::ChannelConfig;
 
-/// Above the incarnation of this configuration. None if there is no higher one.
+/// An unused incarnation above that of `config`: normally `now` in Unix seconds. `None` if no higher number exists.
 #[must_use]
 pub fn unused(config: &ChannelConfig, now: SystemTime) -> Option<NonZeroU32> {
     let next = config.orderer_capabilities().incarnation().map_or(Some(NonZeroU32::MIN), |it| it.checked_add(1))?;

@@ -1,6 +1,6 @@
-//! What it costs when a group's state cannot be brought into one channel's ledger.
+//! Decides whether a channel or the whole node stops when a group's state cannot be written to a channel's ledger.
 
-/// Why it cannot.
+/// Why a group's state cannot be written to a channel's ledger.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
     /// The group has opened the channel with another block than the one that was joined.
@@ -12,9 +12,9 @@ pub enum Cause {
 }
 
 impl Cause {
-    /// Whether the node only leaves this channel. Otherwise it ends, and starts again.
+    /// Whether the node gives up only the affected channel. Otherwise the process exits, to be restarted.
     ///
-    /// No restart cures another chain, and the group's other channels must not pay for it.
+    /// A restart does not cure a ledger of another chain, and the group's other channels must not suffer for it.
     #[must_use]
     pub const fn spares_other_channels(self) -> bool {
         matches!(self, Self::OtherGenesis | Self::OtherHistory)

@@ -1,7 +1,7 @@
-//! The decisions about a channel's life.
+//! A node's decisions about its channels: joining, ordering, following, moving, serving and removing them.
 //!
-//! The crate is pure: it reads no clock and touches no socket or file. It is the inside of our programs, and nothing in
-//! it is promised to other programs.
+//! The crate is pure: it reads no clock and touches no socket or file. It is internal to our programs, and has no
+//! stable API.
 #![forbid(unsafe_code)]
 
 pub mod following;

@@ -1,9 +1,9 @@
 //! The life of all channels at one node: joining, ordering, following, moving and removing them, and the quiescence of
 //! their groups.
 //!
-//! Each [`Input`] returns [`Step`]s. The host performs them in order. Where a step has an answer, the steps for that
-//! come before the remaining ones. A note is durable before the step that depends on it, so a crash may separate any
-//! two: the next start finds the channel's role from the disk alone.
+//! Each [`Input`] returns [`Step`]s, which the host performs in order. If a step yields a new input, the steps for that
+//! input come before the remaining ones. A note is durable before the step that depends on it, so a crash may separate
+//! any two steps: the next start finds the channel's role from the disk alone.
 
 mod channel;
 mod departures;
@@ -31,15 +31,15 @@ pub use self::survey::{Role, Span, Survey};
 /// For which of its channels a process serves clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scope {
-    /// Those that it orders.
+    /// Only the channels that the process orders.
     Ordered,
-    /// Also those that it follows.
+    /// The channels that the process orders or follows.
     Followed,
-    /// All of them, and it never orders one: it is a standalone frontend.
+    /// All channels. The process is a standalone frontend, and orders none.
     Frontend,
 }
 
-/// The decisions of one node. It is one for all channels, because they share groups.
+/// The state machine that decides a node's role in each channel. One serves all channels, because they share groups.
 #[derive(Debug)]
 pub struct Life {
     /// How long a group without channels must be quiet before it sleeps.
@@ -51,16 +51,12 @@ pub struct Life {
 }
 
 impl Life {
-    /// A node before its start.
     #[must_use]
     pub fn new(quiescence_time: Duration, scope: Scope) -> Self {
         Self { quiescence_time, scope, channels: BTreeMap::new(), groups: Groups::default(), stints: 0 }
     }
 
-    /// Checks that the name is free for a join. A join may cure a takeover that has failed.
-    ///
-    /// # Errors
-    /// It is not.
+    /// Checks that the name is free for a join. A join may replace a takeover that has failed.
     pub fn may_join(&self, id: &ChannelId) -> Result<(), Refusal> {
         match self.channels.get(id) {
             None | Some(Channel { phase: Phase::Failed, not_taken_over: Some(_), .. }) => Ok(()),
@@ -69,9 +65,9 @@ impl Life {
         }
     }
 
-    /// Checks that a join may use a genesis block. A takeover tends to fail at all consenters alike, and with that block
-    /// they would order others in the place of the blocks that peers have. `lone_log` describes a write-ahead log that is
-    /// [all that this node knows](crate::takeover::knows_only_the_log) of the channel.
+    /// Checks that a join may use a genesis block. A takeover tends to fail at all consenters alike, and from a genesis
+    /// block they would order new blocks in place of those that peers have. `lone_log` describes a write-ahead log that
+    /// is [all that this node knows](crate::takeover::knows_only_the_log) of the channel.
     ///
     /// # Errors
     /// Fabric's orderer had a chain of this name here, and it has not been taken over.
@@ -82,7 +78,7 @@ impl Life {
         })
     }
 
-    /// Takes an input.
+    /// Handles an input, and returns the steps that the host must perform.
     #[must_use]
     pub fn on(&mut self, input: Input) -> Vec<Step> {
         let mut steps = Vec::new();
@@ -121,7 +117,7 @@ impl Life {
     }
 
     fn on_start(&mut self, found: Vec<(ChannelId, Found)>, steps: &mut Vec<Step>) {
-        // The state of their groups decides what becomes of these, so the groups must have recovered.
+        // A channel that was removed and joined anew depends on its group's state, so the groups must recover first.
         let waits =
             |(id, found): &(ChannelId, Found)| matches!(found, Found::Joined(survey) if survey.is_joined_anew(id));
         let (anew, others): (Vec<_>, Vec<_>) = found.into_iter().partition(waits);

@@ -31,7 +31,7 @@ struct BlockVotes {
 }
 
 impl MetadataVotes {
-    /// For a member of this view, which can ask so many others.
+    /// `sources` is the number of other members that can be asked.
     pub fn new(view: View, sources: usize) -> Self {
         Self { view, sources, by_number: BTreeMap::new() }
     }
@@ -49,19 +49,20 @@ impl MetadataVotes {
             Some((_, members)) => {
                 members.insert(source);
             }
-            // A copy: it must not keep alive the frame that brought it.
+            // Copy the value, so that it does not keep the whole network frame alive.
             None => values.push((Bytes::copy_from_slice(&value), Voters::from_iter([source]))),
         }
     }
 
-    /// The value to sign, once it is known. Stored data depends on the config block that it names, so that is checked.
+    /// The value to sign, once it is known. A reported value that does not name `last_config` is replaced, because
+    /// stored data depends on the config block that the value names.
     pub fn value_to_sign(&self, number: u64, last_config: u64) -> Option<Bytes> {
         let reported = self.value(number)?;
         Some(if names(&reported, last_config) { reported } else { metadata_value(last_config, Bytes::new()) })
     }
 
-    /// When all sources were asked, the most frequent value must do: a block
-    /// without a useful signature is better than none.
+    /// The most frequent value, once a correct member has reported it or all sources have been asked. A block without a
+    /// useful signature is better than no block.
     fn value(&self, number: u64) -> Option<Bytes> {
         let BlockVotes { values, is_settled } = self.by_number.get(&number)?;
         // The first value wins a tie.
@@ -76,12 +77,12 @@ impl MetadataVotes {
         blocks.find(|number| self.value(*number).is_none())
     }
 
-    /// No further source can be asked about these blocks.
+    /// Records that no further source can be asked about these blocks.
     pub fn settle(&mut self, blocks: Range<u64>) {
         blocks.for_each(|number| self.by_number.entry(number).or_default().is_settled = true);
     }
 
-    /// Blocks up to this one are stored.
+    /// Drops the votes on the blocks up to `number`, which are stored.
     pub fn forget(&mut self, number: u64) {
         self.by_number = self.by_number.split_off(&(number + 1));
     }

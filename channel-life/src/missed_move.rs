@@ -12,9 +12,10 @@ use crate::forks::{self, Chain};
 use crate::guard;
 use crate::serving::{Reason, Verdict};
 
-/// Whether the group works on the channel, if its state `orders` it: has opened it, and has not let it move.
+/// Whether the group is working on the channel. `orders` says that the group's state has opened the channel and has not
+/// let it move.
 ///
-/// Links alone do not show that. Restored members of a dead group link with each other, and never vote.
+/// Links alone do not show that a group works: restored members of a dead group link with each other, and never vote.
 #[must_use]
 pub const fn is_at_work(verdict: &Verdict, orders: bool) -> bool {
     orders && matches!(verdict.reason(), None | Some(Reason::Fetching | Reason::Behind))
@@ -29,12 +30,12 @@ pub const fn compares_chains(verdict: &Verdict) -> bool {
     matches!(verdict.reason(), Some(Reason::NoQuorum | Reason::Forked))
 }
 
-/// Whether the members have another chain than `me`, if what they have `shown` decides that. Each shows its block with
-/// the number of our newest, or its own newest if it has fewer.
+/// Whether the members have another chain than `me`, or `None` if `shown` does not decide that. Each member shows its
+/// block with the number of our newest, or its own newest block if its chain is shorter.
 ///
-/// Members without which there is still a quorum show no fork, and one alone never does: they may be the ones that were
-/// left behind. Only a quorum takes a fork back, because fewer may have been left behind with us, and a shorter chain
-/// may end below the fork.
+/// A fork takes at least two differing members, and so many that the rest is no quorum. Fewer may be the ones that were
+/// left behind. Only an agreeing quorum refutes a fork, because fewer may have been left behind with us, and a shorter
+/// chain may end below the fork.
 #[must_use]
 pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, Tip)], view: &View) -> Option<bool> {
     // Our address may lead to a forgotten frontend. Another genesis block is a wrong join, and no fork.
@@ -50,38 +51,39 @@ pub fn is_contradicted(chain: &impl Chain, me: ReplicaId, shown: &[(ReplicaId, T
     (!view.is_quorum(rest) && differing.len() >= 2).then_some(true)
 }
 
-/// Whether to leave the group, if the ledger has a move; if not, others may prove one. `moves` are the numbers of its
-/// blocks that found a span, oldest first, and `next` is its first block without a certificate.
+/// Whether to leave the group according to our own ledger. `None` if the ledger has no move; others may then prove one.
+/// `moves` are the numbers of the blocks that begin a span, oldest first. `next` is the first block without a
+/// certificate.
 ///
-/// A member stays until it has the move's certificate itself. A faulty one could show that once, and withhold it after
-/// the others have left and sign no more.
+/// A member stays until it has the move's certificate itself. A faulty member could show the certificate once, and
+/// withhold it after the others have left and sign no more.
 #[must_use]
 pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = u64>) -> Option<bool> {
     moves.into_iter().find(|number| *number > opened_at).map(|number| number < next)
 }
 
-/// Follows the config blocks that one orderer shows.
+/// Verifies the config blocks that one orderer sends, in order, to find a move.
 #[derive(Debug)]
 pub struct Showing {
     config: ChannelConfig,
     is_proof: bool,
 }
 
-/// The block of a move. It counts once the headers before it are seen to follow our own: a channel of the same name may
-/// have had the same consenters.
+/// A config block that moves the channel. It counts only once the headers before it are seen to follow our chain:
+/// another channel of the same name may have had the same consenters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shown {
     block: Tip,
-    /// Could no malicious nodes have signed it, or a config block before it?
+    /// Whether malicious nodes alone could have signed neither this block nor a config block before it.
     is_proof: bool,
 }
 
-/// What the members have shown in one search.
+/// The blocks of moves that the members have shown in one search.
 #[derive(Debug, Default)]
 pub struct Testimony(Vec<(ReplicaId, Tip)>);
 
 impl Showing {
-    /// After our newest configuration.
+    /// Starts from `config`, our newest configuration.
     #[must_use]
     pub const fn new(config: ChannelConfig) -> Self {
         Self { config, is_proof: true }
@@ -90,7 +92,8 @@ impl Showing {
     /// Takes the next config block, and returns it if it moves the channel.
     ///
     /// # Errors
-    /// No peer would accept it.
+    ///
+    /// No peer would accept the block.
     pub fn advance(&mut self, number: u64, block: &Block) -> Result<Option<Shown>, String> {
         let header_hash = block.header.as_ref().ok_or("a block without a header")?.hash();
         BlockVerifier::new(&self.config).verify_block(block, number, None).map_err(|why| why.to_string())?;
@@ -106,8 +109,8 @@ impl Showing {
 }
 
 impl Testimony {
-    /// Whether the move is certain now: by its signatures, or because a correct member is among those that show it.
-    /// An address that is no member's may be that of a frontend, whose word counts for nothing.
+    /// Records a move that `member` has shown, and returns whether the move is certain: by its signatures, or because a
+    /// correct member is among those that show it. An address without a member may be a frontend's, and does not count.
     pub fn hear(&mut self, member: Option<ReplicaId>, shown: Shown, view: &View) -> bool {
         self.0.extend(member.map(|member| (member, shown.block)));
         let agreeing = self.0.iter().filter(|(_, block)| *block == shown.block);
@@ -115,8 +118,8 @@ impl Testimony {
     }
 }
 
-/// The id of the consenter that answers at an address. Its own may be a port for the cluster alone, so another one on
-/// its host counts too, unless that host has several.
+/// The id of the consenter that answers at `address`. A consenter's configured port may serve the cluster alone, so any
+/// port on its host counts, unless that host has several consenters.
 #[must_use]
 pub fn consenter_at(consenters: &[Consenter], address: &str) -> Option<u32> {
     let host = address.rsplit_once(':')?.0;
@@ -124,7 +127,7 @@ pub fn consenter_at(consenters: &[Consenter], address: &str) -> Option<u32> {
     there.iter().find(|it| there.len() == 1 || it.address().eq_ignore_ascii_case(address)).map(|it| it.id)
 }
 
-/// Spaces the searches of one stint, each of which costs a connection to every orderer.
+/// Paces the searches for a missed move during one stint. Each search costs a connection to every orderer.
 #[derive(Clone, Debug)]
 pub struct Searches {
     /// When the group was last at work, or the last search began.

@@ -9,12 +9,12 @@ use fabric_proto::block::Tip;
 
 use crate::serving::Presence;
 
-/// What a consenter sees of the name of a channel that it has not taken up.
+/// What a consenter knows about the name of a channel that it has joined but not yet taken up.
 #[derive(Clone, Copy, Debug)]
 pub struct Sight {
     /// The block after which the group is to order the chain that is joined here.
     pub opening: Tip,
-    /// Does the ledger end with that block?
+    /// Whether the ledger ends with the block `opening`.
     pub is_fresh: bool,
     /// Has the group's state turned this chain down since the name got its present base?
     pub is_refused: bool,
@@ -22,7 +22,7 @@ pub struct Sight {
     pub has_seen_other_leave: bool,
     /// The chain that the group's state has under the name.
     pub occupant: Option<Occupant>,
-    /// What the other members report.
+    /// Whether the other members report a chain of this name.
     pub holders: Holders,
     /// Has the group reached the level that closes chains, or does every member that is heard consent to it?
     pub may_close: bool,
@@ -33,38 +33,38 @@ pub struct Sight {
 pub struct Occupant {
     /// The block after which the group began to order it.
     pub opened_at: Tip,
-    /// Has the group ordered a block of it?
+    /// Whether the group has ordered a block of the chain.
     pub has_blocks: bool,
-    /// Has it moved to another group? Then nodes that this one does not hear may hold it.
+    /// Whether the chain has moved to another group. If so, nodes that this node does not hear may hold it.
     pub is_moved: bool,
 }
 
 /// Whether another member holds a chain of the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holders {
-    /// All report that they do not.
+    /// All other members report that they hold no such chain.
     Nobody,
-    /// None of those that report, but some are away.
+    /// No reporting member holds such a chain, but some members are away.
     Unknown,
-    /// One does, or is of a release that does not say.
+    /// A member holds such a chain, or runs a release that does not say.
     Somebody,
 }
 
 /// What the consenter does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It takes the channel up. The group's state says then whether it is the same chain.
+    /// Take the channel up. The group's state then says whether it is the same chain.
     TakeUp,
-    /// It waits to hear of the other members.
+    /// Wait for the reports of the other members.
     Wait,
-    /// It votes to close the earlier chain, and waits for the others to do so.
+    /// Vote to close the earlier chain, and wait for the others to do so.
     Close,
-    /// It takes no part in the channel.
+    /// Take no part in the channel.
     Refuse,
 }
 
 impl Holders {
-    /// From what is heard of the other members.
+    /// Sums up what the other members report about `channel`.
     pub fn among(others: impl IntoIterator<Item = Presence>, channel: &fabric_proto::ChannelId) -> Self {
         let of = |presence| match presence {
             Presence::Linked => Self::Somebody,
@@ -78,7 +78,6 @@ impl Holders {
 }
 
 impl Sight {
-    /// The decision.
     #[must_use]
     pub fn next(&self) -> Next {
         let otherwise = if self.is_refused { Next::Refuse } else { Next::TakeUp };
@@ -98,7 +97,7 @@ impl Sight {
     }
 }
 
-/// For an administrator whose join is refused because of another chain.
+/// The advice to an administrator whose join is refused because the group has another chain of the name.
 pub(crate) const REMEDY: &str = "Join with a config block of the channel that exists. To use its name again, remove it from \
                                  all its consenters first, which must run and be at level 5 \
                                  (docs/channels.md#use-a-name-again)";

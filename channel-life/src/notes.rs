@@ -31,12 +31,12 @@ pub struct Notes {
     removed: BTreeSet<ChannelId>,
 }
 
-/// One change of them.
+/// One change to a node's notes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Note {
     /// The group has made a decision.
     Begun(GroupId),
-    /// The channel is taken up in the group when its name has this base there.
+    /// The channel is taken up in the group while its name has the given base there.
     Base(GroupId, ChannelId, u64),
     /// A recovery leads a channel of this level to the group.
     Level(GroupId, u16),
@@ -47,7 +47,7 @@ pub enum Note {
 }
 
 impl Notes {
-    /// Reads notes, and returns the lines that are none. A lost note costs only the protection that it gave.
+    /// Parses the notes, and also returns the unreadable lines. A lost note costs only the protection that it gave.
     #[must_use]
     pub fn parse(text: &str) -> (Self, Vec<&str>) {
         let (mut notes, mut damaged) = (Self::default(), Vec::new());
@@ -60,7 +60,7 @@ impl Notes {
         (notes, damaged)
     }
 
-    /// Whether this would change nothing.
+    /// Whether adding `note` would change nothing.
     #[must_use]
     pub fn has(&self, note: &Note) -> bool {
         match note {
@@ -72,7 +72,6 @@ impl Notes {
         }
     }
 
-    /// Takes a change.
     pub fn add(&mut self, note: Note) {
         match note {
             _ if self.has(&note) => {}
@@ -90,7 +89,7 @@ impl Notes {
         self.begun.contains(&group)
     }
 
-    /// All such groups.
+    /// The groups that are known to have made a decision.
     pub fn begun(&self) -> impl Iterator<Item = GroupId> {
         self.begun.iter().copied()
     }
@@ -113,14 +112,15 @@ impl Notes {
         self.removed.contains(channel)
     }
 
-    /// May a start join the block with this number because the settings name it? Where the group `may_close` chains, a
-    /// genesis block that is joined after a removal gives the old chain up, which only an administrator may ask for.
+    /// Whether a start may join block `number` merely because the settings name it. If the group `may_close` chains,
+    /// joining a genesis block after a removal gives the old chain up, which only an administrator may ask for.
     #[must_use]
     pub fn may_join_unasked(&self, channel: &ChannelId, number: u64, may_close: bool) -> bool {
         number > 0 || !may_close || !self.is_removed(channel)
     }
 
-    /// What the replica of this group is told at its start. Not even a lone member begins again: peers have its chains.
+    /// Tells a starting replica whether its group may still be founded, and by whom. A group that has begun is never
+    /// founded again, not even by a lone member, because peers have its chains.
     #[must_use]
     pub fn founding(&self, view: &View, founders: Option<Voters>) -> Founding {
         match founders {

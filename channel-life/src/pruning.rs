@@ -17,21 +17,22 @@ pub struct Needs {
     pub passing_on: Option<(GroupId, u64)>,
 }
 
-/// What must stay. A *window* is the blocks up to one that hold the envelopes which a new group would remember there.
+/// Which blocks pruning must keep. The *window* of a block is the run of blocks, ending with it, whose envelopes a new
+/// group would remember there to detect duplicates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Limit {
-    /// Everything, because the chain is not verified yet.
+    /// Keep all blocks, because the chain is not verified yet.
     Onboarding,
-    /// Everything, because the other members may ask for it.
+    /// Keep all blocks, because the other members may ask for them during the takeover.
     Takeover,
-    /// From the window of this block on, in which the group looks for what it need not pass on.
+    /// Keep this block's window and all later blocks. The former group searches them for envelopes that are already
+    /// ordered.
     Backlog(GroupId, u64),
-    /// From the window of this block on, which a move needs.
+    /// Keep this block's window, which a move needs, and all later blocks.
     Newest(u64),
 }
 
 impl Needs {
-    /// The decision.
     #[must_use]
     pub fn limit(&self) -> Limit {
         let newest = self.certified.saturating_sub(1);
@@ -47,14 +48,14 @@ impl Needs {
 /// What a consenter's ledger waits for.
 #[derive(Clone, Copy, Debug)]
 pub enum Lack {
-    /// Blocks that its group has made.
+    /// Blocks that the consenter's group has made.
     Blocks {
-        /// Has no member given the next one, and one has said that it lacks it?
+        /// Whether no member has sent the next block, and one has said that it lacks it.
         is_starved: bool,
     },
-    /// A certificate.
+    /// The certificate of a stored block.
     Certificate,
-    /// Nothing that it knows of.
+    /// Nothing is known to be missing.
     Nothing,
 }
 
@@ -66,7 +67,8 @@ impl Lack {
         !is_group_at_work || self.was_asked_for(true)
     }
 
-    /// Whether the members have had their chance to give it. If not, no later start is taken while one has the block.
+    /// Whether the members have had their chance to send what is missing. Until then, the ledger does not fast-forward
+    /// while any member still has the block.
     #[must_use]
     pub const fn was_asked_for(self, has_quorum: bool) -> bool {
         matches!((self, has_quorum), (Self::Blocks { is_starved: true }, _) | (Self::Certificate, true))

@@ -1,6 +1,6 @@
 //! What a node gives up in a disaster recovery, and when it may (docs/internals/disaster-recovery.md).
 //!
-//! The node is stopped meanwhile, so its `Life` learns of all this from the notes, at the next start.
+//! The node is stopped during a recovery, so its `Life` learns the outcome from the notes, at the next start.
 
 mod progress;
 
@@ -14,36 +14,36 @@ pub use self::progress::{Awaited, Progress, Step, next_step};
 use crate::notes::{Genesis, Left, Parting};
 use crate::serving::Reason;
 
-/// The groups that one channel's recovery ends: all under which its proposal has a block.
+/// The groups that one channel's recovery ends: every group under which a proposed block was made.
 #[derive(Clone, Debug)]
 pub struct Fence {
     genesis: Genesis,
-    /// Each with the id of its members under plain settings. The last is that of the recovery block.
+    /// Each group's id, and the id of its members under plain settings. The last entry belongs to the recovery block.
     groups: Vec<(GroupId, GroupId)>,
 }
 
 impl Fence {
-    /// From the group of each proposed block, and then the one that the recovery leads to. Each comes with its plain
-    /// id.
+    /// `groups` has the group of each proposed block, and last the group that the recovery leads to, which is not
+    /// fenced. Each entry is a group's id and its id under plain settings.
     pub fn new(genesis: Genesis, groups: impl IntoIterator<Item = (GroupId, GroupId)>) -> Self {
         let mut groups: Vec<_> = groups.into_iter().collect();
         groups.pop();
         Self { genesis, groups }
     }
 
-    /// What to note as fenced, before a signature leaves. Plain ids hold whatever settings the node gets later.
+    /// The ids to note as fenced before a signature leaves the node. They stay valid if the node's settings change.
     pub fn members(&self) -> impl Iterator<Item = GroupId> {
         self.groups.iter().map(|(_, members)| *members)
     }
 
-    /// The second note, which is the only one that an earlier release knows.
+    /// Notes the groups as ended in `left` too, because earlier releases know only that note.
     pub fn add_to(&self, left: &mut Left) {
         for (group, _) in &self.groups {
             left.add(self.genesis, *group, Parting::Ended);
         }
     }
 
-    /// Does a node with these notes know that the chain went on beyond the proposal? Its own fence does not show that.
+    /// Whether the notes show that the chain went on beyond the proposal. The node's own fence is no such evidence.
     #[must_use]
     pub fn has_seen_move(&self, left: &Left, fenced: &BTreeSet<GroupId>) -> bool {
         self.groups.last().is_some_and(|(group, members)| {
@@ -53,34 +53,35 @@ impl Fence {
     }
 }
 
-/// A group that could order with this node needs no recovery. `f` Byzantine members cannot make it look so.
+/// Whether the `running` members and this node could form a quorum, in which case the group needs no recovery. `f`
+/// Byzantine members cannot fake that.
 #[must_use]
 pub fn may_be_alive(view: &View, running: Voters, me: Option<ReplicaId>) -> bool {
     !running.is_empty() && view.is_quorum(running.iter().chain(me).collect())
 }
 
-/// Whether a member that has lost its disk can return while these run. Empty nodes that start without them could begin
-/// another chain.
+/// Whether a member that has lost its disk can return while the `running` members are up. Empty nodes that start
+/// without a quorum of others could begin another chain.
 #[must_use]
 pub fn may_be_restored(view: &View, running: Voters, me: ReplicaId) -> bool {
     view.is_quorum(running.iter().filter(|member| *member != me).collect())
 }
 
-/// What an orderer's Broadcast shows of the votes in a channel's group.
+/// What an orderer's answer to a Broadcast shows about who votes in a channel's group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Testimony {
-    /// It serves the channel, or is of a release that never says otherwise.
+    /// The orderer serves the channel, or runs a release that never says otherwise.
     NoComplaint,
-    /// It does not vote itself.
+    /// The orderer itself does not vote.
     DoesNotVote,
-    /// Those who vote are no quorum.
+    /// The orderer says that the voting members are no quorum.
     TooFewVote,
-    /// It does not answer, or has another obstacle.
+    /// The orderer does not answer, or has another obstacle.
     Unclear,
 }
 
 impl Testimony {
-    /// From the code with which it refuses a valid envelope.
+    /// Classifies the text with which an orderer refuses a valid envelope, by the code in it.
     #[must_use]
     pub fn of_refusal(text: &str) -> Self {
         match Reason::of_coded(text) {
@@ -91,8 +92,9 @@ impl Testimony {
     }
 }
 
-/// Whether the group needs the journal of the stopped member `me`, though a quorum of others is `running`. A member that
-/// complains only takes itself out, as it could by not running. An endpoint of no known member counts among all answers.
+/// Whether the group needs the journal of the stopped member `me`, although a quorum of others is `running`. A member
+/// that complains only removes itself from that quorum, as it could by not running. Answers from endpoints of no known
+/// member count only in the comparison of complaints with non-complaints.
 #[must_use]
 pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Option<ReplicaId>, Testimony)]) -> bool {
     let complains =
@@ -102,7 +104,7 @@ pub fn needs_journal(view: &View, running: Voters, me: ReplicaId, heard: &[(Opti
         || count(Testimony::TooFewVote) > count(Testimony::NoComplaint)
 }
 
-/// How many members must start for the group to begin, whichever they are.
+/// How many members must start for the group to begin, even if they are those with the least weight.
 #[must_use]
 pub fn founders(view: &View) -> usize {
     let lightest = by_weight(view);
@@ -111,7 +113,7 @@ pub fn founders(view: &View) -> usize {
         .unwrap_or(view.n())
 }
 
-/// Whether any members that can sign the recovery block are enough for the new group of the same consenters.
+/// Whether every quorum of `old`, which can sign the recovery block, is enough to found `new` with the same consenters.
 #[must_use]
 pub fn any_quorum_founds(old: &View, new: &View) -> bool {
     !old.is_quorum(by_weight(old).into_iter().rev().take(founders(new) - 1).collect())

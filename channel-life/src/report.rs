@@ -15,50 +15,49 @@ use mod_smart::{InstanceId, ReplicaId, View};
 use crate::forks::{self, SAMPLES_MAX};
 use crate::notes::Genesis;
 
-/// From a member of a group to the others.
+/// A member's report to the other members of its group.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberReport {
-    /// Does its replica vote?
+    /// Whether the sender's replica votes.
     pub votes: bool,
-    /// The last instance that its replica has delivered.
+    /// The last instance that the sender's replica has delivered.
     pub delivered: InstanceId,
-    /// The serialized identity by which it signs blocks; empty if it does not say.
+    /// The serialized identity with which the sender signs blocks; empty if it does not say.
     pub signer: Bytes,
-    /// The public key of the TLS certificate with which it dials; empty if it does not say.
+    /// The public key of the sender's TLS client certificate; empty if it does not say.
     pub client_key: Bytes,
-    /// The channels whose next block it would sign.
+    /// The channels whose next block the sender would sign.
     pub channels: BTreeSet<ChannelId>,
-    /// The [samples](forks::samples) of its chains.
+    /// The [samples](forks::samples) of the sender's chains.
     pub samples: BTreeMap<ChannelId, Vec<Tip>>,
-    /// Those of `channels` that it does not serve. This must never keep another member from serving, or members would
-    /// wait for each other. It only takes the sender out of those whose blocks the others must keep up with.
+    /// Those of `channels` that the sender does not serve. This must never keep another member from serving, or members
+    /// would wait for each other. It only means that the others need not keep up with the sender's blocks.
     pub unserved: BTreeSet<ChannelId>,
-    /// The members that it has no link with.
+    /// The members that the sender has no link with.
     pub unlinked: BTreeSet<ReplicaId>,
 }
 
-/// From a node to a frontend in another process.
+/// A node's report to a frontend in another process.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FrontendReport {
-    /// The serialized identity by which it signs blocks; empty if it does not say.
+    /// The serialized identity with which the node signs blocks; empty if it does not say.
     pub signer: Bytes,
-    /// The public key of the TLS certificate with which it dials; empty if it does not say.
+    /// The public key of the node's TLS client certificate; empty if it does not say.
     pub client_key: Bytes,
-    /// The open channels that it does not serve.
+    /// The open channels that the node does not serve.
     pub unserved: BTreeSet<ChannelId>,
-    /// What requests must add to the config sequences of channels whose names have been used before, with the hash of
-    /// the genesis block that it has.
+    /// For each channel whose name has been used before: the hash of the node's genesis block, and the offset that
+    /// requests must add to their config sequence.
     pub bases: BTreeMap<ChannelId, (Genesis, u64)>,
-    /// Its newest block of each channel, also of one that has left the group. A channel whose ledger it still fetches is
-    /// in `unserved` instead.
+    /// The node's newest block of each channel, also of one that has left the group. A channel whose ledger the node is
+    /// still fetching is in `unserved` instead.
     pub tips: BTreeMap<ChannelId, Tip>,
 }
 
 impl MemberReport {
-    /// The kind of its frame.
+    /// The kind of the control frame that carries this report.
     pub const KIND: u8 = 130;
 
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -77,16 +76,13 @@ impl MemberReport {
         writer.finish()
     }
 
-    /// Reads such a payload, and keeps nothing of its memory.
-    ///
-    /// # Errors
-    /// The known fields are malformed.
+    /// Decodes a report. The result shares no memory with `payload`.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (votes, delivered) = (reader.bool()?, InstanceId(reader.u64()?));
         let ([signer, client_key], channels) = read(&mut reader)?;
         let of_channel = |reader: &mut Reader| Ok((reader.bytes()?, reader.list(SAMPLES_MAX, 8 + 32, read_tip)?));
-        // A malformed report would close the link to a build that sends none.
+        // Some builds send no samples. Treating their reports as malformed would close the link.
         let samples = if reader.left() == 0 { Vec::new() } else { reader.list(CHANNELS_MAX, 4 + 4, of_channel)? };
         let samples = samples.into_iter().filter_map(|(name, it)| Some((channel_named(&name)?, it))).collect();
         let (mut unserved, mut unlinked) = Default::default();
@@ -97,7 +93,6 @@ impl MemberReport {
         Ok(Self { votes, delivered, signer, client_key, channels, samples, unserved, unlinked })
     }
 
-    /// Its samples of this channel.
     #[must_use]
     pub fn samples_of(&self, channel: &ChannelId) -> &[Tip] {
         self.samples.get(channel).map_or(&[], Vec::as_slice)
@@ -111,10 +106,9 @@ impl MemberReport {
 }
 
 impl FrontendReport {
-    /// The kind of its frame.
+    /// The kind of the control frame that carries this report.
     pub const KIND: u8 = 131;
 
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -133,10 +127,7 @@ impl FrontendReport {
         writer.finish()
     }
 
-    /// Reads such a payload, and keeps nothing of its memory.
-    ///
-    /// # Errors
-    /// The known fields are malformed.
+    /// Decodes a report. The result shares no memory with `payload`.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let ([signer, client_key], unserved) = read(&mut reader)?;
@@ -149,8 +140,8 @@ impl FrontendReport {
     }
 }
 
-/// Should a frontend refuse the envelopes of a channel, by whether each node that it has a session with serves it? It
-/// does if one of them does not, and the others are too few to acknowledge an envelope.
+/// Whether a frontend should refuse a channel's envelopes: some node does not serve the channel, and those that do are
+/// too few to acknowledge an envelope. `serves` has an entry for each node that the frontend has a session with.
 pub fn is_unserved(view: &View, serves: impl Iterator<Item = (ReplicaId, bool)>) -> bool {
     let (serving, refusing): (Vec<_>, Vec<_>) = serves.partition(|(_, serves)| *serves);
     !refusing.is_empty() && !view.can_acknowledge(serving.into_iter().map(|(replica, _)| replica).collect())
@@ -191,14 +182,14 @@ fn read_names(reader: &mut Reader) -> Result<BTreeSet<ChannelId>, CodecError> {
     Ok(reader.list(CHANNELS_MAX, 4, Reader::bytes)?.iter().filter_map(|name| channel_named(name)).collect())
 }
 
-/// A name that is none of a channel here is left out: a later release may allow more.
+/// `None` for a name that is invalid in this release. Such a name is skipped, because a later release may allow it.
 fn channel_named(name: &[u8]) -> Option<ChannelId> {
     ChannelId::new(str::from_utf8(name).ok()?).ok()
 }
 
 const CREDENTIAL_BYTES_MAX: usize = 64 << 10;
 
-/// More than a process serves.
+/// The most channels that a report lists. A process serves fewer.
 const CHANNELS_MAX: usize = 4096;
 
 #[cfg(test)]

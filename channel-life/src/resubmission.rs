@@ -1,7 +1,7 @@
 //! What becomes of the envelopes that a group orders after their channel has moved.
 //!
-//! They were acknowledged, so every member that moves along resubmits them to the new group, which drops duplicates as
-//! far as it remembers (docs/internals/membership.md#succession). A backlog waits for as long as that takes.
+//! These envelopes were acknowledged, so every member that moves along resubmits them to the new group, which drops
+//! duplicates as far as it remembers (docs/internals/membership.md#succession). A backlog waits as long as that takes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::serving::Presence;
 #[derive(Debug)]
 pub struct Destinations<D> {
     here: BTreeMap<ChannelId, (GroupId, D)>,
-    /// Channels that have gone to groups without this node. Any other one may be ordered here soon.
+    /// Channels that have moved to groups without this node. A channel in neither collection may be ordered here soon.
     elsewhere: BTreeSet<ChannelId>,
 }
 
 /// Where the backlog of a group goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Onward<D> {
-    /// That is not known yet, so they wait.
+    /// The new group is not known yet, so the envelopes wait.
     Unknown,
-    /// The members of the new group see to them.
+    /// This node is not in the new group, whose members resubmit the envelopes.
     Nowhere,
     /// To another group of this node.
     To(D),
@@ -38,29 +38,28 @@ impl<D> Default for Destinations<D> {
 }
 
 impl<D> Destinations<D> {
-    /// This group orders the channel now.
+    /// Records that `group` orders the channel at this node.
     pub fn set(&mut self, channel: ChannelId, group: GroupId, destination: D) {
         self.elsewhere.remove(&channel);
         self.here.insert(channel, (group, destination));
     }
 
-    /// The channel has gone to a group without this node.
+    /// Records that the channel has moved to a group without this node.
     pub fn set_elsewhere(&mut self, channel: &ChannelId) {
         self.elsewhere.insert(channel.clone());
     }
 
-    /// No group orders it here any more.
+    /// Records that no group of this node orders the channel any more.
     pub fn remove(&mut self, channel: &ChannelId) {
         self.here.remove(channel);
     }
 
-    /// Where it is ordered here.
     #[must_use]
     pub fn get(&self, channel: &ChannelId) -> Option<&(GroupId, D)> {
         self.here.get(channel)
     }
 
-    /// Where it has gone from this group.
+    /// Where to resubmit the channel's envelopes that are left in `group`.
     #[must_use]
     pub fn after(&self, channel: &ChannelId, group: GroupId) -> Onward<&D> {
         match self.here.get(channel) {
@@ -75,9 +74,8 @@ impl<D> Destinations<D> {
 /// its signature on the last block, and its votes to order the backlog.
 #[derive(Clone, Copy, Debug)]
 pub struct Leaver<'a> {
-    /// The channel.
     pub channel: &'a ChannelId,
-    /// The group that it has left.
+    /// The group that this node has left.
     pub view: &'a View,
     /// What is heard of the other members of that group.
     pub others: &'a [(ReplicaId, Presence)],
@@ -85,8 +83,8 @@ pub struct Leaver<'a> {
     pub last: u64,
     /// The number of blocks in the ledger here.
     pub height: u64,
-    /// The last instance that this node has delivered. None while the group orders other channels, which keep the
-    /// node in it.
+    /// The last instance that this node has delivered. `None` while the group orders other channels, which keep this
+    /// node a member.
     pub delivered: Option<InstanceId>,
 }
 
@@ -103,7 +101,7 @@ impl Leaver<'_> {
                 let (signs, tip) = (report.channels.contains(self.channel), report.samples_of(self.channel).first());
                 let has_last = tip.is_some_and(|tip| tip.number >= self.last);
                 let serves = signs && has_last && !report.unserved.contains(self.channel);
-                // It has removed the channel, or has left it too.
+                // The member has removed the channel, or has left it too.
                 let lacks_channel = report.votes && !signs && tip.is_none();
                 (has_gone_on || serves || lacks_channel) && self.delivered.is_none_or(|ours| report.delivered >= ours)
             }
@@ -114,25 +112,25 @@ impl Leaver<'_> {
     }
 }
 
-/// How long envelopes are tried from memory before they go to the disk. Meanwhile they hold back the checkpoints of
-/// their group, which orders other channels too. If earlier ones of the channel are on the disk, these would fail as
-/// well.
+/// How long resubmission is tried from memory before the envelopes are spooled to disk. Meanwhile they hold back the
+/// checkpoints of their group, which orders other channels too. Zero if earlier envelopes of the channel are spooled,
+/// because these would fail as well.
 #[must_use]
 pub const fn time_in_memory(usual: Duration, has_spooled: bool) -> Duration {
     if has_spooled { Duration::ZERO } else { usual }
 }
 
-/// A look into the chain for envelopes that it has already. A node that was away or has restarted comes long after the
-/// others.
+/// A search of the chain for backlog envelopes that are already ordered. A node that was away or has restarted
+/// resubmits long after the others.
 #[derive(Clone, Copy, Debug)]
 pub struct Search {
     /// The block with which the channel left the group.
     pub last: u64,
     /// The height of the ledger.
     pub height: u64,
-    /// Most envelopes in a block.
+    /// The most envelopes that a block can hold.
     pub per_block: u64,
-    /// How many envelopes a group remembers.
+    /// How many envelopes a group remembers to detect duplicates.
     pub memory: usize,
 }
 
@@ -153,19 +151,16 @@ struct Progress {
 }
 
 impl Search {
-    /// Whether the former group still takes envelopes of the channel. A later one would enter the chain beyond the
-    /// blocks that are searched, and so come again after every start. Or those blocks are pruned, and a start would
-    /// drop it.
+    /// Whether the former group still accepts envelopes of the channel. A later envelope would enter the chain beyond
+    /// the searched blocks, and so be resubmitted after every start. Or those blocks are pruned, and a start would
+    /// drop the envelope.
     #[must_use]
     pub const fn covers_new_envelopes(self) -> bool {
         self.height.saturating_sub(self.last + 1).saturating_mul(self.per_block) <= self.memory as u64
     }
 
-    /// Drops what was ordered soon after the move, or shortly before it if the new group may have forgotten that.
-    /// `read` gives the envelopes of a block, unless it is pruned.
-    ///
-    /// # Errors
-    /// Those of `read`.
+    /// Returns `envelopes` without those that were ordered soon after the move, or shortly before it if the new group
+    /// may have forgotten them. `read` gives the envelopes of a block, or `None` if it is pruned.
     pub fn not_ordered<E>(
         self,
         mut envelopes: Vec<Bytes>,
@@ -190,7 +185,7 @@ impl Search {
             Ok(())
         };
         look(&mut (last + 1..height), after, MEMORIES_AFTER_A_MOVE * memory)?;
-        // Each later envelope has displaced one of those that the new group was told of.
+        // Each envelope ordered since the move has displaced an earlier one from the new group's memory of duplicates.
         if height.saturating_sub(last).saturating_mul(per_block) > memory as u64 / 2 {
             look(&mut (1..=last).rev(), before, memory)?;
         }
@@ -199,7 +194,7 @@ impl Search {
     }
 }
 
-/// Resubmissions are ordered soon after a move, so the search ends after so many times what a group remembers.
+/// The search after a move ends at this multiple of the envelopes that a group remembers. Resubmissions come early.
 const MEMORIES_AFTER_A_MOVE: usize = 4;
 
 #[cfg(test)]

@@ -7,8 +7,8 @@
 //! 3. Nothing is overdue.
 //! 4. Its own frontend, if it has one, has sessions with enough members to acknowledge an envelope.
 //!
-//! The second rests on what members [report](crate::report). A false report of `f` members cannot take a working
-//! channel out of service, because the others suffice. If it keeps a stopped one in service, the third condition ends
+//! Condition 2 rests on what members [report](crate::report). False reports by `f` members cannot take a working
+//! channel out of service, because the others suffice. If they keep a stopped channel in service, condition 3 ends
 //! that.
 //!
 //! The module `relay` has the conditions for a process without a vote.
@@ -47,36 +47,37 @@ pub use self::reason::Reason;
 use self::relay::Pace;
 pub use self::verdict::{Obstacle, Verdict};
 
-/// How long anything may take before it is overdue. Several changes of leader fit into it. With the time between two
-/// judgements it stays below the 15 s that the manual promises.
+/// How long anything may take before it is overdue. Several leader changes fit into this time. Together with the
+/// interval between two verdicts it stays below the 15 s that the manual promises.
 pub const OVERDUE: Duration = Duration::from_secs(14);
 
-/// An obstacle that lasts no longer is one of the steps of an opening.
+/// An obstacle that lasts less than this is a normal step in opening a channel, and frontends are not warned of it.
 const BRIEF: Duration = Duration::from_millis(500);
 
-/// A peer that compares orderers has left by then. One with `deliveryclient.policy: simple` would stay for ever.
+/// How long readers wait at a lagging node before they are sent away, if the channel sets no limit. A peer that
+/// compares orderers has left by then, but one with `deliveryclient.policy: simple` would stay for ever.
 const LATE_READERS_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Judges one channel at one node, again and again, from its join to its removal.
+/// Decides repeatedly whether this node serves one channel, from the channel's join to its removal.
 #[derive(Debug)]
 pub struct Judge {
-    /// Has the node had the channel since its start, and done no work for it yet?
+    /// Whether the channel was on disk at the node's start, and the node has neither served nor followed it since.
     is_returning: bool,
     has_served: bool,
     progress: Option<Progress>,
     others: Others,
     need: Option<Need>,
     pace: Pace,
-    /// Of a follower, behind its sources.
+    /// How far a follower is behind its sources.
     lag: Lag,
     group: Option<GroupId>,
     /// When the move began that clients are waiting for.
     moving_since: Option<Duration>,
     height: u64,
     advanced_at: Duration,
-    /// When the verdict got its reason.
+    /// When the verdict's reason last changed.
     reason_since: Duration,
-    /// Since when no envelope of any kind is taken.
+    /// Since when the channel has accepted no envelope of any kind.
     unserved_since: Option<Duration>,
     warns_frontends: bool,
     has_other_chain: bool,
@@ -123,7 +124,8 @@ impl Judge {
         &self.verdict
     }
 
-    /// The verdict at `now`, by any steady clock. What is overdue shows only if this is called several times a second.
+    /// Updates and returns the verdict. `now` is from any monotonic clock. Call this several times a second, or overdue
+    /// work goes unnoticed.
     pub fn judge(&mut self, now: Duration, evidence: &Evidence<'_>) -> &Verdict {
         if std::mem::replace(&mut self.height, evidence.height) != evidence.height {
             (self.advanced_at, self.has_other_chain) = (now, false);
@@ -160,8 +162,9 @@ impl Judge {
         &self.verdict
     }
 
-    /// Compares the `requests` since the last look with the evidence of the last verdict, which must be newer than they
-    /// are. Returns the findings that are news, as lines for the log.
+    /// Looks for peers that are ahead of this node or need pruned blocks. `requests` are those since the last call, and
+    /// `evidence` is that of the last verdict, which must be newer than the requests. Returns new findings as log
+    /// lines.
     pub fn look_at_peers(&mut self, now: Duration, evidence: &Evidence<'_>, requests: Vec<PeerRequest>) -> Vec<String> {
         let (is_alone, height) = match &evidence.role {
             // A standalone frontend may serve a block before it is certified here.
@@ -180,7 +183,7 @@ impl Judge {
         ahead.into_iter().chain(behind).collect()
     }
 
-    /// What [`Self::look_at_peers`] has found, while that stands.
+    /// The current warning of [`Self::look_at_peers`] about a peer with more blocks than this node.
     #[must_use]
     pub const fn peer_ahead(&self) -> Option<&PeerAhead> {
         self.peers.found()
@@ -192,14 +195,14 @@ impl Judge {
         self.behind.found()
     }
 
-    /// Why the channel may stop if the node does, as of the last verdict.
+    /// Why the channel may stall if this node is stopped, as of the last verdict.
     #[must_use]
     pub const fn need(&self) -> Option<&Need> {
         self.need.as_ref()
     }
 
-    /// Is the node still on its way back into the channel after its start? Operators who restart one node after another
-    /// wait for that. A channel that does not advance is not waited for, so it keeps no other one from its clients.
+    /// Whether the node is still catching up with the channel after its start. A rolling restart waits for that. A
+    /// channel that does not advance is not waited for, so that it keeps no other channel from its clients.
     #[must_use]
     pub fn is_returning(&self, now: Duration) -> bool {
         let Verdict::Waiting(Obstacle { reason, .. }) = &self.verdict else { return false };
@@ -214,8 +217,8 @@ impl Judge {
         self.has_served
     }
 
-    /// For how long readers have waited here for blocks that another orderer may have. A lost quorum is left out: for
-    /// that, the frontend follows Fabric's own rule. So are blocked requests, beside which blocks still come.
+    /// How long readers have waited here for blocks that another orderer may have. `None` after a lost quorum, for
+    /// which the frontend follows Fabric's own rule, and for blocked requests, which do not stop blocks.
     #[must_use]
     pub fn keeps_readers_waiting_for(&self, now: Duration) -> Option<Duration> {
         let is_left_out = matches!(self.verdict.reason(), Some(Reason::NoQuorum | Reason::Blocked));
@@ -223,9 +226,9 @@ impl Judge {
         Some(now.saturating_sub(since))
     }
 
-    /// Are readers that wait for a block sent to another orderer? `wait_max` is the limit for
-    /// [`Self::keeps_readers_waiting_for`], if the channel has one. Without one they go only if members that serve are
-    /// ahead, because a peer that is refused everywhere waits ever longer between its attempts.
+    /// Whether readers that wait for a block are sent to another orderer. `wait_max` is the channel's limit for
+    /// [`Self::keeps_readers_waiting_for`]. Without a limit, readers are sent away only if serving members are ahead,
+    /// because a peer that is refused everywhere waits ever longer between its attempts.
     #[must_use]
     pub fn sends_readers_away(&self, now: Duration, wait_max: Option<Duration>) -> bool {
         let is_late = self.progress.as_ref().is_some_and(Progress::is_late);
@@ -233,16 +236,16 @@ impl Judge {
         self.keeps_readers_waiting_for(now).zip(wait_max).is_some_and(|(time, most)| time >= most)
     }
 
-    /// Are standalone frontends told that the node does not serve the channel? They hear of the end of an obstacle a
-    /// little late, so one that may be about to end is kept from them. They learn of an opening in another way, and
-    /// have sessions of their own.
+    /// Whether standalone frontends are told that the node does not serve the channel. They hear of an obstacle's end a
+    /// little late, so brief obstacles are not reported. Nor are a pending opening, of which they learn in another way,
+    /// and this node's lack of sessions, since they have their own.
     #[must_use]
     pub const fn warns_frontends(&self) -> bool {
         self.warns_frontends
     }
 
-    /// Have the nodes shown that the blocks here are not theirs? Only a block that fits, or service, takes that back.
-    /// Nodes that fall silent do not, nor does their chain when it outgrows this one.
+    /// Whether the other nodes have shown that this node's blocks are not theirs. This stays true until a block fits or
+    /// the channel is served, even if those nodes stop answering or their chain outgrows ours.
     #[must_use]
     pub const fn has_other_chain(&self) -> bool {
         self.has_other_chain
@@ -326,7 +329,8 @@ impl Judge {
     }
 }
 
-/// A follower is well once it has all that its sources had. Before that, a block to come may make it a consenter.
+/// A follower's obstacle, if any. A follower is healthy once it has all blocks that its sources had. Until then, a
+/// missing block may make it a consenter.
 fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool) -> Option<Obstacle> {
     if let Some(fault) = &follower.fault {
         return Some(Obstacle::new(Reason::Identity, fault));
@@ -334,7 +338,7 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
     if follower.is_member && follower.is_fenced {
         return Some(Reason::Fenced.into());
     }
-    // It shows a block to come before the sources do, which are asked only now and then.
+    // A failed write shows that a block is missing earlier than the sources do, which are asked only now and then.
     if let Some(obstacle) = Obstacle::unwritable(follower.write_fault.as_deref(), follower.space_fault.as_deref()) {
         return Some(obstacle);
     }
@@ -345,7 +349,8 @@ fn of_follower(follower: &Follower, height: u64, was_well: bool, keeps_up: bool)
         Sources::Refuse => return None,
         Sources::Contradict => Reason::Forked,
         Sources::Have(newest) if height > newest || was_well && keeps_up => return None,
-        // On an idle channel no source has the next block either, so starving counts only below a known one.
+        // On an idle channel no source has the next block either, so starving counts only if that block is known to
+        // exist.
         Sources::Have(_) if follower.is_starved => Reason::BlocksUnavailable,
         Sources::Have(_) | Sources::Unasked => Reason::Pulling,
         Sources::Silent if was_well => return None,

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use fabric_channel::{Consenter, serialise};
 
-/// What is known about who signs as whom. A BFT configuration names the identities. On type etcdraft only the members
-/// can tell.
+/// The identity with which each consenter signs blocks. A BFT configuration names the identities. On an etcdraft
+/// channel only the members themselves can say.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signers {
     /// Serialized identities by the pinned key of their consenter, which outlasts a change of positions.
     learnt: BTreeMap<Bytes, Bytes>,
-    /// The pinned keys of members that have told no identity, as those of earlier releases do not.
+    /// The pinned keys of members that were seen but have sent no identity. Earlier releases send none.
     met: BTreeSet<Bytes>,
-    /// Does this process hear from the members? Then it is worth waiting for an identity that is not known yet.
+    /// Whether this process hears from the members. If so, it is worth waiting for an identity that is not known yet.
     is_listening: bool,
 }
 
@@ -34,7 +34,7 @@ impl Signers {
         self.learnt(consenter).is_some() || self.met.contains(consenter.pinned_key())
     }
 
-    /// Notes that members will tell their identities from now on.
+    /// Notes that this process receives the members' identities from now on.
     pub const fn listen(&mut self) {
         self.is_listening = true;
     }

@@ -1,7 +1,7 @@
 //! When a node continues a chain that Fabric's orderers have left, and after which block.
 //!
-//! They do not all stop at the same block, and a block that one of them has may have reached peers. So a node fetches the later
-//! blocks of the other members before it votes.
+//! Stock orderers do not all stop at the same block, and a block that one of them has may have reached peers. So a node
+//! fetches the later blocks of the other members before it votes.
 
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ use mod_smart::{View, Voters};
 
 use crate::notes::Mark;
 
-/// Whether a node that starts copies the old files of a channel.
+/// Whether a starting node copies a channel's blocks from the stock orderer's files.
 #[must_use]
 pub const fn imports(mark: Option<Mark>, is_joined: bool) -> bool {
     match mark {
@@ -28,7 +28,7 @@ pub const fn knows_only_the_log(mark: Option<Mark>, is_removed: bool) -> bool {
     mark.is_none() && !is_removed
 }
 
-/// What the operator is told of such a log.
+/// The message for the operator about a write-ahead log whose blocks were not found.
 #[must_use]
 pub fn describe_log(log: impl Display) -> String {
     format!(
@@ -39,24 +39,25 @@ pub fn describe_log(log: impl Display) -> String {
     )
 }
 
-/// The wait for the other members' newest blocks. No clock ends it, because a silent member may have a block that peers
-/// have committed.
+/// A takeover's wait for the other members' newest blocks. It has no timeout, because a silent member may have a block
+/// that peers have committed.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wait {
     heard: Voters,
 }
 
 impl Wait {
-    /// The members that must still answer before this node votes for its newest block. `level` are those that have just
-    /// shown that they have no later one, with this node. `absent` are those that the operator has given up.
+    /// The members that must still answer before this node votes for its newest block. `level` holds this node and the
+    /// members that have just shown that they have no later block. `absent` holds those that the operator has given up.
     pub fn awaited(&mut self, view: &View, level: Voters, absent: Voters) -> Voters {
         self.heard = self.heard.iter().chain(level.iter()).collect();
         view.replicas().filter(|member| !self.heard.contains(*member) && !absent.contains(*member)).collect()
     }
 }
 
-/// Whether a group that `opened` a chain after that block orders ours, whose span begins after `founded_at`. One that was
-/// taken over may have been opened after any later block. `stored` is the hash of our block of that number, if it is here.
+/// Whether a group that has opened a chain after the block `opened` orders our chain, whose span begins after
+/// `founded_at`. A chain that was taken over may have been opened after any later block. `stored` is the hash of our
+/// block with the number of `opened`, if we have it.
 #[must_use]
 pub fn continues(founded_at: Tip, opened: Tip, stored: Option<[u8; 32]>) -> bool {
     opened == founded_at || opened.number > founded_at.number && stored.is_none_or(|hash| hash == opened.header_hash)

@@ -1,4 +1,5 @@
-//! Whether a group can decide, found out before anything depends on it (docs/internals/membership.md#the-trial).
+//! The trial, which finds out whether a group can decide before anything depends on it
+//! (docs/internals/membership.md#the-trial).
 //!
 //! ```text
 //! to each member:  Inquiry  -->  Standing     is the group lost? do enough members hold the channel?
@@ -19,37 +20,38 @@ pub use self::messages::{Inquiry, Outcome, Proposal, Standing};
 use crate::guard::{Known, Refusal, check_without, name};
 use crate::incarnation;
 
-/// How long a member tries. A new group that lacks two leaders in a row begins within it.
+/// How long a member waits for the new group to decide. This is enough even if its first two leaders are missing.
 pub const TRIAL_TIME: Duration = Duration::from_secs(20);
 
 /// What has come back from a member that was asked about a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reply {
-    /// It is not in reach.
+    /// The member is unreachable.
     #[default]
     None,
-    /// It has closed the connection, as earlier releases do.
+    /// The member has closed the connection, as earlier releases do.
     Older,
-    /// It has answered.
+    /// The member has answered.
     Standing(Standing),
 }
 
-/// What a node knows by itself of the group in which a chain begins.
+/// What a node knows, without asking others, of the group in which a chain begins.
 #[derive(Clone, Copy, Debug)]
 pub struct FirstGroup {
-    /// What it has of the group.
+    /// This node's own state in the group.
     pub ours: Standing,
-    /// Has it given the group up in a recovery?
+    /// Whether this node has given the group up in a recovery.
     pub is_fenced: bool,
-    /// Has it seen this very chain leave the group? Then the chain does not need it.
+    /// Whether this node has seen this very chain leave the group. If so, the chain does not need the group.
     pub has_left: bool,
 }
 
 impl FirstGroup {
-    /// Whether the join of the genesis block with this configuration depends on [`Census::check_join`].
+    /// Whether joining the genesis block with this configuration requires asking the members ([`Census::check_join`]).
     ///
     /// # Errors
-    /// It is refused whatever the members say: the cause and the remedies.
+    ///
+    /// The join is refused whatever the members say. The text gives the cause and the remedies.
     pub fn needs_census(&self, config: &ChannelConfig, now: SystemTime) -> Result<bool, String> {
         if self.is_fenced && !self.has_left {
             let advice = advice_for_genesis(config, now);
@@ -62,9 +64,7 @@ impl FirstGroup {
 /// The replies of all members of a group, in the order of its view.
 #[derive(Clone, Copy, Debug)]
 pub struct Census<'a> {
-    /// The group.
     pub view: &'a View,
-    /// One for each member.
     pub replies: &'a [Reply],
 }
 
@@ -79,16 +79,13 @@ impl Census<'_> {
         !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
     }
 
-    /// Could these members readmit one that has lost its journal?
+    /// Whether the members that have replied could readmit one that has lost its journal.
     #[must_use]
     pub fn can_readmit(&self) -> bool {
         self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes && standing.is_on_call))
     }
 
     /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
-    ///
-    /// # Errors
-    /// The cause and the remedies.
     pub fn check_join(&self, config: &ChannelConfig, votes: bool, now: SystemTime) -> Result<(), Refusal> {
         if self.may_take_channel(votes) {
             return Ok(());
@@ -103,9 +100,10 @@ impl Census<'_> {
         Err(Refusal::new(why, Census { view: self.view, replies: &self.at_best() }.may_take_channel(votes)))
     }
 
-    /// May a node that knows the group to have begun give it a new channel? If it `votes` there, only the others' word
-    /// that they do not stands against that. Else it needs a quorum's word that they do, where an earlier release
-    /// counts as such. A lone member is no exception: the block may be that of a chain which its peers still have.
+    /// Whether a node that knows the group to have begun may give it a new channel. If the node `votes` there, it may
+    /// unless too many others say that they do not vote. Otherwise a quorum must say that it votes; a member of an
+    /// earlier release counts as voting. A lone member is no exception: the block may begin a chain that its peers
+    /// still have.
     fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
@@ -121,16 +119,13 @@ impl Census<'_> {
         self.those(|standing| standing.has_begun).is_empty()
     }
 
-    /// Is one of them of a release that takes no part in trials?
+    /// Whether any member runs a release that takes no part in trials.
     #[must_use]
     pub fn has_older(&self) -> bool {
         self.replies.contains(&Reply::Older)
     }
 
-    /// Checks that the channel may move to this group, as far as the standings tell.
-    ///
-    /// # Errors
-    /// The cause and the remedy.
+    /// Checks that the channel may move to this group, as far as the members' replies to the inquiry show.
     pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), Refusal> {
         if self.is_lost() {
             let lost = names(next, self.those(|standing| !standing.votes));
@@ -160,9 +155,10 @@ impl Census<'_> {
         Err(Refusal::new(why, can_begin(self.view, founders(current, next), may_hold)))
     }
 
-    /// Whether an etcdraft channel of one consenter may go without a trial to a newcomer that has yet to join, as in
-    /// Fabric. It pauses until then. Whatever else is wrong must be curable at the newcomer alone, because no update
-    /// passes without it. So it must have shown the one key by which it is known.
+    /// Whether an etcdraft channel with one consenter may add a second that has yet to join, without a trial, as in
+    /// Fabric. The channel pauses until the newcomer joins. Any other fault must be curable at the newcomer alone,
+    /// because no update passes without it. So the newcomer must have shown the one key by which the configuration
+    /// knows it.
     #[must_use]
     pub fn lacks_only_a_join(&self, current: &ChannelConfig, next: &ChannelConfig) -> bool {
         let founders = founders(current, next);
@@ -183,7 +179,7 @@ impl Census<'_> {
         is_second && members.all(is_ready) && takes_any_orderer(current, next)
     }
 
-    /// The replies with a good one in the place of each that has not come.
+    /// The replies, with the most favourable answer in place of each missing one.
     fn at_best(&self) -> Vec<Reply> {
         let well = Reply::Standing(Standing { has_begun: true, votes: true, holds_channel: true, is_on_call: true });
         self.replies.iter().map(|reply| if *reply == Reply::None { well } else { *reply }).collect()
@@ -213,17 +209,14 @@ pub fn founders(current: &ChannelConfig, next: &ChannelConfig) -> Voters {
     (0..).zip(next.consenters()).filter(|(_, it)| stays(it.pinned_key())).map(|(at, _)| ReplicaId(at)).collect()
 }
 
-/// Are these members enough for a group to begin that `founders` come to with a channel?
+/// Whether the members `there` are enough to begin a group to which `founders` bring a channel.
 #[must_use]
 pub fn can_begin(view: &View, founders: Voters, there: Voters) -> bool {
     view.is_founding_quorum(there) || view.may_be_founded_by(founders) && founders.iter().all(|it| there.contains(it))
 }
 
-/// Checks the outcomes that have come so far. Those who passed must be able to open the channel, to change the
-/// leader and to certify blocks.
-///
-/// # Errors
-/// Who has not passed and why, and the remedy.
+/// Checks the trial's outcomes so far. The members that have passed must be enough to open the channel, to change the
+/// leader and to certify blocks. A refusal says who has not passed and why, and gives the remedy.
 pub fn check_outcomes(
     view: &View,
     next: &ChannelConfig,

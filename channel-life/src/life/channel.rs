@@ -27,18 +27,18 @@ pub(super) struct Channel {
     pub(super) phase: Phase,
     pub(super) stint: Stint,
     pub(super) occasion: Occasion,
-    /// The last one, with the notes that were written because of it.
+    /// The latest survey, updated with the notes that were written because of it.
     pub(super) survey: Option<Survey>,
-    /// Why its takeover has failed. It then has no join block, until the administrator gives one.
+    /// Why the channel's takeover has failed. Such a channel has no join block until the administrator gives one.
     pub(super) not_taken_over: Option<String>,
-    /// The same while a join may cure it.
+    /// Holds `not_taken_over` during a join, so that it can be restored if the join fails.
     pub(super) before_join: Option<String>,
-    /// How often the follower has been misled.
+    /// How often the follower has discarded its pulled chain and begun again.
     attempt: usize,
     retry: Retry,
 }
 
-/// When a channel that has failed is taken up again.
+/// When a failed channel is tried again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Retry {
     Never,
@@ -49,25 +49,25 @@ enum Retry {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Phase {
-    /// Nothing works on it.
+    /// The channel is neither ordered nor followed.
     Idle,
     Ordering(GroupId),
     Following,
-    /// It follows, and serves clients through this group.
+    /// The node follows the channel, and serves its clients through this group.
     Relaying(GroupId),
-    /// Its group has, or may have, another chain of this name.
+    /// The channel waits because its group has, or may have, another chain of the same name.
     HeldBack {
         group: GroupId,
-        /// Why the group's state has turned it down, if it has.
+        /// Why the group's state has refused the channel, if it has.
         refusal: Option<String>,
-        /// What its operator was last shown.
+        /// The decision that was last shown to the operator.
         shown: Option<Next>,
     },
     Failed,
     Removing,
 }
 
-/// A channel while it takes one input.
+/// A channel and the node's shared state, borrowed while one input is handled.
 pub(super) struct Turn<'a> {
     pub(super) id: &'a ChannelId,
     pub(super) channel: &'a mut Channel,
@@ -98,7 +98,7 @@ impl Channel {
         matches!(self.retry, Retry::At(due) if due <= now)
     }
 
-    /// The group that it keeps awake.
+    /// The group that this channel keeps from sleeping.
     pub(super) const fn group(&self) -> Option<GroupId> {
         match self.phase {
             Phase::Ordering(group) | Phase::HeldBack { group, .. } => Some(group),
@@ -112,7 +112,7 @@ impl Turn<'_> {
         self.steps.extend(steps.into_iter().map(|step| Step::Channel(self.id.clone(), step)));
     }
 
-    /// Enters a phase, after which the events of the last one are out of date.
+    /// Enters a phase and begins a new stint, so that late events of the previous phase are ignored.
     fn enter(&mut self, phase: Phase) -> Stint {
         *self.stints += 1;
         (self.channel.phase, self.channel.stint, self.channel.retry) = (phase, Stint(*self.stints), Retry::Never);
@@ -136,13 +136,13 @@ impl Turn<'_> {
             (Event::Refused, Some(group)) => self.on_refused(group, String::new()),
             (Event::Promoted | Event::Onboarded | Event::TokenSigns, _) => self.take([Do::Survey]),
             (Event::Continued, _) => {
-                // Any other follower may be a consenter that has yet to vote.
+                // A follower for any other reason may be a consenter that has yet to vote on the takeover.
                 let role = self.channel.survey.as_ref().map(Survey::role);
                 self.take((role == Some(Role::Follower(Why::NoMember))).then_some(Do::EndTakeover));
             }
             (Event::Misled, _) => {
                 self.channel.attempt += 1;
-                // The join block may be the wrong one, and what was here before may be the only copy.
+                // Keep earlier blocks: the join block may be the wrong one, and the ledger may be their only copy.
                 let had_blocks = self.channel.survey.as_ref().is_some_and(|survey| survey.height > 0);
                 self.take([if had_blocks { Do::SetLedgerAside } else { Do::DeleteLedger }, Do::OpenLedger, Do::Survey]);
             }
@@ -152,7 +152,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn on_surveyed(&mut self, mut survey: Survey) {
-        // A frontend has no vote to guard, and so follows a move on a full disk too.
+        // The notes only guard votes, and a frontend has none. Without them it can follow a move on a full disk.
         if self.scope != Scope::Frontend {
             self.note_former(&mut survey);
         }
@@ -183,7 +183,7 @@ impl Turn<'_> {
     fn note_former(&mut self, survey: &mut Survey) {
         let (mut left, mut is_news) = (survey.left.clone(), false);
         for (at, span) in survey.former().iter().enumerate() {
-            // The members' id still names the group when its folder is gone and the node has other settings.
+            // Note the `members` id too: it identifies the group even after its folder is gone and settings change.
             for id in [span.group, span.members] {
                 is_news |= left.add(survey.genesis, id, Parting::Moved);
             }
@@ -214,19 +214,19 @@ impl Turn<'_> {
         }
         self.take((Mark::is_asking(survey.mark) && opening != Opening::Takeover).then_some(Do::EndTakeover));
         self.take([Do::Order { span, group, opening, arrival, stint }]);
-        // After a move they have the channel already.
+        // After a move, the former groups already have the channel.
         if arrival == Arrival::Here {
             self.assist(survey, span);
         }
     }
 
-    /// With a span, clients are served through its group.
+    /// Starts following the channel. If `relay` names a span, clients are served through that span's group.
     fn follow(&mut self, survey: &Survey, why: Why, relay: Option<usize>) {
         self.note(survey, Note::TakenUp(self.id.clone()));
         let has_left = self.channel.occasion == Occasion::Move && matches!(self.channel.phase, Phase::Ordering(_));
         self.take(self.channel.group().map(|_| Do::Leave));
-        // The mark would keep the ledger from being pruned. Before a group has gone on, this may be a consenter with a
-        // wrong key, which has yet to vote.
+        // End the takeover, because its mark would keep the ledger from being pruned. But wait until a group has
+        // continued the chain: until then this node may be a consenter with a wrong key, which has yet to vote.
         let has_gone_on = why == Why::NoMember && survey.spans.last().is_some_and(|span| span.has_begun);
         self.take((Mark::is_asking(survey.mark) && has_gone_on).then_some(Do::EndTakeover));
         let phase = relay.map_or(Phase::Following, |span| Phase::Relaying(survey.spans[span].configured));
@@ -265,7 +265,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Takes up a channel that has failed, as a start would.
+    /// Retries a failed channel as if the node had just started.
     pub(super) fn try_again(&mut self) {
         if self.channel.phase == Phase::Failed && self.channel.not_taken_over.is_none() {
             self.channel.occasion = Occasion::Start;
@@ -287,7 +287,8 @@ impl Turn<'_> {
         let span = survey.present().unwrap_or(0);
         let opening = survey.spans[span].founded_at;
         let NameState { occupant, base, holders, may_close } = name;
-        // Each base gets one more attempt: a node that replays the group's history passes through earlier chains.
+        // A refusal holds only until the name's base rises: a node that replays the group's history passes through
+        // earlier chains of the name.
         let is_refused = refusal.is_some() && base <= survey.notes.base(group, self.id);
         let is_fresh = survey.height == opening.number + 1;
         let has_seen_other_leave = survey.left.has_group(group) && !survey.left.has_chain(survey.genesis);
@@ -295,7 +296,8 @@ impl Turn<'_> {
         match (next, refusal) {
             (Next::TakeUp, refusal) => {
                 if base > survey.notes.base(group, self.id) {
-                    // What a ledger has gained or come to expect since its genesis block is of a chain that is closed.
+                    // Whatever the ledger has received or come to expect since its genesis block belongs to a closed
+                    // chain.
                     let is_spoilt = refusal.is_some() && survey.height == 1;
                     self.take(is_spoilt.then_some([Do::DeleteLedger, Do::OpenLedger]).into_iter().flatten());
                     self.take([Do::DropBacklog(group)]);
@@ -319,7 +321,8 @@ impl Turn<'_> {
         self.steps.push(Step::Group(group, GroupStep::VoteOnClosing(self.id.clone(), next == Next::Close)));
     }
 
-    /// A join that fails changes nothing. Any other channel stays, with its blocks.
+    /// Handles a failure. A join that fails is undone. Any other channel stays, with its blocks, and is shown as
+    /// failed.
     pub(super) fn fail(&mut self, why: String) {
         self.take([Do::Leave]);
         let Occasion::Join { had_ledger } = self.channel.occasion else {
@@ -344,7 +347,7 @@ impl Turn<'_> {
         self.take([Do::ShowNotTakenOver(why)]);
     }
 
-    /// After a failure the name stays taken, and the administrator can ask again.
+    /// Removes the channel. If a step fails, the name stays taken, and the administrator can ask again.
     pub(super) fn remove(&mut self) {
         let has_join_block = self.channel.not_taken_over.is_none();
         self.enter(Phase::Removing);
@@ -356,7 +359,7 @@ impl Turn<'_> {
     }
 }
 
-/// The note comes late, because a removal must work on a full disk.
+/// The last steps of a removal. The note is written late and may fail, because a removal must work on a full disk.
 pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Iterator<Item = Do> + use<> {
     [Do::SetLedgerAside, Do::TryNote(Note::Removed(id.clone()))]
         .into_iter()
@@ -366,8 +369,8 @@ pub(super) fn finish_removal(id: &ChannelId, has_join_block: bool) -> impl Itera
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 impl Survey {
-    /// Has the administrator removed the channel and joined it again with a genesis block, where that may begin a
-    /// chain?
+    /// Whether the administrator has removed the channel and joined it again with a genesis block, in a group that may
+    /// close the old chain and begin a new one.
     pub(super) fn is_joined_anew(&self, id: &ChannelId) -> bool {
         self.height == 1 && self.notes.is_removed(id) && self.spans.first().is_some_and(|span| span.may_close)
     }

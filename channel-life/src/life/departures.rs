@@ -1,6 +1,6 @@
 //! Which chains have left which groups, as far as this node knows.
 //!
-//! A group's own state need not tell: its replica may have missed the move, and a recovery takes place without it.
+//! A group's own state may not show a departure: its replica may have missed the move, and a recovery bypasses it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use mod_smart::{GroupId, View};
 use super::channel::Phase;
 use super::{Channel, Life};
 
-/// A copy for the sessions of frontends, which cannot wait for the [`Life`].
+/// A snapshot of which channels have left which groups, for frontend sessions, which cannot wait for the [`Life`].
 #[derive(Debug, Default)]
 pub struct Departures {
     left: BTreeMap<ChannelId, BTreeSet<GroupId>>,
@@ -24,22 +24,24 @@ impl Departures {
         self.left.get(channel).is_some_and(|groups| groups.contains(&group))
     }
 
-    /// Does this node only follow the channel? Then it passes no envelope on, even if a former group has the channel.
+    /// Whether this node only follows the channel. If so, it passes no envelope on, even if a former group has the
+    /// channel.
     #[must_use]
     pub fn is_followed(&self, channel: &ChannelId) -> bool {
         self.followed.contains(channel)
     }
 }
 
-/// Does a member that a channel has left behind keep it in this group? Of two consenters, the other one cannot certify the
-/// last blocks alone, and may have missed these signatures. Any larger group leaves a quorum in the next.
+/// Whether a member that a move removes must keep the channel in the old group. With two consenters, the other one
+/// cannot certify the last blocks alone, and may have missed this member's signatures. From any larger group a quorum
+/// stays on in the next.
 #[must_use]
 pub fn needs_those_who_leave(view: &View) -> bool {
     view.n() == 2
 }
 
 impl Life {
-    /// As of the last input.
+    /// A snapshot of the departures as of the last input.
     #[must_use]
     pub fn departures(&self) -> Departures {
         let left = |channel: &Channel| channel.survey.iter().flat_map(|it| it.left.groups_of(it.genesis)).collect();

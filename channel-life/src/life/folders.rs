@@ -1,42 +1,42 @@
-//! Whether the folders of a node that starts belong together.
+//! Checks at start-up that a node's folders belong together.
 //!
-//! A volume that is not mounted, or a wrong setting, is the same at every node, so no quorum corrects it. A node that
-//! went on would take itself for new, and spoil what it still has.
+//! An unmounted volume or a wrong setting tends to affect every node alike, so no quorum corrects it. A node that went
+//! on would consider itself new, and spoil the data that it still has.
 
 /// What a node sees before it writes to its folders.
 #[derive(Clone, Copy, Debug)]
 pub struct Folders {
     /// Is there a file in the folder of join blocks and notes? Every start leaves one.
     pub has_joined: bool,
-    /// Does the data folder hold a group? That is written before the group's journal.
+    /// Whether the data folder holds a group. A group is written there before its journal is created.
     pub has_groups: bool,
-    /// The journals outside the data folder.
     pub journals: Journals,
-    /// Is there a trace of chains of Fabric's orderer, and the data folder lacks them?
+    /// Whether there are traces of a stock orderer's chains, but the data folder lacks those chains.
     pub lacks_chains: bool,
 }
 
 /// Where a node finds journals outside its data folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Journals {
-    /// Nowhere.
+    /// There are no journals outside the data folder.
     Absent,
-    /// Where its settings say.
+    /// In the folder that the settings name.
     Configured,
-    /// Only where they were at its last start.
+    /// Only in the folder that held the journals at the last start.
     LeftBehind,
 }
 
 /// What a node must have had, and does not find.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Missing {
-    /// The groups of its journals. Without their checkpoints the journals count as damaged, and the groups begin again.
+    /// The groups that the journals belong to. Without their checkpoints the journals would count as damaged, and the
+    /// groups would begin again.
     Groups,
-    /// The journals of its groups. It would begin new ones, which then pass for the latest.
+    /// The journals of the node's groups. The node would create new ones, which would then pass for the latest.
     Journals,
-    /// Its notes, which keep a group from beginning again, and its promises.
+    /// The node's notes, which keep a group from beginning again, and the promises that it has made.
     Joined,
-    /// The chains to take over. Without any channel it would pass for ready.
+    /// The stock orderer's chains to take over. A node without any channel would pass for ready.
     Chains,
 }
 
@@ -48,7 +48,7 @@ impl Folders {
             Self { has_groups: false, journals: Journals::Configured, .. } => Some(Missing::Groups),
             Self { has_groups: true, journals: Journals::LeftBehind, .. } => Some(Missing::Journals),
             Self { has_groups: true, has_joined: false, .. } => Some(Missing::Joined),
-            // Later the operator may delete those chains.
+            // Only the first start needs the stock orderer's chains. Later the operator may delete them.
             Self { has_joined: false, lacks_chains: true, .. } => Some(Missing::Chains),
             _ => None,
         }

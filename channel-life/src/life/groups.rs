@@ -19,10 +19,10 @@ use super::{Life, Phase, Survey};
 /// What a node remembers of its groups from one tick to the next.
 #[derive(Debug, Default)]
 pub(super) struct Groups {
-    /// For each quiescent group: its deliveries and links, and since when they are so.
+    /// For each quiescent group: its last delivered instance and link count, and since when both are unchanged.
     quiet: BTreeMap<GroupId, ((InstanceId, u64), Duration)>,
-    /// The former groups that do not run and in which this node has no vote: when to ask for each, and the pause after
-    /// that.
+    /// The former groups that do not run here and in which this node has no vote. For each: when to ask its members
+    /// next, and the pause after that.
     missed: BTreeMap<GroupId, (Duration, Duration)>,
 }
 
@@ -49,7 +49,7 @@ impl Life {
             let activity = (group.delivered, group.links);
             let since =
                 self.groups.quiet.get(&group.id).filter(|(before, _)| *before == activity).map_or(now, |it| it.1);
-            // A former group must still order what it has acknowledged, and answer late members.
+            // A former group must still order the requests that it has acknowledged, and answer late members.
             let is_former = self.is_former(group.id);
             if now.saturating_sub(since) >= self.quiescence_time && !(is_former && group.holds_requests) {
                 take(GroupStep::Sleep { settled: group.delivered, is_on_call: is_former });
@@ -65,7 +65,8 @@ impl Life {
         asleep_without_vote.into_iter().for_each(|group| self.groups.miss(group));
     }
 
-    /// A former group starts only where it could be readmitted, so one that is gone for good costs a rare inquiry.
+    /// Asks the members of lost former groups, with growing pauses, whether they could readmit this node. A group is
+    /// started only if they could, so one that is gone for good costs only a rare inquiry.
     fn ask_for_missed(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
         let mut missed = std::mem::take(&mut self.groups.missed);
         missed.retain(|id, _| self.is_former(*id) && running.iter().all(|group| group.id != *id));
@@ -80,7 +81,7 @@ impl Life {
         steps.extend(self.groups.missed.contains_key(&group).then_some(Step::Group(group, GroupStep::Rejoin)));
     }
 
-    /// Has a chain that is joined here left this group? In doubt it has. One that was removed is owed nothing.
+    /// Whether a chain that is joined here has left `group`. True in doubt. Removed channels do not count.
     fn is_former(&self, group: GroupId) -> bool {
         let has_left = |survey: &Survey| match survey.spans.is_empty() {
             true => survey.left.has_group(group),

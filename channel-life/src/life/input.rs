@@ -9,18 +9,17 @@ use super::step::Stint;
 use super::survey::Survey;
 use crate::name_reuse::{Holders, Occupant};
 
-/// One input.
+/// An event or answer that the host feeds into the state machine.
 #[derive(Clone, Debug)]
 pub enum Input {
-    /// The node starts, and a removal has not come to its end.
+    /// The node starts, and finds an unfinished removal of this channel.
     ResumeRemoval(ChannelId),
-    /// It starts with these channels.
+    /// The node starts with these channels.
     Start(Vec<(ChannelId, Found)>),
     /// The administrator joins a channel with a block that has passed the guards.
     Join {
-        /// Its name.
         channel: ChannelId,
-        /// Is there a ledger of this name?
+        /// Whether a ledger of this name existed before the join.
         had_ledger: bool,
     },
     /// The administrator removes a channel. Its blocks are set aside, because they may be the only copy.
@@ -35,45 +34,45 @@ pub enum Input {
     Failed(ChannelId, Failure),
     /// Something has happened to a channel in this stint.
     Event(ChannelId, Stint, Event),
-    /// Damaged blocks of this channel are back.
+    /// The damaged blocks of this channel have been repaired.
     Repaired(ChannelId),
     /// The members of a former group could readmit this node.
     CanReadmit(GroupId),
-    /// The time by any steady clock, several times a second, with the groups that run.
+    /// The time by any monotonic clock, and the running groups. Given several times a second.
     Tick(Duration, Vec<GroupState>),
 }
 
 /// What a node finds of a channel at its start.
 #[derive(Clone, Debug)]
 pub enum Found {
-    /// Its join block and its ledger.
+    /// The join block and the ledger are readable.
     Joined(Survey),
-    /// Its join block, and this obstacle.
+    /// The join block exists, but the channel cannot be loaded.
     Unreadable(Failure),
-    /// Only a chain of Fabric's orderers, which cannot be taken over for this cause.
+    /// There is only a stock orderer's chain, which cannot be taken over for the given reason.
     NotTakenOver(String),
 }
 
 /// What happens to a channel that is ordered or followed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// The block that moves it to another group is final here. A channel that is relayed may also report this in doubt.
+    /// The block that moves the channel to another group is final here. A relay may also report this when in doubt.
     Moved,
-    /// Another orderer has proven such a block, which the group does not give.
+    /// Another orderer has proven a move whose block the group does not deliver.
     Ended,
     /// The group's state has another chain of this name.
     Refused,
     /// The follower has a configuration that makes this node a consenter.
     Promoted,
-    /// It has reached the join block, and this node is no consenter. The chain now tells where it was one.
+    /// The follower has reached the join block, and this node is no consenter. The chain shows where it once was one.
     Onboarded,
     /// The follower's newest block was ordered by a group, and not by Fabric's orderers.
     Continued,
     /// What the follower has pulled is not the chain of the join block.
     Misled,
-    /// The follower cannot go on, for this cause.
+    /// The follower cannot go on.
     Lost(Failure),
-    /// The token signs again.
+    /// The HSM token signs again.
     TokenSigns,
 }
 
@@ -82,20 +81,20 @@ pub enum Event {
 pub enum Failure {
     /// The group's state has another chain of this name.
     OtherChain(String),
-    /// The token does not sign, which may pass.
+    /// The HSM token does not sign, which may be temporary.
     Token(String),
-    /// The operating system has refused something, such as space or a descriptor. That may pass too.
+    /// The operating system has refused a resource, such as disk space or a file descriptor. This may be temporary.
     System(String),
     /// Any other cause.
     Other(String),
 }
 
-/// A name in the state of a group.
+/// What a group knows about one channel name.
 #[derive(Clone, Copy, Debug)]
 pub struct NameState {
-    /// Its chain.
+    /// The chain that the group's state has under the name.
     pub occupant: Option<Occupant>,
-    /// Its base.
+    /// The offset that requests add to their config sequence because earlier chains have used the name.
     pub base: u64,
     /// Whether the other members hold a chain of the name.
     pub holders: Holders,
@@ -103,21 +102,20 @@ pub struct NameState {
     pub may_close: bool,
 }
 
-/// A group that runs.
+/// What the host reports of a running group.
 #[derive(Clone, Debug)]
 pub struct GroupState {
-    /// Its id.
     pub id: GroupId,
-    /// The last instance that its replica has delivered.
+    /// The last instance that this node's replica has delivered.
     pub delivered: InstanceId,
-    /// How many links it has had.
+    /// How many links the group has had so far. A change counts as activity.
     pub links: u64,
-    /// Is it passing envelopes on, fetching blocks or being tried?
+    /// Whether the group is passing envelopes on, fetching blocks or taking part in a trial.
     pub is_busy: bool,
-    /// Does its replica vote, and hold requests with content that are not ordered yet?
+    /// Whether the replica votes, and holds non-empty requests that are not ordered yet.
     pub holds_requests: bool,
-    /// Is it noted that it has decided, and that this node votes there?
+    /// Whether the notes say that the group has made a decision, and this node votes in it.
     pub is_noted: bool,
-    /// The names whose chains this node has a standing vote to close.
+    /// The channel names whose chains this node currently votes to close.
     pub closing_votes: Vec<ChannelId>,
 }

@@ -1,4 +1,4 @@
-//! What a [`Life`](super::Life) has its host do.
+//! The steps that a [`Life`](super::Life) asks its host to perform.
 
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
@@ -8,15 +8,15 @@ use crate::notes::{Left, Note};
 /// One step. The host finishes each before it begins the next, and may crash between any two.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// If it fails, the host drops the channel's other steps and gives [`Input::Failed`](super::Input::Failed).
+    /// If this step fails, the host drops the channel's other steps and gives [`Input::Failed`](super::Input::Failed).
     Channel(ChannelId, ChannelStep),
-    /// A failure is only logged.
+    /// If this step fails, the host only logs the failure.
     Group(GroupId, GroupStep),
     /// Start no group until [`Self::StartGathered`]: a group that recovers needs all its channels at once.
     Gather,
-    /// Start them. A failure ends the node.
+    /// Start the groups that were deferred since [`Self::Gather`]. A failure ends the node.
     StartGathered,
-    /// Answer the administrator with this. Without such a step his request has succeeded.
+    /// Refuse the administrator's request. A request without such a step has succeeded.
     Refuse(Refusal),
 }
 
@@ -25,46 +25,43 @@ pub enum Step {
 pub enum ChannelStep {
     /// Store the block that the administrator has given.
     KeepJoinBlock,
-    /// Delete that block, and nothing else.
+    /// Delete the join block, and nothing else.
     ForgetJoinBlock,
-    /// Note that after a crash nothing goes on but the removal.
+    /// Mark the channel as being removed, so that a start after a crash only finishes the removal.
     BeginRemoval,
-    /// Delete that note.
+    /// Delete the mark that [`Self::BeginRemoval`] has written.
     EndRemoval,
     /// Add to the node's notes.
     Note(Note),
-    /// The same, but go on if it fails.
+    /// Add to the node's notes, and go on even if that fails.
     TryNote(Note),
-    /// Make the ledger durable, and then this note.
+    /// Make the ledger durable, and then store which groups the channel has left.
     NoteLeft(Left),
-    /// Note that the channel has gone on behind what was taken over from Fabric's orderers, if it was.
+    /// If the channel was taken over from stock orderers, note that the chain has continued beyond their last block.
     EndTakeover,
     /// Note that the files of Fabric's orderers must not be used again, if there are any.
     SpendTakeover,
     /// Open the ledger, or make an empty one.
     OpenLedger,
-    /// Let go of it.
     CloseLedger,
-    /// Delete it.
     DeleteLedger,
-    /// Move it to where only the operator deletes it.
+    /// Move the ledger to a folder from which only the operator deletes it.
     SetLedgerAside,
     /// Read ledger and notes, and give [`Input::Surveyed`](super::Input::Surveyed).
     Survey,
     /// Order the channel in the group of this span, which starts if it does not run.
     Order {
-        /// The span.
         span: usize,
-        /// Its group.
         group: GroupId,
-        /// How the group comes to order it.
+        /// How the group comes to order the channel.
         opening: Opening,
-        /// What clients see meanwhile.
+        /// What clients see until enough members are in reach.
         arrival: Arrival,
-        /// For the events that follow.
+        /// The stint that later events of the channel must carry.
         stint: Stint,
     },
-    /// Start the group of a span that this node does not order, and show it the channel's blocks. This cannot fail.
+    /// Start the group of a span that this node does not order, and give that group access to the channel's blocks.
+    /// This step cannot fail.
     Assist(usize),
     /// Start the group of this span without the channel.
     StartGroup(usize),
@@ -72,18 +69,18 @@ pub enum ChannelStep {
     Remember(usize),
     /// Pull the channel's blocks until this node is its consenter.
     Follow {
-        /// Why it is none yet.
+        /// Why this node follows the channel instead of ordering it.
         why: Why,
         /// The first block to pull. A crash may have left later ones without their certificates.
         next: u64,
-        /// Where among the sources to begin.
+        /// How often the follower has begun again. Selects the first source to ask.
         attempt: usize,
         /// Serve clients too: relay their envelopes to the group of this span, and collect the blocks that it pushes.
         relay: Option<usize>,
-        /// For the events that follow.
+        /// The stint that later events of the channel must carry.
         stint: Stint,
     },
-    /// Let the channel's envelopes wait, and collect no more of its blocks in this group.
+    /// Hold the channel's envelopes back for a move, and collect no more of its blocks in this group.
     LetMove(GroupId),
     /// Stop all work on the channel, end its clients' streams, and tell the other members.
     Leave,
@@ -93,91 +90,92 @@ pub enum ChannelStep {
     DropBacklog(GroupId),
     /// Show the channel as waiting for its name in this group. Clients may read it if its span is given.
     HoldBack(GroupId, Option<usize>),
-    /// Show that its group has another chain of this name.
+    /// Show that the channel's group has another chain of this name.
     ShowRefused,
-    /// Give [`Event::TokenSigns`](super::Event::TokenSigns) when that is so.
+    /// Give [`Event::TokenSigns`](super::Event::TokenSigns) once the HSM token signs again.
     AwaitToken(Stint),
     /// Show the channel as failed.
     ShowFailed(Occasion, String),
-    /// Show why its takeover has failed.
+    /// Show why the channel's takeover has failed.
     ShowNotTakenOver(String),
     /// Show that the ledger has lost blocks that nobody else has.
     ShowShortfall,
-    /// Show it as being removed.
+    /// Show the channel as being removed.
     ShowRemoving,
-    /// Show why its removal has failed.
+    /// Show why the channel's removal has failed.
     ShowNotRemoved(String),
-    /// Show it no more, and give [`Input::Forgotten`](super::Input::Forgotten).
+    /// Stop showing the channel, and give [`Input::Forgotten`](super::Input::Forgotten).
     Forget,
 }
 
 /// A step that concerns one group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum GroupStep {
-    /// Note that it has made a decision.
+    /// Note that the group has made a decision.
     NoteBegun,
-    /// Stop its replica, which has nothing left to do up to this instance.
+    /// Stop the group's replica, which has nothing left to do up to instance `settled`.
     Sleep {
         /// The last instance delivered.
         settled: InstanceId,
-        /// Does it wake when a member or a frontend asks for it?
+        /// Whether the group wakes when a member or a frontend asks for it.
         is_on_call: bool,
     },
-    /// Ask its members what they have of it, and give [`Input::CanReadmit`](super::Input::CanReadmit) if they could.
+    /// Ask the group's members for their state, and give [`Input::CanReadmit`](super::Input::CanReadmit) if they could
+    /// readmit this node.
     Inquire,
-    /// Start it without a channel.
+    /// Start the group without a channel.
     Rejoin,
-    /// See to it that this node's vote to close the chain of this name stands, or does not.
+    /// Cast (`true`) or withdraw (`false`) this node's vote to close the chain of this name.
     VoteOnClosing(ChannelId, bool),
 }
 
-/// One period in which a channel has one role. An event of an earlier one is out of date.
+/// Identifies one period in which a channel has one role. Events that carry an earlier stint are ignored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stint(pub(super) u64);
 
 /// How a group comes to order a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opening {
-    /// This node votes to open it where its ledger ends.
+    /// This node votes to open the channel at the end of its ledger.
     Vote,
-    /// The group has made blocks of it, so it must be open.
+    /// The group has made blocks of the channel, so the channel must be open already.
     Past,
-    /// This node asks the others how far Fabric's orderers have come, and votes for that.
+    /// This node asks the others how far the stock orderers have come, and votes to open the channel there.
     Takeover,
-    /// That is done.
+    /// The takeover from the stock orderers is complete.
     TakenOver,
 }
 
 /// What clients see of a channel that comes to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
-    /// It is served, and refuses envelopes until enough members are in reach.
+    /// The channel is served, and refuses envelopes until enough members are in reach.
     Here,
-    /// It was served by another group just now: its envelopes wait until enough members are in reach.
+    /// Another group served the channel until just now. Its envelopes wait until enough members are in reach.
     Moving,
 }
 
 /// Why a node follows a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// It lacks the block that it was joined with.
+    /// The node's ledger has not reached the join block.
     Onboarding,
-    /// It is no consenter.
+    /// The node is no consenter of the channel.
     NoMember,
-    /// It has given up the group in a recovery, and lacks the recovery block.
+    /// The node has given up the group in a recovery, and lacks the recovery block.
     Fenced,
-    /// It knows that the channel has left the group, and lacks the block that moved it.
+    /// The node knows that the channel has left the group, and lacks the block that moved it.
     Left,
 }
 
 /// What has made a node look for its role in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Occasion {
-    /// Its own start, or the repair of the ledger.
+    /// The node's start, or the repair of the ledger.
     Start,
     /// The administrator's join.
     Join {
-        /// Was there a ledger before? It stays if the join fails.
+        /// Whether a ledger existed before the join. If so, it stays when the join fails.
         had_ledger: bool,
     },
     /// The channel has moved.
@@ -189,11 +187,11 @@ pub enum Occasion {
 /// Why an administrator's request has no effect.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// The channel is joined.
+    /// The channel is already joined.
     Exists,
-    /// It is not.
+    /// The channel is not joined.
     NotFound,
-    /// It is being removed.
+    /// The channel is being removed.
     Removing,
     /// A step has failed for this cause.
     Failed(String),

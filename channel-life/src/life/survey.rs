@@ -18,7 +18,7 @@ pub struct Survey {
     pub height: u64,
     /// The first block without a certificate, or the height at a node that collects none.
     pub next: u64,
-    /// The spans of the chain, oldest first. None as long as the ledger lacks the block that was joined.
+    /// The spans of the chain, oldest first. Empty as long as the ledger lacks the join block.
     pub spans: Vec<Span>,
     /// The groups that channels of this name have left here.
     pub left: Left,
@@ -35,23 +35,23 @@ pub struct Survey {
 pub struct Span {
     /// Block 0, or the block that moved the channel here.
     pub founded_at: Tip,
-    /// Has its group ordered its last block here, and not Fabric's orderers or a recovery?
+    /// Whether the span's last stored block was ordered by its group, and not by stock orderers or a recovery.
     pub has_begun: bool,
-    /// Has a recovery made that block?
+    /// Whether a recovery has made the span's last stored block.
     pub is_given_up: bool,
-    /// Its group under the settings with which that has worked here.
+    /// The span's group id, under the settings with which that group has run on this node.
     pub group: GroupId,
-    /// Its group under the settings that this node has now.
+    /// The span's group id, under this node's current settings.
     pub configured: GroupId,
-    /// The id of its consenters under plain settings.
+    /// The group id that the span's consenters have under plain settings, whatever this node's settings are.
     pub members: GroupId,
-    /// Is this node one of them?
+    /// Whether this node is one of the span's consenters.
     pub is_member: bool,
     /// Does [`Self::group`] have a folder here?
     pub has_folder: bool,
-    /// Does its configuration name an orderer besides this node?
+    /// Whether the span's configuration names an orderer besides this node.
     pub has_other_orderers: bool,
-    /// Does this node consent to the level at which that group closes chains?
+    /// Whether this node consents to the level at which the span's group closes chains.
     pub may_close: bool,
 }
 
@@ -65,22 +65,21 @@ pub enum Role {
 }
 
 impl Survey {
-    /// The span that block [`Self::next`] belongs to. While a move's block lacks its certificate, that is the one
-    /// before.
+    /// The index of the span that block [`Self::next`] belongs to. While the block of a move lacks its certificate,
+    /// this is the span before the move.
     #[must_use]
     pub fn present(&self) -> Option<usize> {
         self.spans.iter().rposition(|span| span.founded_at.number < self.next.max(1))
     }
 
-    /// What this node is in the channel.
     #[must_use]
     pub fn role(&self) -> Role {
         let Some(at) = self.present() else { return Role::Follower(Why::Onboarding) };
         let (span, has_later) = (&self.spans[at], at + 1 < self.spans.len());
         let has = |group, parting| self.left.has(self.genesis, group, parting);
         let has_moved = has(span.group, Parting::Moved) || has(span.members, Parting::Moved);
-        // Where later blocks are here already, the group has only their certificates to give, if it still has its
-        // folder.
+        // If the ledger already has later blocks, the old group is needed only for the missing certificates, and can
+        // give them only if its folder still exists.
         let is_closed = has(span.group, Parting::Ended) || has_moved && !(has_later && span.has_folder);
         match span {
             _ if self.fenced.contains(&span.members) => Role::Follower(Why::Fenced),
@@ -108,8 +107,8 @@ impl Survey {
         &self.spans[..self.present().unwrap_or(0)]
     }
 
-    /// Does the group of this span start here, for late members and for its backlog? After a recovery its journal may
-    /// have blocks that the chain has not, also at a node that took no part.
+    /// Whether this node starts the group of a former span, for late members and for its backlog. It never does after a
+    /// recovery: the group's journal may have blocks that the chain lacks, even at a node that took no part.
     pub(super) fn assists(&self, span: &Span) -> bool {
         span.is_member && span.has_folder && !span.is_given_up && !self.fenced.contains(&span.members)
     }

@@ -15,21 +15,20 @@ pub type Genesis = [u8; 32];
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {
     groups: BTreeSet<(Genesis, GroupId, Parting)>,
-    /// Kept for whoever can read them.
+    /// Lines that this release cannot parse. They are written back, for a release that can.
     other_lines: BTreeSet<String>,
 }
 
 /// How a node has learnt that a channel has left a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Parting {
-    /// It has had the block that moved the channel.
+    /// The node has had the block that moved the channel.
     Moved,
-    /// Others have proven the move, or it has fenced the group. It may lack blocks that the group has ordered.
+    /// Others have proven the move, or the node has fenced the group. It may lack blocks that the group has ordered.
     Ended,
 }
 
 impl Left {
-    /// Reads the note.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let hash = |text: &str| <[u8; 32]>::try_from(hex::decode(text).ok()?).ok();
@@ -42,7 +41,7 @@ impl Left {
         Self { groups: text.lines().filter_map(parse).collect(), other_lines }
     }
 
-    /// Returns whether that is news.
+    /// Records that the chain has left `group`, and returns whether the entry is new.
     pub fn add(&mut self, genesis: Genesis, group: GroupId, parting: Parting) -> bool {
         self.groups.insert((genesis, group, parting))
     }

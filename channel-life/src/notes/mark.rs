@@ -2,19 +2,19 @@
 
 use std::fmt;
 
-/// How far its takeover has come.
+/// How far the takeover of a stock orderer's chain has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mark {
-    /// Its blocks up to this one are in the ledger, and the group is asked to go on after it.
+    /// The ledger has the chain up to this block number, and the group is asked to continue after it.
     Asking(u64),
-    /// The group has gone on; up to this block others had ordered it.
+    /// The group has continued the chain. Stock orderers had ordered it up to this block number.
     Open(u64),
     /// The channel was removed since then, or restored or joined beside a longer chain. Its old files are not looked at again.
     Spent,
 }
 
 impl Mark {
-    /// Foreign content counts as spent, so that the chain is not taken over twice.
+    /// Unknown text counts as [`Self::Spent`], so that the chain is not taken over twice.
     #[must_use]
     pub fn parse(text: &str) -> Self {
         let mark = match text.split_once(' ') {

@@ -1,26 +1,26 @@
-//! Which step of a disaster recovery an operator who has gathered takes next.
+//! Decides an operator's next step in a disaster recovery, after `gather`.
 //!
-//! The operators' folder proves nothing. A false one can make a step wait or refuse; each step checks for itself what it
-//! signs or stores.
+//! The operators' shared folder proves nothing. A forged folder can only make a step wait or refuse, because each step
+//! checks for itself what it signs or stores.
 
 use std::collections::BTreeSet;
 
 /// What the operators' folder shows of one channel. Consenters are named by their ids.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
-    /// This node, unless it only follows the channel.
+    /// This node's consenter id. `None` if it only follows the channel.
     pub me: Option<u32>,
     /// The consenters that have gathered.
     pub gathered: BTreeSet<u32>,
-    /// Those that have not, and that this operator has not declared absent.
+    /// The consenters that have not gathered, and that this operator has not declared absent.
     pub missing: BTreeSet<u32>,
     /// Have enough administrators signed the update?
     pub is_authorised: bool,
     /// Is there a proposal that fits all that was gathered?
     pub is_proposed: bool,
-    /// The consenters that have signed it.
+    /// The consenters that have signed the proposal.
     pub signed: BTreeSet<u32>,
-    /// Are their signatures enough?
+    /// Whether the signatures on the proposal are enough.
     pub is_certified: bool,
 }
 
@@ -29,16 +29,16 @@ pub struct Progress {
 pub enum Step {
     /// Make the recovery block.
     Propose,
-    /// Give up the old group, and sign that block.
+    /// Give up the old group, and sign the recovery block.
     Sign,
-    /// Store it.
+    /// Store the recovery block.
     Apply,
 }
 
 /// What others have to do first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Awaited {
-    /// These consenters may hold blocks that nobody else has.
+    /// These consenters have yet to gather, and may hold blocks that nobody else has.
     Gathering(BTreeSet<u32>),
     /// The signatures of administrators.
     Authorisation,
@@ -49,12 +49,9 @@ pub enum Awaited {
 }
 
 impl Progress {
-    /// The step that is due for this channel alone.
-    ///
-    /// # Errors
-    /// Others have to act first.
+    /// The step that is due for this channel alone, or what others have to do first.
     pub fn due(&self) -> Result<Step, Awaited> {
-        // The others may run by now, and a node does not sign beside a quorum that runs.
+        // Do not sign a certified proposal: the others may run by now, and a node never signs beside a running quorum.
         if self.is_certified {
             return Ok(Step::Apply);
         }
@@ -70,7 +67,8 @@ impl Progress {
         if !self.is_authorised {
             return Err(Awaited::Authorisation);
         }
-        // Two proposals would split the signatures, and no lock reaches across copies of the folder.
+        // Only the lowest id proposes. Two proposals would split the signatures, and no lock spans copies of the
+        // folder.
         match self.gathered.first().copied() {
             Some(first) if self.me == Some(first) => Ok(Step::Propose),
             first => Err(Awaited::Proposal(first)),

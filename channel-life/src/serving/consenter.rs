@@ -16,38 +16,40 @@ use crate::report::MemberReport;
 /// Whether each stage of a block's path keeps up with the one before it.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
-    /// Execution, behind the group's decisions.
+    /// The lag of execution behind the group's decisions.
     execution: Lag,
-    /// The chain, behind those of the other members. A state that has diverged executes everything, and may cut no block.
+    /// The lag of our chain behind the other members'. A diverged state executes everything, yet may cut no block.
     chain: Lag,
-    /// The group's state, behind a ledger that has its blocks from before a restart or a restore.
+    /// The lag of the group's state behind a ledger that has its blocks from before a restart or a restore.
     replay: Lag,
-    /// The ledger, behind the state.
+    /// The lag of the ledger behind the group's state.
     storage: Lag,
-    /// The certificates, behind the ledger.
+    /// The lag of the certificates behind the ledger.
     certificates: Lag,
-    /// The certificates, behind the ledgers of the members that serve. The lags of the stages add up for a reader.
-    /// It begins as keeping up: their sum may never be prompt, and they guard the return after a start.
+    /// The lag of the certificates behind the ledgers of the serving members. This is what a reader sees: the sum of
+    /// all stages' lags. It starts as keeping up, because the sum may never be small, and the single stages already
+    /// guard the return after a start.
     delivery: Option<Lag>,
-    /// Since when requests have waited behind this delivered instance. The replica's own clock cannot tell: it pauses
-    /// while the disk hangs.
+    /// Since when requests have been pending with this as the last delivered instance. The replica's own clock cannot
+    /// measure that, because it pauses while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
     signing: Memo<Option<Obstacle>>,
 }
 
 impl Progress {
-    /// The instances and members of another group have nothing to do with those before.
+    /// Resets the lags that refer to the previous group's instances and members.
     pub(super) fn on_new_group(&mut self) {
         (self.execution, self.chain, self.delivery) = (Lag::default(), Lag::default(), None);
         (self.waiting, self.signing) = (None, Memo::default());
     }
 
-    /// What [`Self::is_delivery_late`] has found last, whichever obstacle came first.
+    /// The last result of [`Self::is_delivery_late`], even if another obstacle took precedence.
     pub(super) fn is_late(&self) -> bool {
         self.delivery.as_ref().is_some_and(|lag| !lag.keeps_up())
     }
 
-    /// The first obstacle, where a cause comes before its effects. A block was last certified `quiet_for` ago.
+    /// The first obstacle, with causes ranked before their effects. `quiet_for` is the time since the last certified
+    /// block.
     pub(super) fn obstacle(
         &mut self,
         now: Duration,
@@ -94,7 +96,7 @@ impl Progress {
             .or_else(|| when(is_late, Reason::Behind))
             .or_else(|| consenter.has_moved.then(|| naming_awaited(Reason::Moving, group, consenter)))
             .or_else(|| given(Reason::NoSpace, &consenter.space_fault))
-            // It comes last, because probes get past it.
+            // `Blocked` comes last, because probes are still accepted under it.
             .or_else(|| when(consenter.is_blocked, Reason::Blocked))
             .map(|obstacle| naming_transfers(obstacle, group))
     }
@@ -106,7 +108,8 @@ impl Progress {
         self.waiting.is_some_and(|(since, _)| now.saturating_sub(since) > OVERDUE)
     }
 
-    /// Without a quorum the node does not know how far the group is, and has to show again that it keeps up.
+    /// Whether execution lags behind the group's decisions. Without a linked quorum the node does not know how far the
+    /// group is, so it counts as behind and has to show again that it keeps up.
     fn is_execution_behind(&mut self, now: Duration, group: Option<&Group>) -> bool {
         let Some(group) = group.filter(|group| group.view.is_quorum(group.linked())) else {
             self.execution = Lag::default();
@@ -117,20 +120,21 @@ impl Progress {
         self.execution.is_behind(now, goal.0, group.executed.0)
     }
 
-    /// Has the chain stayed below what `f + 1` members have?
+    /// An obstacle if our chain has stayed shorter than those of `f + 1` members.
     fn fewer_blocks(&mut self, now: Duration, consenter: &Consenter<'_>) -> Option<Obstacle> {
         let Some(theirs) = reported_height(consenter, |_| true) else {
             self.chain = Lag::default();
             return None;
         };
-        // A ledger behind the state, or ahead of it, has a lag of its own.
+        // Take the higher of state and ledger, because a gap between the two has a lag of its own.
         let ours = consenter.heights.cut.max(consenter.heights.stored);
         let what = || format!("{} ({ours} here, {theirs} there)", Reason::FewerBlocks.cause());
         self.chain.is_below(now, theirs, ours).then(|| Obstacle::new(Reason::FewerBlocks, what()))
     }
 
-    /// Do readers here lack a block that `f + 1` members have had for too long? Only members that serve count. Where
-    /// certificates are late for everybody, those ahead stop serving, and must not take the rest with them.
+    /// Whether readers here lack a block that `f + 1` serving members have had for too long. Only serving members
+    /// count: if certificates are late everywhere, the members ahead stop serving, and must not take the rest with
+    /// them.
     fn is_delivery_late(&mut self, now: Duration, consenter: &Consenter<'_>) -> bool {
         let id = consenter.config.channel_id();
         let Some(theirs) = reported_height(consenter, |report| !report.unserved.contains(id)) else {
@@ -141,7 +145,7 @@ impl Progress {
     }
 
     fn not_signing(&mut self, group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
-        // The configuration in force is then that of the next group.
+        // After a move, the configuration in force is that of the next group, and says nothing about this group.
         if consenter.has_moved {
             return None;
         }
@@ -150,8 +154,9 @@ impl Progress {
     }
 }
 
-/// The height that `f + 1` members with our chain and such a report have stored. One is too few even where members only
-/// crash: its ledger may be of another chain, and pruned where the samples would show that.
+/// The height that `f + 1` members have stored, among those with our chain whose report `counts` accepts. One member is
+/// too few even in a crash-only group: its ledger may be of another chain, and pruned where the samples would show
+/// that.
 fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> bool) -> Option<u64> {
     // After a move, the ledgers of the others grow in the next group.
     let group = consenter.group.filter(|group| !consenter.has_moved && group.view.is_quorum(group.linked()))?;
@@ -164,8 +169,9 @@ fn reported_height(consenter: &Consenter<'_>, counts: impl Fn(&MemberReport) -> 
     Some(heights.get(group.view.f()).copied().unwrap_or_default())
 }
 
-/// In a saturated group a stage is as late at every member, so the cause compares with nobody. All then refuse
-/// envelopes until the stage has caught up, which keeps acknowledged ones from waiting ever longer.
+/// The obstacle for a stage that lags. Its text does not compare with other members, because in a saturated group all
+/// are equally late. All then refuse envelopes until the stage has caught up, which keeps acknowledged envelopes from
+/// waiting ever longer.
 fn behind_with(stage: &str) -> Obstacle {
     Obstacle::new(Reason::Behind, format!("this node is behind with {stage}"))
 }
@@ -194,7 +200,8 @@ fn unlinked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     Some(Obstacle::new(Reason::NoQuorum, all.join("; ")))
 }
 
-/// The remedy for these obstacles is to wait, which does not help a node that is slower than its group.
+/// Adds advice if the node needs repeated state transfers. The usual remedy, waiting, does not help a node that is
+/// slower than its group.
 fn naming_transfers(obstacle: Obstacle, group: &Group) -> Obstacle {
     if !group.repeats_transfers || !matches!(obstacle.reason, Reason::NotVoting | Reason::Fetching | Reason::Behind) {
         return obstacle;
@@ -204,7 +211,8 @@ fn naming_transfers(obstacle: Obstacle, group: &Group) -> Obstacle {
     Obstacle::new(obstacle.reason, format!("{}; {what}", obstacle.cause))
 }
 
-/// The last block of a group may need the signature of a member that leaves, although the others are a quorum.
+/// Names the absent signers while a block lacks its certificate. The last block of a group may need the signature of a
+/// member that leaves, although the others are a quorum.
 fn naming_awaited(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
     if consenter.heights.certified >= consenter.heights.stored {
         return reason.into();
@@ -220,14 +228,15 @@ fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Ob
     Obstacle::new(reason, format!("{} (away, or without this chain: {absent})", reason.cause()))
 }
 
-/// Envelopes travel by sessions, which are connections of their own and can fail while the links stand.
+/// An obstacle if the node's frontend has too few sessions to get an envelope acknowledged. Sessions are separate
+/// connections, and can fail while the links are up.
 fn cut_off(group: &Group) -> Option<Obstacle> {
     let sessions = group.sessions.filter(|sessions| !group.view.can_acknowledge(*sessions))?;
     let what = format!("{}: no session with {}", Reason::CutOff.cause(), group.names_outside(sessions));
     Some(Obstacle::new(Reason::CutOff, what))
 }
 
-/// A member that is away may have our chain.
+/// An obstacle if the members that may have our chain are no quorum. A member that is away counts as having it.
 fn forked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
     let id = consenter.config.channel_id();
     let may_agree = |member: &ReplicaId| group.report(*member).is_none_or(|it| !group.is_contradicted_by(it, id));
@@ -278,7 +287,7 @@ impl Group {
         self.those(|_| true)
     }
 
-    /// The linked members whose report is like this, and those that send none.
+    /// The linked members whose report `is_wanted` accepts, and the linked members that send no reports.
     fn those(&self, is_wanted: impl Fn(&MemberReport) -> bool) -> Voters {
         let counts = |presence: &Presence| match presence {
             Presence::Away(_) => false,

@@ -23,32 +23,32 @@ pub struct Evidence<'a> {
 /// What a node is in a channel.
 #[derive(Clone, Debug)]
 pub enum Role<'a> {
-    /// It orders the channel.
+    /// The node orders the channel.
     Consenter(Box<Consenter<'a>>),
-    /// It pulls the channel's blocks.
+    /// The node pulls the channel's blocks.
     Follower(Follower),
-    /// It has no vote, and serves the channel's clients through the consenters.
+    /// The node has no vote, and serves the channel's clients through the consenters.
     Relay(Relay),
-    /// It is between two roles or groups.
+    /// The node is between two roles or groups.
     Changing,
-    /// It waits until its group has closed an earlier chain of the name, which is so far.
+    /// The node waits for its group to close an earlier chain of the same name. The text describes the progress.
     HeldBack(String),
-    /// It has given the channel up, for this cause.
+    /// The node has given the channel up, for the given reason.
     Failed(String),
-    /// Its administrator removes the channel.
+    /// The administrator is removing the channel.
     Removing,
 }
 
 /// What a node knows about a channel that it orders.
 #[derive(Clone, Debug)]
 pub struct Consenter<'a> {
-    /// The group in which it orders the channel.
+    /// The group in which the node orders the channel.
     pub group_id: GroupId,
-    /// That group, if it runs.
+    /// The state of the group `group_id`, if it runs.
     pub group: Option<&'a Group>,
     /// The configuration in force.
     pub config: Arc<ChannelConfig>,
-    /// Who signs as whom.
+    /// Which identity each member signs blocks with.
     pub signers: Arc<Signers>,
     /// How far the channel's blocks have come.
     pub heights: Heights,
@@ -68,7 +68,7 @@ pub struct Consenter<'a> {
     pub is_blocked: bool,
     /// Have enough members [shown](crate::missed_move::is_contradicted) other blocks than those here?
     pub is_contradicted: bool,
-    /// Have storing or collecting its blocks ended?
+    /// Whether the task that stores or collects the channel's blocks has ended.
     pub has_storage_failed: bool,
     /// Why the block signatures of this node do not count.
     pub identity_fault: Option<String>,
@@ -78,46 +78,46 @@ pub struct Consenter<'a> {
     pub token_fault: Option<String>,
     /// Why no envelopes are taken for lack of space.
     pub space_fault: Option<String>,
-    /// Why a file that it needs to go on could not be written. That is tried again.
+    /// Why a file that the node needs could not be written. The write is being retried.
     pub write_fault: Option<String>,
 }
 
-/// Numbers of blocks at the stages of their path through a node.
+/// The channel's height at each stage of a block's path through a node.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Heights {
     /// The height from which the node's state went on. Blocks below it come only from other nodes.
     pub taken_up: u64,
-    /// Blocks that the group's state has here.
+    /// The number of blocks that the group's state has cut at this node.
     pub cut: u64,
-    /// Blocks in the ledger.
+    /// The number of blocks in the ledger.
     pub stored: u64,
-    /// Those of them that have a certificate; all of them at a node that collects none.
+    /// The number of stored blocks with a certificate. Equals `stored` at a node that collects no certificates.
     pub certified: u64,
 }
 
 /// What a node knows about one of its groups.
 #[derive(Clone, Debug)]
 pub struct Group {
-    /// Its thresholds.
+    /// The group's members and quorum thresholds.
     pub view: View,
-    /// The node's place in it.
+    /// This node's replica id in the group.
     pub me: ReplicaId,
-    /// Its members, the node included, in the order of the view.
+    /// The group's members, this node included, in the order of the view.
     pub members: Vec<Member>,
     /// Does the node know that the group has made a decision?
     pub has_begun: bool,
-    /// Is the node taking over the state of the others?
+    /// Whether a state transfer to this node is running.
     pub is_transferring: bool,
-    /// Has it done so again and again, without keeping up in between?
+    /// Whether the node has needed several state transfers in a row, without keeping up in between.
     pub repeats_transfers: bool,
-    /// The last instance that its replica has delivered.
+    /// The last instance that this node's replica has delivered.
     pub delivered: InstanceId,
-    /// The highest instance that its replica believes a correct member to have delivered. Members that send no reports
-    /// tell it only there.
+    /// The highest instance that the replica believes a correct member to have delivered. This is the only evidence of
+    /// the progress of members that send no reports.
     pub believed: InstanceId,
-    /// The last instance that it has executed.
+    /// The last instance that this node has executed.
     pub executed: InstanceId,
-    /// Does its replica hold requests that are not ordered yet?
+    /// Whether the replica holds requests that are not ordered yet.
     pub has_pending: bool,
     /// The members with which the node's own frontend has a session. None at a node that serves no clients.
     pub sessions: Option<Voters>,
@@ -126,41 +126,40 @@ pub struct Group {
 /// A member of a group.
 #[derive(Clone, Debug)]
 pub struct Member {
-    /// Its consenter id.
+    /// The member's consenter id.
     pub id: u32,
-    /// What the node hears of it.
     pub presence: Presence,
 }
 
 /// What a node hears of a member.
 #[derive(Clone, Debug)]
 pub enum Presence {
-    /// It is not linked in both directions, or has said nothing yet. With its reason, if it refuses the link.
+    /// The member is not linked in both directions, or has said nothing yet. Holds its reason if it refuses the link.
     Away(Option<String>),
-    /// It is linked, and runs a release that sends no reports. It counts as voting and signing.
+    /// The member is linked, and runs a release that sends no reports. It counts as voting and signing.
     Linked,
-    /// It is linked, and this is its latest report.
+    /// The member is linked, and this is its latest report.
     Reporting(Arc<MemberReport>),
 }
 
 /// What a node knows about a channel that it follows.
 #[derive(Clone, Debug, Default)]
 pub struct Follower {
-    /// Does the newest configuration that it knows make it a consenter?
+    /// Whether the newest known configuration makes this node a consenter.
     pub is_member: bool,
-    /// Does one of its groups order the channel? Then it is a consenter by a block that it lacks.
+    /// Whether one of this node's groups orders the channel. If so, a block that the node lacks makes it a consenter.
     pub votes: bool,
-    /// Has it given up the channel's group in a recovery?
+    /// Whether this node has given up the channel's group in a recovery.
     pub is_fenced: bool,
-    /// Does it lack the block that it was joined with?
+    /// Whether the ledger has not reached the join block yet.
     pub is_onboarding: bool,
     /// Has every source been asked for the next block in vain, and one lacks it?
     pub is_starved: bool,
-    /// How far the channel's orderers were.
+    /// What the channel's orderers last said about their newest block.
     pub sources: Sources,
-    /// What is wrong with its identity or keys, if that spoils its work.
+    /// What is wrong with this node's identity or keys, if that keeps it from following.
     pub fault: Option<String>,
-    /// Why it pulls no blocks for lack of space.
+    /// Why the follower pulls no blocks for lack of space.
     pub space_fault: Option<String>,
     /// See [`Relay::write_fault`].
     pub write_fault: Option<String>,
@@ -168,12 +167,12 @@ pub struct Follower {
     pub pull_fault: Option<String>,
 }
 
-/// What a frontend knows about a channel, or a follower that serves clients.
+/// What a frontend, or a follower that serves clients, knows about a channel.
 #[derive(Clone, Debug)]
 pub struct Relay {
-    /// The group that it relays to.
+    /// The group that envelopes are relayed to.
     pub view: View,
-    /// The consenter id of each member with what that says, in the order of the view.
+    /// Each member's consenter id and what it says about the channel, in the order of the view.
     pub claims: Vec<(u32, Claim)>,
     /// Does the configuration in force name another group?
     pub has_moved: bool,
@@ -181,11 +180,11 @@ pub struct Relay {
     pub is_unserved: bool,
     /// Do the members keep ignoring the frontend's requests for the channel?
     pub is_blocked: bool,
-    /// Have storing or collecting its blocks ended?
+    /// Whether the task that stores or collects the channel's blocks has ended.
     pub has_storage_failed: bool,
     /// Why no envelopes are taken for lack of space.
     pub space_fault: Option<String>,
-    /// Why its next block could not be written. That is tried again.
+    /// Why the next block could not be written. The write is being retried.
     pub write_fault: Option<String>,
     /// Why the last attempt to pull blocks gave none.
     pub pull_fault: Option<String>,
@@ -196,21 +195,21 @@ pub struct Relay {
 /// What a member tells a frontend about one channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// Nothing: there is no session, or it is silent.
+    /// There is no session with the member, or the member is silent.
     Away,
-    /// The channel is not open there.
+    /// The channel is not open at the member.
     Lacks,
-    /// It has another genesis block, or another newest block under the same number.
+    /// The member has another genesis block, or another newest block under the same number.
     OtherChain,
-    /// It has so many blocks.
+    /// The member's current height.
     Has(u64),
-    /// It had so many when the session began. Earlier releases say no more.
+    /// The member's height when the session began. Earlier releases report no later heights.
     Had(u64),
 }
 
 impl Claim {
-    /// From the member's newest block and the frontend's. A shorter chain shows by its height, and a longer one by its
-    /// next block.
+    /// Compares the member's newest block with the frontend's. Only tips of equal number can reveal a fork here: a
+    /// shorter foreign chain shows by its height, and a longer one by its next block.
     #[must_use]
     pub fn of(theirs: Tip, ours: Option<Tip>) -> Self {
         let differs = forks::contradict(&[theirs], ours.as_slice());
@@ -224,19 +223,19 @@ pub enum Sources {
     /// The first answers are in flight.
     #[default]
     Unasked,
-    /// None has answered.
+    /// No orderer has answered.
     Silent,
     /// The follower may not read the channel any more, so nothing is left to pull.
     Refuse,
-    /// They have the block with this number.
+    /// The orderers have the block with this number.
     Have(u64),
-    /// The newest block of a correct one is another than the follower's block of that number.
+    /// A correct orderer's newest block differs from the follower's block of that number.
     Contradict,
 }
 
 impl Sources {
-    /// From the newest block at each address that has answered: the highest that a correct orderer has, or else the
-    /// lowest. Without `witnesses`, any source is believed.
+    /// Takes the newest block number from each address that has answered. Picks the highest that a correct orderer must
+    /// have, or else the lowest. Without `witnesses`, any source is believed.
     #[must_use]
     pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&Witnesses>) -> Self {
         newest.sort_unstable_by_key(|(_, number)| Reverse(*number));

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::OVERDUE;
 
-/// By default it begins as behind, until a goal has been reached in good time.
+/// Tracks whether a counter keeps up with a leading one. The default counts as behind until a goal is reached promptly.
 #[derive(Debug, Default)]
 pub(super) struct Lag {
     /// The goals that are not reached, with when they were set, oldest first.
@@ -17,12 +17,12 @@ pub(super) struct Lag {
 }
 
 impl Lag {
-    /// One that is not behind until a goal is overdue.
+    /// A tracker that counts as keeping up until a goal is overdue.
     pub(super) const fn keeping_up() -> Self {
         Self { goals: VecDeque::new(), keeps_up: true }
     }
 
-    /// As of the last counters.
+    /// Whether the counter kept up at the last update.
     pub(super) const fn keeps_up(&self) -> bool {
         self.keeps_up
     }
@@ -32,7 +32,8 @@ impl Lag {
         self.goals.front().map(|(since, _)| *since)
     }
 
-    /// Like [`Self::is_behind`], for a height, which falls when a longer chain of the same name is left behind.
+    /// Like [`Self::is_behind`], but the goal is a height and may fall, as when a longer chain of the same name is
+    /// dropped.
     pub(super) fn is_below(&mut self, now: Duration, height: u64, reached: u64) -> bool {
         self.goals.iter_mut().for_each(|(_, goal)| *goal = height.min(*goal));
         self.is_behind(now, height, reached)
@@ -46,7 +47,7 @@ impl Lag {
         if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
             self.goals.push_back((now, goal));
         }
-        // One goal that is overdue says as much as many.
+        // Keep only the newest overdue goal. One is enough to report the lag.
         while self.goals.get(1).is_some_and(|(since, _)| age(*since) > OVERDUE) {
             self.goals.pop_front();
         }
@@ -56,10 +57,10 @@ impl Lag {
     }
 }
 
-/// Well below the limit, so that a lag near the limit does not come and go.
+/// A lag ends when a goal is reached within this time. It is well below [`OVERDUE`], so that a lag does not flap.
 const PROMPT: Duration = Duration::from_secs(OVERDUE.as_secs() / 2);
 
-/// Bounds the number of goals.
+/// The least time between two goals, which bounds their number.
 const GOALS_APART: Duration = Duration::from_millis(200);
 
 #[cfg(test)]

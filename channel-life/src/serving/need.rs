@@ -1,7 +1,7 @@
 //! Tells whether a channel would go on without this node (docs/monitoring.md#before-you-stop-a-node).
 //!
-//! A node that its group lacks may not know it: it has other keys, or has forgotten the channel. The others see what it
-//! does, whatever the cause. So the operator asks the node that he is about to stop.
+//! A node that does no work for its group may not know it: it has other keys, or has forgotten the channel. The other
+//! members see the effect, whatever the cause. So the operator asks the node that he is about to stop about the others.
 
 use std::fmt;
 use std::time::Duration;
@@ -17,16 +17,16 @@ use super::signatures::{Memo, Signatures};
 pub enum Need {
     /// The other consenters would be too few even if all were well.
     Always,
-    /// They are too few without the named ones.
+    /// The other consenters are too few, because the named ones do no work.
     Without(String),
     /// The node does not serve the channel, so what it hears of the others shows too little.
     Unknown,
 }
 
-/// Follows the other members of a channel's group.
+/// Tracks which other members of a channel's group do their work.
 #[derive(Debug, Default)]
 pub(super) struct Others {
-    /// Of each member's decisions, in the order of the view.
+    /// The lag of each member's decisions behind the group's, in the order of the view.
     lags: Vec<Lag>,
     need: Memo<Option<Need>>,
 }
@@ -44,7 +44,7 @@ impl Others {
                 {
                     !lag.is_behind(now, goal.0, report.delivered.0)
                 }
-                // One that returns has to show that it keeps up.
+                // A member that returns has to show again that it keeps up.
                 presence => {
                     *lag = Lag::default();
                     matches!(presence, Presence::Linked)
@@ -60,8 +60,9 @@ impl Others {
     }
 }
 
-/// Some of these members that all have links with each other. This node may be what holds the others together. Those with
-/// the fewest gaps come first, and the accused before their accusers, so that a lie displaces only the liar.
+/// A subset of `members` in which all have links with each other, because this node may be what holds the others
+/// together. Members with fewer missing links are picked first, and a member that is reported as unlinked before the
+/// reporter, so that a false report excludes only its sender.
 fn linked_among(group: &Group, members: Voters) -> Voters {
     let lacks = |one, other| group.report(one).is_some_and(|report| report.unlinked.contains(&other));
     let gaps = |one, others: Voters| others.iter().filter(|other| lacks(one, *other) || lacks(*other, one)).count();
@@ -80,7 +81,7 @@ fn linked_among(group: &Group, members: Voters) -> Voters {
 fn need(group: &Group, signatures: &Signatures<'_>, working: Voters) -> Option<Need> {
     let suffice = |is_among: &dyn Fn(ReplicaId) -> bool| {
         let rest = group.view.replicas().filter(|replica| *replica != group.me && is_among(*replica)).collect();
-        // With weights a quorum can be fewer than it takes to replace this node as the leader.
+        // With weights, a quorum can be fewer members than it takes to replace this node as the leader.
         group.view.is_quorum(rest) && group.view.is_all_correct(rest) && signatures.suffice(rest)
     };
     if suffice(&|replica| working.contains(replica)) {

@@ -1,25 +1,25 @@
 //! Notices a peer that has blocks which the channel's nodes have forgotten
 //! (docs/backup-and-recovery.md#a-peer-is-ahead).
 //!
-//! If all consenters begin from an old copy or an empty disk, none knows better, and they fork the chain. But a peer
-//! asks for the block after its last one, and so tells its height. That is one reader's word, without proof. So it
-//! gives a warning that ends when it is not repeated, and no verdict depends on it.
+//! If all consenters start from an old copy or an empty disk, none of them notices, and they fork the chain. But a peer
+//! asks for the block after its last one, and so reveals its height. Such a request proves nothing. It only causes a
+//! warning, which ends when the request is not repeated, and no verdict depends on it.
 
 use std::fmt;
 use std::time::Duration;
 
-/// A peer's request for all blocks from one on.
+/// A peer's Deliver request for all blocks from `block` on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerRequest {
-    /// The first block that it wants, which is the height that it claims.
+    /// The first block that the peer wants, which is the height that it claims.
     pub block: u64,
     /// Who asked, in one short line.
     pub peer: String,
-    /// From where.
+    /// The peer's network address.
     pub address: String,
     /// The peer's MSP ID.
     pub organisation: String,
-    /// Has the channel no other application organisation?
+    /// Whether the peer's organisation is the channel's only application organisation.
     pub is_only_organisation: bool,
     /// The node's first block, if it has refused `block` because that is pruned.
     pub pruned_below: Option<u64>,
@@ -37,7 +37,7 @@ impl fmt::Display for PeerRequest {
     }
 }
 
-/// Keeps readers from filling the log.
+/// Limits how often findings about peers are logged, so that readers cannot fill the log.
 #[derive(Debug, Default)]
 pub(super) struct Telling {
     told_at: Option<Duration>,
@@ -54,7 +54,7 @@ impl Telling {
     }
 }
 
-/// Requests that no lag of this node explains. It is displayed as the warning.
+/// Requests for blocks beyond our chain that no lag of this node explains. Its `Display` is the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAhead {
     first: Claim,
@@ -63,25 +63,27 @@ pub struct PeerAhead {
 }
 
 impl PeerAhead {
-    /// Is it more than the word of one organisation among several, or would the next block be the chain's first?
+    /// Whether the claim comes from two organisations or from the channel's only one, or the chain has only its
+    /// genesis.
     #[must_use]
     pub const fn is_grave(&self) -> bool {
         self.is_grave
     }
 }
 
-/// What a node does for the channel, as far as that bounds its lag.
+/// The node's part in the channel, which bounds how far it can lag behind a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// It may be any distance behind.
+    /// The node may be any distance behind.
     NotServing,
-    /// Others may have a block a little earlier.
+    /// Other consenters may have a block a little earlier.
     OneOfSeveral,
     /// Every block is cut here first.
     OnlyConsenter,
 }
 
-/// Each organisation has places of its own, so no other can put off, hide or take back what it claims.
+/// Watches for peers that claim more blocks than this node has. Each organisation has its own quota of claims, so that
+/// no other can delay, hide or withdraw them.
 #[derive(Debug, Default)]
 pub(super) struct PeerWatch {
     serving_since: Option<Duration>,
@@ -95,7 +97,7 @@ pub(super) struct PeerWatch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Claim {
     request: PeerRequest,
-    /// How many blocks the node had at the last look while it watched the claim.
+    /// The node's height at the last check while the claim was in `Stage::Watched`.
     height: u64,
     since: Duration,
     repeated_at: Duration,
@@ -104,17 +106,17 @@ struct Claim {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The node may only lag.
+    /// A lag of this node may still explain the claim.
     Watched,
     Found,
-    /// It was confirmed, and the chain has outgrown it. A peer that gets a block of a second chain may stop for good,
-    /// so its silence means nothing.
+    /// The claim was confirmed, and the chain has since grown past it. It does not expire: a peer that gets a block of
+    /// a second chain may stop for good, so its silence means nothing.
     Outgrown,
 }
 
 impl PeerWatch {
-    /// Looks at the `requests` since the last look. `height` must have been read after they were made. Returns a
-    /// finding when it is new, and not more often than a log can bear.
+    /// Processes the `requests` since the last call. `height` must have been read after they were made. Returns a
+    /// finding only when it is new, and at a limited rate.
     pub(super) fn look(
         &mut self,
         now: Duration,
@@ -146,7 +148,7 @@ impl PeerWatch {
     fn on_request(&mut self, now: Duration, height: u64, request: PeerRequest) {
         self.claims.retain(|claim| !claim.is_taken_back_by(&request));
         let mut own: Vec<_> = self.claims.iter_mut().filter(|it| it.is_of(&request.organisation)).collect();
-        // Also once the chain has that block: a peer that cannot take it asks for it again.
+        // A repeat renews the claim even once the chain has that block: a peer that rejects a block asks for it again.
         if let Some(same) = own.iter_mut().find(|it| it.request.block == request.block) {
             same.repeated_at = now;
             return;
@@ -212,7 +214,8 @@ impl Claim {
         self.request.organisation == organisation
     }
 
-    /// A peer that was reset asks for blocks that the node had all along.
+    /// Whether `request` withdraws this claim: the same peer asks for a block that the node had all along, as after a
+    /// reset.
     fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
         self.request.is_of_same_peer(request) && request.block <= self.height
     }
@@ -238,13 +241,16 @@ impl fmt::Display for PeerAhead {
     }
 }
 
-/// After a power failure a node decides its last batches again, and peers may have their blocks already.
+/// How long a lone consenter must have served before a claim counts. After a power failure it decides its last batches
+/// again, and peers may have their blocks already.
 const SETTLED: Duration = Duration::from_secs(2);
 
-/// Longer than a node or frontend can lag or be cut off, or both in turn, while it still counts as serving.
+/// How long a claim must last before it counts, and the least time between two logged findings. It is longer than a
+/// node or frontend can lag or be cut off, or both in turn, while it still counts as serving.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Longer than the hour that a refused peer waits at most, by default, before it asks some orderer again.
+/// How long a peer's request is remembered without a repeat. By default, a refused peer waits at most an hour before it
+/// asks some orderer again.
 pub(super) const MEMORY: Duration = Duration::from_secs(90 * 60);
 
 pub(super) const CLAIMS_PER_ORGANISATION_MAX: usize = 4;

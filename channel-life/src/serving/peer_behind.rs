@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::peer_ahead::{CLAIMS_PER_ORGANISATION_MAX, MEMORY, PeerRequest, Telling};
 
-/// A peer's last request, which was refused. It is displayed as the warning.
+/// A peer's last request, which was refused because the block is pruned. Its `Display` is the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBehind {
     request: PeerRequest,
@@ -17,7 +17,7 @@ pub struct PeerBehind {
     is_told: bool,
 }
 
-/// Each organisation has places of its own, so no other can hide its peers.
+/// Watches for peers that need pruned blocks. Each organisation has its own quota, so that no other can hide its peers.
 #[derive(Debug, Default)]
 pub(super) struct BehindWatch {
     /// Oldest first, and one for each peer.
@@ -26,7 +26,7 @@ pub(super) struct BehindWatch {
 }
 
 impl BehindWatch {
-    /// Looks at the `requests` since the last look. Returns each finding once, when the log can bear it.
+    /// Processes the `requests` since the last call. Returns each finding once, and at a limited rate.
     pub(super) fn look(&mut self, now: Duration, requests: &[PeerRequest]) -> Option<&PeerBehind> {
         self.found.retain(|it| now < it.repeated_at + MEMORY);
         for request in requests {
@@ -55,7 +55,7 @@ impl BehindWatch {
 }
 
 impl PeerBehind {
-    /// A peer that asks for a later block has got this one elsewhere.
+    /// Whether the same peer asks for a later block, and so has got the pruned one elsewhere.
     fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
         self.request.is_of_same_peer(request) && request.block > self.request.block
     }

@@ -19,7 +19,7 @@ pub enum Reason {
     NotVoting,
     /// The ledger lacks blocks, which are being fetched.
     Fetching,
-    /// The ledger lacks blocks that nobody gives.
+    /// The ledger lacks blocks that no other node provides.
     BlocksUnavailable,
     /// The node executes, stores or certifies too late.
     Behind,
@@ -31,7 +31,7 @@ pub enum Reason {
     Forked,
     /// The group has not opened the channel.
     NotOpen,
-    /// A member has not told how far its chain of Fabric's orderer goes.
+    /// A takeover waits for a member that has not said how far its stock orderer's chain goes.
     Takeover,
     /// The group has an earlier chain of the channel's name.
     NameInUse,
@@ -63,11 +63,11 @@ pub enum Reason {
     CutOff,
     /// Too few members tell a frontend that they serve the channel.
     Unserved,
-    /// Nothing is amiss but that the members keep ignoring a frontend's requests for the channel.
+    /// The only obstacle is that the members keep ignoring a frontend's requests for the channel.
     Blocked,
     /// A frontend lacks blocks that the members have.
     CatchingUp,
-    /// The members have another chain of the name than a frontend.
+    /// The members have another chain under the channel's name than the frontend has.
     OtherChain,
     /// The node has given up the channel's group in a recovery.
     Fenced,
@@ -78,7 +78,6 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Every reason.
     pub const ALL: [Self; 34] = [
         Self::Starting,
         Self::NoQuorum,
@@ -116,7 +115,7 @@ impl Reason {
         Self::Removing,
     ];
 
-    /// The word for reports, metrics, alerts and refusals. Other releases read it, so it stays.
+    /// The reason's name in reports, metrics, alerts and refusals. Other releases read it, so it must not change.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {
@@ -157,20 +156,20 @@ impl Reason {
         }
     }
 
-    /// The text of a refusal for this reason. Fabric's answer has no field for a code, so that comes first.
+    /// Prefixes the text of a refusal with `[label]`, because Fabric's answer has no field for a code.
     #[must_use]
     pub fn coded(self, text: &str) -> String {
         format!("[{}] {text}", self.label())
     }
 
-    /// The reason in a text from [`Self::coded`], unless only a later release knows it.
+    /// Reads the reason from a text made by [`Self::coded`]. `None` if the text has no label that this release knows.
     pub(crate) fn of_coded(text: &str) -> Option<Self> {
         let (label, _) = text.strip_prefix('[')?.split_once(']')?;
         Self::ALL.into_iter().find(|reason| reason.label() == label)
     }
 
-    /// How long it may last, while the channel does not advance, before the node is stuck. None if it may last for
-    /// ever.
+    /// How long the obstacle may last, while the channel does not advance, before the node counts as stuck. `None` if
+    /// it may last for ever.
     pub(super) const fn grace_period(self) -> Option<Duration> {
         match self {
             Self::Policy | Self::NoSpace | Self::Identity | Self::Storage | Self::Fenced | Self::Failed => {
@@ -190,7 +189,7 @@ impl Reason {
         }
     }
 
-    /// What is the matter, where there is no more to tell.
+    /// The default description of the obstacle, used when there are no details.
     pub(crate) const fn cause(self) -> &'static str {
         match self {
             Self::Starting => "its ordering group is starting here",
@@ -353,8 +352,9 @@ impl Reason {
     }
 }
 
-/// Several sources may each be silent for ten seconds before one that works has its turn.
+/// How long fetching blocks may stall before the node counts as stuck. Several sources may each be silent for ten
+/// seconds before one that works has its turn.
 const ONBOARDING_STALL_MAX: Duration = Duration::from_secs(60);
 
-/// A group grants a member one readmission in ten minutes.
+/// How long a node may stay non-voting before it counts as stuck. A group readmits a member once in ten minutes.
 const READMISSION_MAX: Duration = Duration::from_secs(11 * 60);

@@ -1,7 +1,7 @@
 //! Finds what keeps a process without a vote from serving a channel, and says when it pulls blocks.
 //!
-//! It serves while enough members for a certificate have its chain, and it keeps up with the height that they claim.
-//! `f` of them can neither raise that height nor hide one that the others have.
+//! Such a process serves while enough members for a certificate have its chain, and it keeps up with the height that
+//! they claim. `f` members can neither raise that height nor hide one that the others have.
 
 #[cfg(test)]
 mod tests;
@@ -16,17 +16,17 @@ use super::lag::Lag;
 use super::reason::Reason;
 use super::verdict::Obstacle;
 
-/// What is remembered of a relayed channel from one judgement to the next.
+/// The state of a relayed channel that is kept from one verdict to the next.
 #[derive(Debug, Default)]
 pub(super) struct Pace {
     lag: Lag,
     /// When enough members of the present group last had the chain.
     linked_at: Option<Duration>,
-    /// Since when there is an obstacle that blocks may end.
+    /// Since when there has been an obstacle that pulling blocks might remove.
     hindered_since: Option<Duration>,
-    /// A height that the members have passed, and since when.
+    /// Our height while the members claim a greater one, and since when we have been at that height.
     passed: Option<(u64, Duration)>,
-    /// The height at the first judgement.
+    /// The ledger's height at the first verdict.
     first_height: Option<u64>,
 }
 
@@ -40,13 +40,13 @@ impl Pace {
         self.lag.since()
     }
 
-    /// Pushed blocks cost less, so they get a head start.
+    /// Whether to pull blocks. Pushed blocks cost less, so pulling begins only after [`PULLED_AFTER`].
     pub(super) fn wants_blocks(&self, now: Duration) -> bool {
         let mut since = self.hindered_since.into_iter().chain(self.passed.map(|(_, since)| since));
         since.any(|since| now.saturating_sub(since) >= PULLED_AFTER)
     }
 
-    /// The ledger has had this height for so long.
+    /// The relay's obstacle, if any. `quiet_for` is how long the ledger has been at `height`.
     pub(super) fn obstacle(
         &mut self,
         now: Duration,
@@ -60,17 +60,18 @@ impl Pace {
         if relay.are_enough(relay.who(|claim| claim.height().is_some() && !stays_behind(claim))) {
             self.linked_at = Some(now);
         }
-        // A claim outlasts its session, unless a quorum shows that no later block can be certified.
+        // Forget heights that were claimed in ended sessions only if a quorum shows that no later block can be
+        // certified.
         if claimed <= height
             && relay.view.is_quorum(relay.who(|it| matches!(it, Claim::Has(theirs) if theirs <= height)))
         {
             self.lag = Lag::default();
         }
-        // Claims lag behind only a block that has just come.
+        // The members' claims may be out of date only for a block that has just arrived here.
         let is_settled = *self.first_height.get_or_insert(height) == height || quiet_for > OVERDUE;
         let obstacle = match self.of_group(now, (height, is_settled), relay) {
             Some(obstacle) => {
-                // It must prove anew that it is linked, and near the tip.
+                // After such an obstacle the relay must show again that it is linked, and near the tip.
                 (self.linked_at, self.lag) = Default::default();
                 Some(obstacle)
             }
@@ -81,7 +82,7 @@ impl Pace {
         };
         let is_hindered = obstacle.is_some() && !relay.has_storage_failed;
         self.hindered_since = is_hindered.then(|| self.hindered_since.unwrap_or(now));
-        // It comes last, because probes get past it.
+        // `Blocked` comes last, because probes are still accepted under it.
         let blocked = || relay.is_blocked.then(|| Obstacle::from(Reason::Blocked));
         obstacle
             .or_else(|| relay.space_fault.as_ref().map(|fault| Obstacle::new(Reason::NoSpace, fault)))
@@ -111,7 +112,7 @@ impl Relay {
         self.view.replicas().zip(&self.claims).filter(|(_, (_, claim))| counts(*claim)).map(|(it, _)| it).collect()
     }
 
-    /// To acknowledge an envelope, and to certify its block.
+    /// Whether `members` are enough to acknowledge an envelope and to certify its block.
     fn are_enough(&self, members: Voters) -> bool {
         self.view.can_acknowledge(members) && self.view.is_delivery_quorum(members)
     }
@@ -125,7 +126,7 @@ impl Relay {
         self.explained(Reason::CutOff, self.naming_absent(Reason::CutOff))
     }
 
-    /// The nodes in reach may refuse only because they miss the others too.
+    /// Names the absent nodes too, because the reachable ones may refuse only because they miss them as well.
     fn unserved(&self) -> Obstacle {
         Obstacle::new(Reason::Unserved, self.naming_absent(Reason::Unserved))
     }
@@ -164,5 +165,6 @@ impl Claim {
 
 const PULLED_AFTER: Duration = Duration::from_secs(1);
 
-/// An operator may stop a node as soon as the last one is ready, which is before every frontend has dialled that again.
+/// How long a relay still counts as linked after it has lost sessions. An operator may stop a node as soon as the
+/// previous one is ready, which is before every frontend has dialled that one again.
 const RECONNECTED_WITHIN: Duration = Duration::from_secs(4);

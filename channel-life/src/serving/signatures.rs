@@ -8,14 +8,14 @@ use mod_smart::{ReplicaId, View, Voters};
 use super::evidence::{Consenter, Group};
 use crate::{Signers, guard};
 
-/// What the signature of each member of a group is worth in one channel.
+/// Which members of a group have block signatures that count in one channel.
 pub(super) struct Signatures<'a> {
     view: &'a View,
     config: &'a ChannelConfig,
     signers: &'a Signers,
     /// The members whose signatures count, with their consenter ids.
     valid: Vec<(ReplicaId, u32)>,
-    /// Why those of the others do not, to follow another clause.
+    /// Why the other members' signatures do not count. Each entry begins with `; `, to be appended to a message.
     pub(super) flaws: String,
 }
 
@@ -43,8 +43,8 @@ impl<'a> Signatures<'a> {
     }
 }
 
-/// The last conclusion about the signatures of some members. Evaluating a policy is too slow for every judgement of every
-/// channel.
+/// Caches the last conclusion about the signatures of a set of members. Evaluating a policy is too slow to repeat for
+/// every verdict on every channel.
 #[derive(Debug, Default)]
 pub(super) struct Memo<T>(Option<(Arc<ChannelConfig>, Arc<Signers>, Voters, T)>);
 

@@ -7,24 +7,24 @@ use super::reason::Reason;
 /// What a node does for a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// An envelope that it acknowledges now will be in a certified block.
+    /// An envelope that the node acknowledges now will be in a certified block.
     Serving,
-    /// It has served the channel until it moved, a moment ago. Envelopes wait for the new group, and that for this.
+    /// The node served the channel until it moved, a moment ago. Envelopes wait for the new group, which has this
+    /// obstacle.
     Moving(Obstacle),
-    /// It is no consenter, and has caught up.
+    /// The node is no consenter, and has caught up.
     Following,
-    /// It does not do its work. That may pass by itself, or when other nodes return.
+    /// The node does not do its work. That may pass by itself, or when other nodes return.
     Waiting(Obstacle),
-    /// It does not do its work, and will not until somebody acts.
+    /// The node does not do its work, and will not until an operator acts.
     Stuck(Obstacle),
 }
 
 /// What keeps a node from its work.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Obstacle {
-    /// Its kind.
     pub reason: Reason,
-    /// What is the matter, for people.
+    /// A description for operators.
     pub cause: String,
 }
 
@@ -39,7 +39,7 @@ impl Obstacle {
         Self::new(Reason::Takeover, format!("{} ({})", Reason::Takeover.cause(), addresses.join(", ")))
     }
 
-    /// For a write that fails, unless a lack of space explains it. That has a remedy of its own.
+    /// The obstacle for a failing write. `None` if a lack of space explains the failure, which has a remedy of its own.
     pub(super) fn unwritable(write_fault: Option<&str>, space_fault: Option<&str>) -> Option<Self> {
         write_fault.filter(|_| space_fault.is_none()).map(|fault| Self::new(Reason::Storage, fault))
     }
@@ -58,7 +58,8 @@ impl Verdict {
         Self::Waiting(Reason::Starting.into())
     }
 
-    /// Most obstacles are steps of every move, and no news. Those that name members tell whom it waits for.
+    /// The verdict during a move. Most obstacles are steps of every move, and are hidden. Those that name members are
+    /// kept, because they say whom the move waits for.
     pub(super) fn moving(obstacle: Obstacle) -> Self {
         Self::Moving(match obstacle.reason {
             Reason::Moving => obstacle,
@@ -69,7 +70,7 @@ impl Verdict {
         })
     }
 
-    /// The word for reports and labels.
+    /// The verdict's name in reports and metric labels.
     #[must_use]
     pub const fn state(&self) -> &'static str {
         match self {
@@ -103,20 +104,21 @@ impl Verdict {
         matches!(self, Self::Serving | Self::Moving(_))
     }
 
-    /// Does Broadcast take configuration updates? One may be what makes space on the disk.
+    /// Whether Broadcast takes configuration updates. It does on a full disk too, because an update may be what frees
+    /// space.
     #[must_use]
     pub const fn takes_updates(&self) -> bool {
         self.takes_envelopes() || matches!(self.reason(), Some(Reason::NoSpace))
     }
 
-    /// Does Broadcast pass envelopes to the relay all the same? Only one that the nodes take can show that they do so
-    /// again. The relay lets one request at a time out, and refuses the rest.
+    /// Whether Broadcast passes envelopes to the relay although the members ignore its requests. Only an accepted
+    /// request can show that they take them again. The relay sends one such probe at a time, and refuses the rest.
     #[must_use]
     pub const fn takes_probes(&self) -> bool {
         matches!(self.reason(), Some(Reason::Blocked))
     }
 
-    /// What is the matter, if anything is.
+    /// The description of the obstacle, if there is one.
     #[must_use]
     pub fn cause(&self) -> Option<&str> {
         match self {
@@ -125,7 +127,7 @@ impl Verdict {
         }
     }
 
-    /// What the operator does about it.
+    /// What the operator should do about the obstacle, if there is one.
     #[must_use]
     pub fn remedy(&self) -> Option<&'static str> {
         match self {

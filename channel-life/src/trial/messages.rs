@@ -8,27 +8,27 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 
 use crate::guard::Refusal;
 
-/// The first frame, in the place of a frontend's hello.
+/// The first frame of a trial's connection, sent instead of a frontend's hello.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Inquiry {
     /// The group that is asked about.
     pub group: GroupId,
-    /// The id of its members under plain settings, by which a recovery fences it.
+    /// The id of the group's members under plain settings, by which a recovery fences the group.
     pub members: GroupId,
-    /// The channel that depends on it.
+    /// The channel that depends on the group.
     pub channel: ChannelId,
 }
 
-/// What a node has of that group.
+/// A node's answer to an [`Inquiry`]: its state in the group that was asked about.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Standing {
-    /// Does it know that the group has made a decision?
+    /// Whether the node knows that the group has made a decision.
     pub has_begun: bool,
-    /// Does it vote there, or would it once it has started the group?
+    /// Whether the node votes in the group, or would once it has started the group.
     pub votes: bool,
-    /// Does it order or follow the channel? Only the channel's orderers are told so, and only they may go on.
+    /// Whether the node orders or follows the channel. Only the channel's orderers are told, and only they may propose.
     pub holds_channel: bool,
-    /// Does its replica run, or start when a member dials? Not once it has removed all the group's channels.
+    /// Whether the node's replica runs, or starts when a member dials. False once all the group's channels are removed.
     pub is_on_call: bool,
 }
 
@@ -37,9 +37,9 @@ pub struct Standing {
 pub struct Proposal {
     /// Has no member known of a decision of the group?
     pub may_be_new: bool,
-    /// The config sequence that it applies to.
+    /// The config sequence that the update applies to.
     pub sequence: u64,
-    /// Its CONFIG envelope, with the administrators' signatures.
+    /// The update's CONFIG envelope, with the administrators' signatures.
     pub envelope: Bytes,
 }
 
@@ -48,10 +48,9 @@ pub struct Proposal {
 pub struct Outcome(pub Result<(), Refusal>);
 
 impl Inquiry {
-    /// The kind of its frame. The later frames of the connection have it too.
+    /// The frame kind of an inquiry, and of all later frames on its connection.
     pub const KIND: u8 = 140;
 
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -72,10 +71,9 @@ impl Inquiry {
 }
 
 impl Standing {
-    /// At a node that has given the group up in a recovery, whatever its folder holds.
+    /// The answer of a node that has given the group up in a recovery, whatever its folder holds.
     pub const FENCED: Self = Self { has_begun: true, votes: false, holds_channel: false, is_on_call: false };
 
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -85,8 +83,6 @@ impl Standing {
         writer.finish()
     }
 
-    /// # Errors
-    /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         Ok(Self {
@@ -99,7 +95,6 @@ impl Standing {
 }
 
 impl Proposal {
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -109,8 +104,6 @@ impl Proposal {
         writer.finish()
     }
 
-    /// # Errors
-    /// The payload is malformed.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         Ok(Self { may_be_new: reader.bool()?, sequence: reader.u64()?, envelope: reader.bytes()? })
@@ -118,7 +111,6 @@ impl Proposal {
 }
 
 impl Outcome {
-    /// The payload of its frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -131,10 +123,7 @@ impl Outcome {
         writer.finish()
     }
 
-    /// The reason is another node's text, which the frontend makes printable with the rest of its answer.
-    ///
-    /// # Errors
-    /// The payload is malformed.
+    /// A refusal's reason is another node's raw text. The frontend makes it printable with the rest of its answer.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (has_passed, why) = (reader.bool()?, reader.bytes()?);
