@@ -14,9 +14,9 @@
 //! ```
 //!
 //! The list applies to what an update adds or changes, so a channel with an odd part can still be changed and repaired.
-//! Every member checks it before it votes. It is no rule of execution: stored chains and journals are read by the
-//! lenient parsers of the other modules, and the list can change without a new level.
-//! See docs/channels.md#the-allowlist.
+//! Every member checks the list before it votes, but not when it executes a decision. Stored chains and journals are
+//! read by the lenient parsers of the other modules, so the list can change without a new level. See
+//! docs/channels.md#the-allowlist.
 
 mod certificate;
 mod encoding;
@@ -56,8 +56,8 @@ pub fn check_change(current: &Bundle, next: &Bundle) -> Result<(), Unlisted> {
     Findings::of(Some(current), next, |_| true).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// The parts of a configuration at which the newest peers are known to stop. It may have been ordered by an earlier
-/// release or by Fabric's orderers, and can be repaired only while the peers still read it.
+/// The parts of a configuration at which the newest peers are known to stop. An earlier release or a stock orderer may
+/// have ordered such a part, and it can be repaired only while the peers still read the configuration.
 #[must_use]
 pub fn peer_stoppers(config: &Bundle) -> Vec<Unlisted> {
     Findings::of(None, config, Flaw::stops_peers)
@@ -122,7 +122,7 @@ impl Findings {
             "ACLs" => self.note(|| place.to_owned(), check_acls(before, content)),
             // Fabric 2 validates the brokers even on other consensus types, and Fabric 3 does not.
             "KafkaBrokers" if !content.is_empty() => self.note(|| place.to_owned(), Err(Flaw::KafkaBrokers)),
-            // No release uses the value of this name in the root group.
+            // No release uses an `Orderers` value in the root group.
             "Orderers" if place != "value /Channel/Orderers" => {
                 self.check_consenters(place, before, content, &MAPPING_CERTIFICATES)
             }
@@ -133,7 +133,8 @@ impl Findings {
         }
     }
 
-    /// `fields` are the numbers and names of a consenter's certificates.
+    /// Checks the certificates that are new in a list of consenters. `fields` has their field numbers and display
+    /// names.
     fn check_consenters(&mut self, place: &str, before: &[u8], list: &[u8], fields: &[(u64, &str)]) {
         for (field, name) in fields {
             let known: BTreeSet<_> = contents(before, 1).map(|consenter| last_content(consenter, *field)).collect();

@@ -2,11 +2,11 @@
 //!
 //! Fabric's formats let a count multiply a size. Each signature of an update covers the whole update, and an entry of
 //! two bytes becomes a structure of a hundred. Peers accept such input, and earlier releases may have ordered it, so
-//! the parsers have to read it. These checks stand before them, wherever something new comes in: at admission, at a
-//! join, and for ordered commands from the level that has them. Stored blocks are not checked.
+//! the parsers have to read it. These checks run before the parsers, wherever something new comes in: at admission, at
+//! a join, and for ordered commands from the level that has the checks. Stored blocks are not checked.
 //!
-//! Malformed input passes if its legible part does: the parser refuses it with the better reason.
-//! See docs/reference/limits.md#memory-and-hashing-for-one-input.
+//! Malformed input passes if its legible part does, because the parser then refuses it with a better reason. See
+//! docs/reference/limits.md#memory-and-hashing-for-one-input.
 
 mod estimate;
 
@@ -28,50 +28,45 @@ use crate::update::most_signatures_count;
 /// Why an input is too costly to be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum Excess {
-    /// Each signature costs a hash of all that is signed.
+    /// Too many signatures. Each one costs a hash of all signed bytes.
     #[error(
         "it has {count} signatures, more than {count_max}, which is the limit over {signed} signed bytes: leave out \
          those that no policy needs, or sign less at a time"
     )]
     Signatures {
-        /// How many it has.
         count: usize,
-        /// How many it may have.
         count_max: usize,
-        /// The bytes that each covers.
+        /// The number of bytes that each signature covers.
         signed: usize,
     },
-    /// Too many small parts.
+    /// The input has so many small parts that decoding it would take too much memory.
     #[error(
         "its {bytes} bytes would take about {memory} bytes of memory, more than {memory_max}: remove empty or repeated \
          entries from its lists, and groups that nothing uses"
     )]
     Memory {
-        /// Its size.
+        /// The size of the input.
         bytes: usize,
-        /// The estimate.
+        /// The estimated memory, in bytes.
         memory: u64,
-        /// The limit for that size.
+        /// The limit for an input of this size.
         memory_max: u64,
     },
-    /// Too many certificates under too long authorities.
+    /// Checking the certificates would hash too much, because they are many and their authorities' certificates long.
     #[error(
         "checking its certificates would hash about {hashed} bytes, more than {hashed_max}: list fewer certificates in \
          MSPs and policies, or use shorter authority certificates and revocation lists"
     )]
     Hashing {
-        /// The estimate.
+        /// The estimated number of hashed bytes.
         hashed: u64,
-        /// The limit for its size.
+        /// The limit for an input of this size.
         hashed_max: u64,
     },
 }
 
-/// Checks the data of a CONFIG_UPDATE envelope. Its read set and write set may each repeat the present configuration
-/// without its content, so twice the cost of that is allowed on top.
-///
-/// # Errors
-/// [`Excess`].
+/// Checks the data of a CONFIG_UPDATE envelope. Its read set and write set may each repeat the structure of the present
+/// configuration, so twice the cost of that configuration is allowed on top.
 pub fn check_update(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
     let update = last(data, 1);
     check_signatures(present, data)?;
@@ -88,9 +83,6 @@ pub fn update_signatures_max(present: &Msps, data: &[u8]) -> usize {
 }
 
 /// Checks a CONFIG envelope that is to follow the present configuration. If it passes, so does its block.
-///
-/// # Errors
-/// [`Excess`].
 pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     check_config(envelope.data())?;
     // The parts of a message that occurs twice are merged, so the last payload counts.
@@ -98,12 +90,9 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
     Envelope::decode(canonical::encode(payload, &[])).map_or(Ok(()), |update| check_update(present, update.data()))
 }
 
-/// Checks a CONFIG envelope that may come from a correct frontend of an earlier release, which would send it for ever
-/// if it were refused. It fails only if its update has too many signatures and more than a few count for nothing. So
-/// the hashing that it causes takes as many valid identities.
-///
-/// # Errors
-/// [`Excess::Signatures`].
+/// A lenient check for a CONFIG envelope that may come from a correct frontend of an earlier release, which would
+/// resend it for ever if it were refused. Fails only if the update has too many signatures and more than a few of them
+/// count for nothing. So to cause much hashing, a sender needs as many valid identities.
 pub fn check_padding(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     let Ok(update) = update_in(envelope.data()) else { return Ok(()) };
     let count = check_signatures(present, update.data());
@@ -115,9 +104,6 @@ fn check_signatures(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
 }
 
 /// Checks a marshalled block with which a channel is to be joined, opened or taken up.
-///
-/// # Errors
-/// [`Excess`].
 pub fn check_block(block: &Bytes) -> Result<(), Excess> {
     check_lists(block)?;
     // A block with more entries is no config block, and none of them is read.
@@ -125,11 +111,8 @@ pub fn check_block(block: &Bytes) -> Result<(), Excess> {
     envelope.filter(Envelope::is_config).map_or(Ok(()), |envelope| check_config(envelope.data()))
 }
 
-/// Checks the block in a marshalled `DeliverResponse`. A configuration counts only in block 0. Every later one is
-/// verified before it is read, and a chain must not end at one that was ordered.
-///
-/// # Errors
-/// [`Excess`].
+/// Checks the block in a marshalled `DeliverResponse`. The cost of a configuration is checked only in block 0. A later
+/// config block is verified before it is read, and refusing one that was ordered would end the chain there.
 pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
     // The decoder would merge several blocks into one.
     let blocks = contents(response, 2);
@@ -146,9 +129,6 @@ pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
 
 /// Checks the entries, the metadata slots and the signatures of a marshalled block. Every block that an orderer has
 /// made passes, whatever its configuration costs.
-///
-/// # Errors
-/// [`Excess`].
 pub fn check_lists(block: &[u8]) -> Result<(), Excess> {
     let entries = list(block, 2).count() + list(block, 3).count();
     check(&Estimate::of_byte_strings(entries), block.len(), &Estimate::default())?;
@@ -162,15 +142,13 @@ fn list(block: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Checks the content of a block's slot SIGNATURES.
-///
-/// # Errors
-/// [`Excess::Signatures`].
 pub fn check_block_signatures(slot: &[u8]) -> Result<(), Excess> {
     let value = last(slot, 1).len();
     check_count(contents(slot, 2).count(), signatures_max(value, slot.len()).min(BLOCK_SIGNATURES_MAX), value)
 }
 
-/// The configuration in the data of a CONFIG envelope, by its own size: every node must be able to join with it.
+/// Checks the configuration in a CONFIG envelope's data against its own size alone: every node must be able to join
+/// with it.
 fn check_config(content: &[u8]) -> Result<(), Excess> {
     let estimate = Estimate::of_roots(contents(content, 1).flat_map(|config| contents(config, 2)));
     check(&estimate, contents(content, 1).map(<[u8]>::len).sum(), &Estimate::default())

@@ -66,7 +66,8 @@ impl FilterReject {
 /// Why a policy is not satisfied, in Fabric's words.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsatisfied {
-    /// For a policy over child groups. It names none of them, since each of thousands of envelopes may have one.
+    /// The counts for a policy over child groups. No child is named, since thousands of envelopes may each hold a
+    /// tally.
     tally: Option<Box<Tally>>,
     idemix_msp: Option<String>,
 }
@@ -93,7 +94,7 @@ pub fn expires_at(config: &ChannelConfig, creator: &[u8]) -> Option<i64> {
     end_of_certificate(config.msps().deserialise(creator).ok().as_ref(), creator)
 }
 
-/// As [`expires_at`], with the identity already deserialised if the channel's MSPs can do that.
+/// The expiry of the creator's certificate, in seconds since 1970. `identity` is the creator if it was deserialised.
 fn end_of_certificate(identity: Option<&Identity>, creator: &[u8]) -> Option<i64> {
     if let Some(identity) = identity {
         return Some(identity.certificate().not_after_unix_s());
@@ -115,8 +116,8 @@ pub fn check(config: &ChannelConfig, envelope: &Envelope, now: Option<i64>) -> R
     .finish(config)
 }
 
-/// As [`check`] for each envelope, in batches of [`SIGNATURES_TOGETHER_MAX`]. The iterator is lazy: a caller that stops
-/// at a rejection does not pay for later batches.
+/// Applies [`check`] to each envelope, verifying in batches of [`SIGNATURES_TOGETHER_MAX`]. The iterator is lazy: a
+/// caller that stops at a rejection does not pay for later batches.
 pub fn check_all(
     config: &ChannelConfig,
     envelopes: &[Envelope],
@@ -136,8 +137,8 @@ pub struct Unverified {
     signer: Result<(Identity, Verification), IdentityError>,
 }
 
-/// As [`check`], without the last filter. Verifies the signature at once unless batch verification by
-/// [`Unverified::verify_all`] is cheaper.
+/// Applies all filters but Writers, which [`Unverified::finish`] applies. Verifies the signature at once unless batch
+/// verification by [`Unverified::verify_all`] is cheaper.
 ///
 /// # Errors
 /// [`FilterReject`], the first filter that refuses.
@@ -222,13 +223,13 @@ impl Unverified {
     }
 }
 
-/// May the envelope stand among others in a block? An unknown header type may, as in Fabric.
+/// Whether the envelope may share a block with others. One of an unknown header type may, as in Fabric.
 #[must_use]
 pub fn is_ordinary(envelope: &Envelope) -> bool {
     is_ordinary_type(envelope.header_type())
 }
 
-/// The same by the header type.
+/// Whether an envelope of this header type may share a block with others.
 #[must_use]
 pub fn is_ordinary_type(header_type: i32) -> bool {
     let special = [HeaderType::Config, HeaderType::ConfigUpdate, HeaderType::OrdererTransaction];
@@ -243,10 +244,7 @@ pub fn is_in_maintenance(config: &ChannelConfig) -> bool {
     knows_it && config.state() == ConsensusState::Maintenance
 }
 
-/// The size filter alone.
-///
-/// # Errors
-/// [`FilterReject::TooLarge`].
+/// Applies only the size filter.
 pub fn check_size(config: &ChannelConfig, envelope: &Envelope) -> Result<(), FilterReject> {
     let (size, size_max) = (envelope.size(), config.batch_size().absolute_max_bytes);
     if size as u64 > u64::from(size_max) {

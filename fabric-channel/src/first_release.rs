@@ -1,8 +1,8 @@
 //! Detection of certificates that the first release refused, although Fabric accepts them.
 //!
-//! This release accepts them too. Nodes of the two releases would build different blocks from them, so an ordering
-//! service admits them only once it has no node of the first. The rules, in `msp/first_release.rs`, cover what
-//! certificate authorities issue, not every malformed encoding that Go tolerates.
+//! This release accepts such certificates, as Fabric does. Nodes of the two releases would build different blocks from
+//! them, so an ordering service admits them only once it has no node of the first. The rules, in
+//! `msp/first_release.rs`, cover what certificate authorities issue, not every malformed encoding that Go tolerates.
 
 use crate::config::channel_config::ChannelConfig;
 use crate::config::consenter::tls_issuers;

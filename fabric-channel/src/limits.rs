@@ -60,16 +60,16 @@ pub const KNOWN_SIGNATURES_MAX: usize = 4096;
 /// authenticated, and the checks run in the task of its handshake. Go allows [`CHAIN_SIGNATURE_CHECKS_MAX`].
 pub const CLIENT_INTERMEDIATE_CHECKS_MAX: usize = 10;
 
-/// Memory that decoding an update or a configuration is estimated to take: so much for each of its bytes, and
-/// [`ESTIMATED_BYTES_BASE`]. This and the next three are rules of a level.
+/// The estimated memory that decoding an update or a configuration may take for each of its bytes, on top of
+/// [`ESTIMATED_BYTES_BASE`]. This and the next three constants change only with a level.
 pub(crate) const ESTIMATED_PER_BYTE: u64 = 10;
 
-/// The fixed part of that memory.
+/// The estimated memory that decoding an update or a configuration of any size may take.
 pub(crate) const ESTIMATED_BYTES_BASE: u64 = 10 << 20;
 
-/// Bytes that checking an input's signatures or certificates may hash: so many for each of its bytes, and
-/// [`HASHED_BYTES_BASE`]. So many signatures are allowed on an update of any size.
+/// The bytes that checking an input's signatures or certificates may hash for each of its bytes, on top of
+/// [`HASHED_BYTES_BASE`]. So this many signatures are allowed on an update of any size.
 pub(crate) const HASHED_PER_BYTE: u64 = 64;
 
-/// The fixed part of that hashing.
+/// The bytes that checking the signatures or certificates of an input of any size may hash.
 pub(crate) const HASHED_BYTES_BASE: u64 = 32 << 20;

@@ -35,14 +35,14 @@ pub struct ChainEnd {
     pub previous_hash: Hash,
     /// The number of the newest config block.
     pub last_config: u64,
-    /// The configuration in that block.
+    /// The configuration in the newest config block.
     pub config: Arc<ChannelConfig>,
 }
 
 /// A tail and a recovery block that follow a chain.
 #[derive(Clone, Debug)]
 pub struct Proposal {
-    /// At least one.
+    /// The tail, then the recovery block. Never empty.
     entries: Vec<Proposed>,
     end: ChainEnd,
 }
@@ -50,22 +50,21 @@ pub struct Proposal {
 /// One block of a proposal.
 #[derive(Clone, Debug)]
 pub struct Proposed {
-    /// The block's header.
     pub header: BlockHeader,
     /// The whole block, with the metadata to sign and no signature.
     pub block: Block,
-    /// The configuration whose consenters have to sign it.
+    /// The configuration whose consenters have to sign the block.
     pub config: Arc<ChannelConfig>,
 }
 
 /// What a node knows of the blocks that it holds or may have signed.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The number and hash of each block in its ledger and its journal, from the proposal's first number on.
+    /// The number and hash of each block in the node's ledger and journal, from the proposal's first number on.
     pub held: Vec<(u64, Hash)>,
-    /// The blocks of earlier proposals that it has signed, by the hash of their predecessors.
+    /// The hashes of the blocks that the node has signed in earlier proposals, by the hash of their predecessors.
     pub signed: BTreeMap<Hash, Hash>,
-    /// Has it seen the channel move away from the group that the recovery block ends? This outlives its ledger.
+    /// Whether the node has seen the channel leave the group that the recovery block ends. This outlives its ledger.
     pub has_seen_move: bool,
 }
 
@@ -75,7 +74,7 @@ pub struct Memory {
 pub struct Flaw {
     /// The number that the block should have.
     pub number: u64,
-    /// The rule that it breaks.
+    /// The rule that the block breaks.
     pub why: String,
 }
 
@@ -85,7 +84,7 @@ pub enum Refusal {
     /// The proposal builds on a chain that is too short, or on another one.
     #[error("this node knows another block {0} than the proposal has")]
     Other(u64),
-    /// The same, where the node has lost the blocks between.
+    /// The proposal builds on a chain that is too short: the node knows a later block, and has lost those in between.
     #[error("this node knows block {0}, which is beyond the proposal")]
     Later(u64),
     /// Two proposals compete.
@@ -97,10 +96,8 @@ pub enum Refusal {
 }
 
 impl ChainEnd {
-    /// Goes on after a block that has no certificate, if a correct group could have cut it. Its metadata do not count.
-    ///
-    /// # Errors
-    /// [`Flaw`]; nothing has changed then.
+    /// Advances past a block that has no certificate, if a correct group could have cut it. The block's metadata is
+    /// ignored. After an error nothing has changed.
     pub fn extend(&mut self, block: &Block) -> Result<(), Flaw> {
         let number = self.next;
         let flaw = |why: String| Flaw { number, why };
@@ -135,7 +132,7 @@ impl ChainEnd {
         }
     }
 
-    /// Returns the next configuration if these are the entries of a config block.
+    /// Checks the entries of the next block. Returns the next configuration if it is a config block.
     fn check_entries(&self, entries: &[Bytes]) -> Result<Option<Arc<ChannelConfig>>, String> {
         if entries.is_empty() {
             return Err("it is empty".to_owned());
@@ -151,7 +148,7 @@ impl ChainEnd {
             if !is_taken || envelope.channel_id() != self.config.channel_id().as_str() {
                 return Err("it holds an envelope that does not belong there".to_owned());
             }
-            // Signers could not take back a block that is too large to be stored or delivered.
+            // Check the size, because signers could not take back a block that is too large to be stored or delivered.
             bytes += envelope.size() as u64;
             let is_too_many = entries.len() as u64 > u64::from(batch_size.max_message_count);
             if entries.len() > 1 && (is_too_many || bytes > u64::from(batch_size.preferred_max_bytes)) {
@@ -198,13 +195,10 @@ impl Proposal {
         &self.end
     }
 
-    /// May a node with this memory sign?
+    /// Checks that a node with this memory may sign the proposal.
     ///
-    /// Two chains that differ have a first block in which they do, after a common predecessor. A node signs one
-    /// successor of each block at most. It may sign again on a chain whose differing block is certified without it.
-    ///
-    /// # Errors
-    /// [`Refusal`].
+    /// Two chains that differ have a first block in which they do, after a common predecessor. A node signs at most one
+    /// successor of each block. It may sign again on a chain whose differing block is certified without it.
     pub fn consent(&self, memory: &Memory) -> Result<(), Refusal> {
         if memory.has_seen_move {
             return Err(Refusal::Moved);
@@ -227,7 +221,7 @@ impl Proposal {
 
     /// What a signer adds to [`Memory::signed`] before its signatures leave.
     pub fn links(&self) -> impl Iterator<Item = (Hash, Hash)> {
-        // `check` has compared each previous hash with a hash.
+        // The conversion cannot fail: `check` has compared each `previous_hash` with a hash of 32 bytes.
         let link = |it: &Proposed| (it.header.previous_hash[..].try_into().unwrap_or_default(), it.header.hash());
         self.entries.iter().map(link)
     }
@@ -249,8 +243,9 @@ pub fn merge_tails(next: u64, blocks: impl IntoIterator<Item = Block>) -> Result
     Ok(merged.into_values().collect())
 }
 
-/// What is signed outside consensus names instance 0, which orders nothing. So these signatures never add up with
-/// tentative ones over the same header, whose signers may have gone on to sign another block.
+/// The metadata of a block that is signed outside consensus. It names instance 0, which orders nothing. So these
+/// signatures never add up with tentative ones over the same header, whose signers may have gone on to sign another
+/// block.
 fn metadata_by_hand(last_config: u64) -> BlockMetadata {
     block_metadata(last_config, ordered_by(0), Vec::new())
 }

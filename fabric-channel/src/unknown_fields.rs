@@ -9,7 +9,7 @@ pub(crate) fn by_number(message: &[u8], is_unknown: impl Fn(&Field<'_>) -> bool)
         let placed = fields.scan(0, |end, field| Some((std::mem::replace(end, *end + field.raw().len()), field)));
         placed.filter(|(_, field)| is_unknown(field)).map(|(offset, field)| (field.number, offset))
     };
-    // A field may have two bytes, so the list gets no space to grow.
+    // Size the list exactly, because a field may have as few as two bytes.
     let mut sorted = Vec::with_capacity(places().count());
     sorted.extend(places());
     sorted.sort_unstable();

@@ -62,8 +62,8 @@ pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, 
     Ok(ProposedConfig::new(current, root, update, envelope, disputed))
 }
 
-/// As [`propose`], but an update without effect gives only the first element that it adds. Any writer can send one, so
-/// it must not cost a copy of the configuration.
+/// Evaluates an update like [`propose`], but for an update without effect returns only the first element that it adds.
+/// Any writer can send such an update, so it must not cost a copy of the configuration.
 fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<ProposedConfig, ElementKey>, UpdateError> {
     let update = Update::read(envelope)?;
     let overlay = algorithm::authorise(current, &update)?;
@@ -73,8 +73,8 @@ fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<Pro
     Ok(root.map(|root| ProposedConfig::new(current, root, update, envelope, disputed)))
 }
 
-/// Whether all but a few signatures of an update are each by another valid identity. Stops once that is not so. A few
-/// are ordinary: `peer channel update` adds its own although it may have signed already.
+/// Whether all but a few signatures of an update are by distinct valid identities. Stops as soon as too many are not. A
+/// few are normal: `peer channel update` adds its own signature although it may have signed already.
 pub(crate) fn most_signatures_count(current: &Bundle, envelope: &Envelope) -> bool {
     const FLAWED_MAX: usize = 16;
     let most_count = |all: reading::Signatures<'_>| {

@@ -1,7 +1,8 @@
 //! The format of a block, as peers check it.
 //!
 //! A header is hashed and signed as the DER of `SEQUENCE { INTEGER number, OCTET STRING previous_hash, OCTET STRING
-//! data_hash }`, never as protobuf (fabric-channel/CONTRACT.md#block-hashes). Data is hashed flat.
+//! data_hash }`, never as protobuf (fabric-channel/CONTRACT.md#block-hashes). The data hash is the SHA-256 of the
+//! concatenated entries.
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -14,7 +15,6 @@ use crate::envelope::Envelope;
 /// The last block of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tip {
-    /// The block number.
     pub number: u64,
     /// SHA-256 of the block header, which the next block names as its previous hash.
     pub header_hash: [u8; 32],
@@ -25,7 +25,7 @@ pub struct Tip {
 pub enum Slot {
     /// The signed value and its signatures.
     Signatures = 0,
-    /// The last config block once more, unsigned, for old readers.
+    /// An unsigned copy of the last config block's number, for old readers.
     LastConfig = 1,
     /// Filled by the peer.
     TransactionsFilter = 2,
@@ -115,7 +115,6 @@ pub enum EntriesError {
     Entry {
         /// Position in the block, from 0.
         index: usize,
-        /// Why the entry is rejected.
         source: CanonicalError,
     },
 }
@@ -131,13 +130,14 @@ impl common::BlockHeader {
         header_hash(self.number, &self.previous_hash, &self.data_hash)
     }
 
-    /// The Fabric Operations Console makes genesis blocks without a data hash. No later block vouches for their data.
+    /// Whether this is block 0 without a data hash, as the Fabric Operations Console makes it. No later block vouches
+    /// for the data of such a block.
     pub fn is_unhashed_genesis(&self) -> bool {
         self.number == 0 && self.data_hash.is_empty()
     }
 
-    /// Can these be its entries? Only for a block from a trusted place: any fit an
-    /// [unhashed](Self::is_unhashed_genesis) one.
+    /// Whether `entries` match the header's data hash. Use this only for a block from a trusted source, because any
+    /// entries fit an [unhashed](Self::is_unhashed_genesis) genesis block.
     pub fn fits_trusted(&self, entries: &[Bytes]) -> bool {
         self.is_unhashed_genesis() || self.data_hash == data_hash(entries)[..]
     }
@@ -166,8 +166,8 @@ impl common::Block {
         self.header.as_ref().is_some_and(common::BlockHeader::is_unhashed_genesis)
     }
 
-    /// A copy for readers of its configuration that demand a data hash. That of an unhashed genesis block is in no
-    /// chain.
+    /// A copy with the data hash filled in, for code that reads the configuration and demands one. If the original is
+    /// an unhashed genesis block, the copy has another header and belongs to no chain.
     #[must_use]
     pub fn with_data_hash(&self) -> Self {
         let mut block = self.clone();

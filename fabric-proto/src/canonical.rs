@@ -44,7 +44,7 @@ pub fn encode(payload: &[u8], signature: &[u8]) -> Bytes {
     out.freeze()
 }
 
-/// Checks `envelope`, of which payload and signature are known already.
+/// Checks that `envelope` is the canonical form of the `payload` and `signature` that were decoded from it.
 pub(crate) fn check_parsed(envelope: &[u8], payload: &[u8], signature: &[u8]) -> Result<(), CanonicalError> {
     if payload.is_empty() {
         return Err(CanonicalError::NoPayload);

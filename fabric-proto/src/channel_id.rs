@@ -30,7 +30,6 @@ impl ChannelId {
         Ok(Self(Arc::from(name)))
     }
 
-    /// The name as a string slice.
     pub fn as_str(&self) -> &str {
         &self.0
     }

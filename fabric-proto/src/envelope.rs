@@ -37,7 +37,7 @@ impl Envelope {
         plain::decode(&bytes).map_or_else(|| Self::decode_any(bytes), Ok)
     }
 
-    /// The same for any spelling.
+    /// Decodes an envelope in any valid protobuf encoding. This is the slow path.
     fn decode_any(bytes: Bytes) -> Result<Self, EnvelopeError> {
         let outer = go::decode::<common::Envelope>(bytes.clone()).map_err(EnvelopeError::MalformedEnvelope)?;
         if outer.payload.is_empty() {
@@ -111,7 +111,7 @@ impl Envelope {
         Self::digest_of(&self.bytes)
     }
 
-    /// The same without decoding them.
+    /// SHA-256 of an encoded envelope, without decoding it.
     pub fn digest_of(bytes: &[u8]) -> [u8; 32] {
         crate::hashed::count(bytes.len());
         Sha256::digest(bytes).into()

@@ -35,7 +35,7 @@ struct Shape {
     package: &'static str,
     /// Qualified by the enclosing messages: `SignaturePolicy.NOutOf`.
     name: &'static str,
-    /// True if it or a nested message has a map field.
+    /// True if this message or a nested one has a map field.
     has_maps: bool,
     fields: &'static [(u64, Form)],
 }
@@ -53,7 +53,8 @@ enum Form {
 }
 
 impl Shape {
-    /// For the compiler to evaluate: a search at run time costs more than decoding a small message.
+    /// Looks up a message's shape. Call it in a `const` block: a search at run time costs more than decoding a small
+    /// message.
     const fn of(package: &str, name: &str) -> Option<&'static Self> {
         let mut rest = SHAPES.as_slice();
         while let [shape, others @ ..] = rest {
@@ -67,7 +68,7 @@ impl Shape {
         None
     }
 
-    /// The same bytes if every known field fits, else a copy of those that do.
+    /// `bytes` without the known fields that have the wrong wire type. Borrows `bytes` if there are none.
     fn fit<'a>(&self, bytes: &'a [u8], depth: usize) -> Result<Cow<'a, [u8]>, Malformed> {
         // Nearly always everything fits, and nothing is copied.
         let (mut fitting, mut read) = (None, 0);

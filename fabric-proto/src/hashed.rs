@@ -2,12 +2,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Notes that so many bytes are hashed once.
+/// Adds `bytes` to the count of hashed bytes.
 pub fn count(bytes: usize) {
     HASHED.fetch_add(bytes as u64, Ordering::Relaxed);
 }
 
-/// The bytes so far.
+/// How many bytes this process has hashed so far.
 #[must_use]
 pub fn bytes() -> u64 {
     HASHED.load(Ordering::Relaxed)

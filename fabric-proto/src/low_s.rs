@@ -16,7 +16,7 @@ pub enum Curve {
     P384,
 }
 
-/// The same signature, DER, with `s <= n / 2`.
+/// Normalises a DER signature so that `s <= n / 2`.
 pub fn to_low_s(curve: Curve, signature: &[u8]) -> Result<Vec<u8>, SignatureFormError> {
     parse(curve, signature)?.encode_low_s(curve.into()).ok_or(SignatureFormError::OutOfRange)
 }

@@ -90,8 +90,9 @@ pub fn ordered_by(instance: u64) -> Bytes {
     bytes.into()
 }
 
-/// Whether a group of this ordering service has ordered a block. Fabric's orderers write other consenter metadata,
-/// except with their first decision, and ours never completes a block with that one. A recovery block has instance 0.
+/// Whether a group of this ordering service has ordered `block`, judged by its consenter metadata. Stock orderers write
+/// other metadata, except with their first decision, and ours never completes a block in instance 1. A recovery block
+/// has instance 0.
 pub fn is_ordered_by_group(block: &common::Block) -> bool {
     let instance = || {
         let value = parse_signatures_slot(block.metadata.as_ref()?).ok()?.value;
@@ -120,7 +121,7 @@ pub fn block_metadata(
     common::BlockMetadata { metadata }
 }
 
-/// The bytes of slot SIGNATURES. `value` must be the original value bytes if there are any.
+/// Encodes the slot SIGNATURES. For an existing block, `value` must be its original value bytes.
 pub fn signatures_slot(value: Bytes, signatures: Vec<common::MetadataSignature>) -> Bytes {
     common::Metadata { value, signatures }.encode_to_vec().into()
 }
@@ -155,18 +156,10 @@ pub enum MetadataError {
     NoMetadata,
     /// The metadata has too few entries.
     #[error("block metadata has no slot {slot:?}")]
-    NoSlot {
-        /// The missing slot.
-        slot: Slot,
-    },
+    NoSlot { slot: Slot },
     /// The entry is not a `Metadata` message.
     #[error("block metadata slot {slot:?} is malformed: {source}")]
-    MalformedSlot {
-        /// The malformed slot.
-        slot: Slot,
-        /// The decoder's error.
-        source: DecodeError,
-    },
+    MalformedSlot { slot: Slot, source: DecodeError },
     /// The value inside the slot does not parse.
     #[error("value in block metadata is malformed: {0}")]
     MalformedValue(#[source] DecodeError),

@@ -7,7 +7,6 @@
 /// One encoded field.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Field<'a> {
-    /// The field number.
     pub number: u64,
     wire_type: u64,
     /// The value, with its length in front if it has one.

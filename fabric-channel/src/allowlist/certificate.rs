@@ -36,7 +36,8 @@ pub fn check_known_refusals(certificate: &Certificate) -> Result<(), Flaw> {
     alternative.chain(constraints).try_for_each(names::check_known_refusals)
 }
 
-/// The issuer's name is not checked. It equals the subject of an authority, which is checked when the authority is new.
+/// Checks a parsed certificate, except for its issuer's name. That name is an authority's subject, which is checked
+/// when the authority is added.
 fn check(certificate: &Certificate) -> Result<(), Flaw> {
     check_known_refusals(certificate)?;
     let parts = Parts::read(certificate.der()).ok_or(Flaw::X509("an encoding or a field that is not usual"))?;
@@ -161,7 +162,8 @@ fn check_key(certificate: &Certificate, mut key: Elements<'_>) -> Result<(), Fla
     }
 }
 
-/// The certificate's parser has read each extension that Go evaluates. This leaves the parts that Go skips today.
+/// Checks the parts of an extension that Go skips today. The certificate's parser has already read those that Go
+/// evaluates.
 fn check_extension(extension: Element<'_>) -> Result<(), Flaw> {
     let (oid, is_critical, value) = read_frame(&mut Elements::new(extension.raw)).ok_or(MALFORMED_EXTENSION)?;
     // A private extension may hold anything, as the attributes of Fabric CA do. Go may learn to parse a standard one.
@@ -217,7 +219,7 @@ const EXTENSIONS: u8 = 0xa3;
 
 /// 1.3.6.1.5.5.7.1
 const INTERNET_EXTENSIONS: [u8; 7] = [0x2b, 6, 1, 5, 5, 7, 1];
-/// 2.5.29, which the following numbers complete.
+/// 2.5.29, the arc of the standard extensions. The constants below are the last components of their identifiers.
 const STANDARD_EXTENSIONS: [u8; 2] = [0x55, 0x1d];
 const SUBJECT_KEY_ID: u8 = 14;
 const KEY_USAGE: u8 = 15;

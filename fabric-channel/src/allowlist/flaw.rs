@@ -11,7 +11,6 @@ use crate::x509::error::CertificateError;
 pub struct Unlisted {
     /// Where the part is, such as `policy /Channel/Admins` or `signature 2`.
     pub place: String,
-    /// What is wrong with the part.
     pub flaw: Flaw,
 }
 

@@ -12,7 +12,7 @@ use crate::msp::provider::Msp;
 use crate::x509::alternative_names::DNS;
 use crate::x509::certificate::Certificate;
 
-/// Checks the encoded `MSPConfig` of one of these MSPs. An entry may stay in the list that holds it in `before`.
+/// Checks an encoded `MSPConfig`. A certificate or revocation list that `before` has in the same list is not checked.
 pub(super) fn check(msps: &Msps, place: &str, before: &[u8], definition: &[u8], findings: &mut Findings) {
     let (before, config) = (last_content(before, 2), last_content(definition, 2));
     let id = std::str::from_utf8(last_content(config, 1)).unwrap_or_default();
@@ -71,7 +71,7 @@ pub(super) struct Constraints {
 }
 
 impl Constraints {
-    /// Those of the authorities that certify the identities of an MSP.
+    /// The name constraints of the authorities that issue an MSP's identities.
     pub(super) fn of_identities(msp: &Msp) -> Self {
         Self::of(msp.roots().iter().chain(msp.intermediates()))
     }

@@ -58,7 +58,7 @@ fn check_bft(orderer: &OrdererGroup) -> Result<(), OptionsFlaw> {
     check_at_most("leader_heartbeat_count", options.leader_heartbeat_count, SIGNED_COUNT_MAX)
 }
 
-/// `update::raft_rules` has the checks that Fabric makes itself.
+/// Checks the etcdraft options that Fabric accepts but cannot start with. `update::raft_rules` has Fabric's own checks.
 fn check_raft(options: &[u8]) -> Result<(), OptionsFlaw> {
     let count = |field| u64::from(last_int32(options, field).unwrap_or_default().cast_unsigned());
     let tick = go_duration::parse_positive(std::str::from_utf8(last_content(options, 1)).unwrap_or_default())
@@ -73,7 +73,7 @@ fn check_at_most(name: &'static str, value: u64, maximum: u64) -> Result<(), Opt
     if value <= maximum { Ok(()) } else { Err(OptionsFlaw::TooLarge { name, maximum }) }
 }
 
-/// Fabric allocates a queue of this length at once.
+/// The limit for an option that sizes a queue, which Fabric allocates at once.
 const QUEUE_LENGTH_MAX: u64 = 1 << 24;
-/// Fabric converts such a count to a signed integer.
+/// The limit for an option that Fabric converts to a signed integer.
 const SIGNED_COUNT_MAX: u64 = i64::MAX.cast_unsigned();

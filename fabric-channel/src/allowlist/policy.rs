@@ -17,8 +17,8 @@ use crate::config::names::illegal_part;
 use crate::policy::principal::is_oversized;
 use crate::policy::tree::is_plain_reference;
 
-/// Checks a policy that has compiled, so its rules are not nested without bound. The principals of `before`, the policy
-/// that it replaces, may stay.
+/// Checks a policy that has compiled, which bounds the nesting of its rules. Principals that also occur in `before`,
+/// the policy that it replaces, are not checked.
 pub(super) fn check(before: Option<&PolicyBody>, policy: &PolicyBody) -> Result<(), Flaw> {
     if policy.kind == i32::from(PolicyType::ImplicitMeta) {
         check_implicit(&policy.value)?;
@@ -59,7 +59,7 @@ fn check_signature_policy(before: &[u8], envelope: &[u8]) -> Result<(), Flaw> {
 fn check_rule(rule: &[u8]) -> Result<(), Flaw> {
     check_fields(rule, [Number, Content])?;
     let Some(threshold) = contents(rule, 2).next() else { return Ok(()) };
-    // The two fields are alternatives.
+    // `signed_by` and `n_out_of` are alternatives of a `oneof`, so a rule must not have both.
     if last_int32(rule, 1).is_some() {
         return Err(Flaw::Fields);
     }
@@ -73,7 +73,7 @@ fn check_rule(rule: &[u8]) -> Result<(), Flaw> {
     Ok(())
 }
 
-/// The principal is not oversized, which bounds the recursion.
+/// Checks one principal. The caller has made sure that it is not oversized, which bounds the recursion.
 fn check_principal(principal: &[u8]) -> Result<(), Flaw> {
     check_fields(principal, [Number, Content])?;
     let content = last_content(principal, 2);

@@ -1,4 +1,5 @@
-//! What only some releases of Fabric know. A peer that does not stops at the block, and never gets to the correction.
+//! Capabilities and keys that only some releases of Fabric know. A peer that does not know one stops at that block, and
+//! never reaches a correction.
 
 use std::collections::BTreeSet;
 
@@ -42,7 +43,8 @@ fn part_of_fabric_3(config: &Bundle) -> Option<(String, &'static str)> {
     Some((format!("MSP {id:?}"), "the Ed25519 key of an authority or administrator"))
 }
 
-/// The form of a name proves nothing: V3_0 and V3_1 look like future ones, and are the likeliest slips.
+/// The application capabilities that no known release has and no policy vouches for. A plausible name proves nothing:
+/// V3_0 and V3_1 look like future capabilities, and are the likeliest mistakes.
 fn unknown_capabilities(config: &Bundle) -> impl Iterator<Item = &str> {
     let group = config.tree().group("Application");
     let is_vouched_for = move |name: &str| group.is_some_and(|group| group.policies.contains_key(&voucher(name)));
@@ -56,7 +58,7 @@ fn voucher(capability: &str) -> String {
     format!("PeersKnow-{}", capability.replace('_', "-"))
 }
 
-/// Those of Fabric 2.5 and 3.1 (`common/capabilities/application.go`).
+/// The application capabilities of Fabric 2.5 and 3.1 (`common/capabilities/application.go`).
 const APPLICATION_CAPABILITIES: [&str; 8] =
     ["V1_1", "V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5", "V1_1_PVTDATA_EXPERIMENTAL", "V1_1_RESOURCETREE_EXPERIMENTAL"];
 

@@ -1,7 +1,7 @@
 //! The signers on the allowlist.
 //!
-//! Peers must count exactly the signatures of an update that the orderers count. Counting fewer than they do is not safe
-//! either: a signature policy never backtracks, so a further signer can make it fail.
+//! Peers must count exactly the signatures of an update that the orderers count. It is not safe for the orderers to
+//! count fewer either: a signature policy never backtracks, so a further signer can make it fail.
 
 use std::collections::BTreeMap;
 
@@ -61,7 +61,7 @@ pub fn check_orderer(current: &ChannelConfig, serialised: &[u8]) -> Result<(), F
 
 struct Checker<'a> {
     config: &'a Bundle,
-    /// By MSP ID.
+    /// A cache of each MSP's name constraints, by MSP ID.
     constraints: BTreeMap<&'a str, Constraints>,
 }
 
@@ -70,8 +70,9 @@ impl<'a> Checker<'a> {
         Self { config, constraints: BTreeMap::new() }
     }
 
-    /// `is_named` says whether the configuration holds the signer's very certificate. Such a certificate can be replaced
-    /// only by an update, so it may go on signing unless peers are known to refuse it.
+    /// Checks one serialised signer. `is_named` says whether the configuration holds the signer's very certificate.
+    /// Such a certificate can be replaced only by an update, so it may go on signing unless peers are known to refuse
+    /// it.
     fn check(&mut self, serialised: &[u8], is_named: impl Fn(&Identity, &Msp) -> bool) -> Result<(), Flaw> {
         check_fields(serialised, [Content, Content])?;
         let (msps, pem) = (self.config.msps(), last_content(serialised, 2));

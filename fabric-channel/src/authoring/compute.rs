@@ -34,9 +34,6 @@ pub enum NoDifference {
 }
 
 /// Computes the smallest update that leads from `current` to `desired`.
-///
-/// # Errors
-/// [`NoDifference`].
 pub fn compute_update(current: &ConfigTree, desired: &ConfigTree) -> Result<UpdateSets, NoDifference> {
     let (Some(current), Some(desired)) = (&current.root, &desired.root) else {
         return Err(NoDifference::NoChannelGroup);
@@ -53,9 +50,9 @@ struct Change<M> {
 
 /// A group, value or policy.
 trait Member: Sized {
-    /// None if both are equal apart from their versions.
+    /// The entries that change `current` into `desired`. `None` if both are equal apart from their versions.
     fn change(current: &Self, desired: &Self) -> Option<Change<Self>>;
-    /// The version alone, by which a set lists an unchanged member.
+    /// An empty member with this one's version, which is how a read set or write set lists an unchanged member.
     fn mention(&self) -> Self;
     /// A copy with all versions at zero, for a member that does not exist yet.
     fn as_new(&self) -> Self;
@@ -122,7 +119,7 @@ fn all_new<M: Member>(members: &BTreeMap<String, M>) -> BTreeMap<String, M> {
     members.iter().map(|(name, member)| (name.clone(), member.as_new())).collect()
 }
 
-/// The members of one kind in one group.
+/// The comparison of one kind of member (groups, values or policies) in one group.
 struct Members<M> {
     read: BTreeMap<String, M>,
     write: BTreeMap<String, M>,
@@ -151,7 +148,8 @@ impl<M: Member + Clone> Members<M> {
         Self { read, write, same, is_list_changed }
     }
 
-    /// A rewritten group also lists its unchanged members.
+    /// Adds the members to the read set and the write set. A rewritten group also lists its unchanged ones
+    /// (`with_same`).
     fn place(self, with_same: bool, read: &mut BTreeMap<String, M>, write: &mut BTreeMap<String, M>) {
         read.extend(self.read);
         write.extend(self.write);

@@ -24,9 +24,7 @@ pub struct Difference<'a> {
 pub enum Content<'a> {
     /// A group with all its members.
     Group(&'a Group),
-    /// A leaf that holds a value.
     Value(&'a Value),
-    /// A leaf that holds a policy.
     Policy(&'a PolicyEntry),
 }
 

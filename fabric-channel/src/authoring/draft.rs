@@ -18,16 +18,12 @@ pub struct UpdateDraft {
 }
 
 impl UpdateDraft {
-    /// The update that leads from the present configuration of a channel to another one.
-    ///
-    /// # Errors
-    /// [`NoDifference`].
+    /// The update that leads from the present configuration of a channel to `desired`.
     pub fn new(current: &Bundle, desired: &ConfigTree) -> Result<Self, NoDifference> {
         let sets = compute_update(current.tree(), desired)?;
         Ok(Self { channel_id: current.channel_id().as_str().to_owned(), sets })
     }
 
-    /// Read set and write set.
     #[must_use]
     pub fn sets(&self) -> &UpdateSets {
         &self.sets

@@ -6,7 +6,7 @@ use crate::config::config_tree::{PolicyEntry, Value};
 pub(super) trait Leaf: Clone + Default + PartialEq {
     fn version(&self) -> u64;
 
-    /// The same with another version.
+    /// A copy with another version.
     fn at_version(&self, version: u64) -> Self;
 
     /// True if both are equal apart from their versions.

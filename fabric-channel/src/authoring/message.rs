@@ -51,7 +51,7 @@ impl Fields {
         self.0.extend(fields.map(|bytes| (number, bytes)));
     }
 
-    /// The message, fields by number.
+    /// Encodes the message, with its fields sorted by number.
     pub(super) fn write(mut self) -> Bytes {
         self.0.sort_by_key(|(number, _)| *number);
         self.0.into_iter().flat_map(|(_, bytes)| bytes).collect()

@@ -52,22 +52,19 @@ impl Outcome {
         Ok(Self { tree, changed: proposed.changed().to_vec(), validity })
     }
 
-    /// The configuration that it leads to.
+    /// The configuration that the update leads to.
     #[must_use]
     pub fn tree(&self) -> &ConfigTree {
         &self.tree
     }
 
-    /// The elements that it writes, by path.
+    /// The elements that the update writes, by path.
     #[must_use]
     pub fn changed(&self) -> &[ElementKey] {
         &self.changed
     }
 
     /// The parsed configuration, if it can follow the present one.
-    ///
-    /// # Errors
-    /// [`OutcomeFlaw`].
     pub fn config(&self) -> Result<&ChannelConfig, &OutcomeFlaw> {
         self.validity.as_ref()
     }
@@ -78,7 +75,7 @@ struct Open {
     bundle: Bundle,
     /// Name of the always satisfied policy in the root group.
     policy: String,
-    /// Its absolute path, which governs every element.
+    /// The absolute path of the always satisfied policy, which governs every element.
     mod_policy: String,
 }
 
@@ -143,7 +140,8 @@ impl Open {
     }
 }
 
-/// A `mod_policy` that names no policy is kept: it cannot be satisfied, so the element cannot be changed.
+/// Makes `mod_policy` govern every element of the group. An element whose own `mod_policy` names no policy keeps it:
+/// that name cannot be satisfied, so the element cannot be changed.
 fn open_group(group: &mut Group, path: &str, policies: &PolicyTree, mod_policy: &str) {
     let open = |present: &mut String| {
         let found = if present.starts_with('/') {

@@ -46,9 +46,6 @@ pub enum SignedUpdateError {
 impl SignedUpdate {
     /// Reads an update in any of the forms in which tools exchange it: a CONFIG_UPDATE envelope, a
     /// `ConfigUpdateEnvelope`, or the bare `ConfigUpdate`.
-    ///
-    /// # Errors
-    /// [`SignedUpdateError`].
     pub fn read(bytes: &Bytes) -> Result<Self, SignedUpdateError> {
         if let Some(update) = Self::from_config_update(bytes, Vec::new()) {
             return Ok(update);
@@ -69,8 +66,8 @@ impl SignedUpdate {
     }
 
     fn from_content(bytes: &Bytes) -> Option<Self> {
-        // Counted first, since a decoded signature takes many times the two bytes of an empty one. A list that is merely
-        // too long is read, so that the reason can be told.
+        // Count the signatures before decoding, since a decoded one takes many times the two bytes of an empty one. A
+        // list that is only somewhat too long is still decoded, so that the error can name the cause.
         if contents(bytes, 2).count() > 16 * UPDATE_SIGNATURES_MAX {
             return None;
         }
@@ -129,10 +126,7 @@ impl SignedUpdate {
         [signature_header, &self.content.config_update].concat()
     }
 
-    /// Adds a signature over [`Self::preimage`].
-    ///
-    /// # Errors
-    /// [`SignedUpdateError::TooManySignatures`].
+    /// Adds a signature over [`Self::preimage`], unless the update has the maximum number already.
     pub fn add_signature(&mut self, signature_header: Bytes, signature: Bytes) -> Result<(), SignedUpdateError> {
         if self.content.signatures.len() >= UPDATE_SIGNATURES_MAX {
             return Err(SignedUpdateError::TooManySignatures);
@@ -147,7 +141,7 @@ impl SignedUpdate {
         Self::unsigned_envelope(&self.channel_id, self.content.encode_to_vec().into())
     }
 
-    /// The payload that its sender signs. `created_unix_s` is the sender's time in seconds since 1970.
+    /// The payload that the update's sender signs. `created_unix_s` is the sender's time in seconds since 1970.
     #[must_use]
     pub fn to_payload(&self, sender: &SignatureHeader, created_unix_s: i64) -> Bytes {
         let timestamp = Some(Timestamp { seconds: created_unix_s, nanos: 0 });

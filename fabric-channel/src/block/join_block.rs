@@ -34,9 +34,6 @@ pub enum JoinBlockError {
 
 /// The configuration in a block that a channel may be joined with. [`crate::ChannelConfig::from_bundle`] checks whether
 /// this service can order the channel.
-///
-/// # Errors
-/// [`JoinBlockError`].
 pub fn read(block: &Block) -> Result<Bundle, JoinBlockError> {
     if !block.is_config() {
         return Err(JoinBlockError::NotAConfigBlock);

@@ -7,8 +7,8 @@
 //! The analysis over-approximates the policy: any signer that could satisfy a leaf may be assigned to it, in any order
 //! of signatures. So a policy that is reported to need a quorum does need one.
 //!
-//! The result of [`ordered_fit`] decides whether an update may name tentative blocks, and all members must agree on that. So
-//! any change of it, also of the bounds or of how steps are counted, needs a new level.
+//! The result of [`ordered_fit`] decides whether an update may name tentative blocks, and all members must agree on
+//! that. So any change to that result, even through the bounds or the counting of steps, needs a new level.
 
 use crate::config::channel_config::ChannelConfig;
 use crate::config::consenter::{Consenter, tls_issuers};
@@ -38,17 +38,12 @@ pub enum PolicyFitError {
 
 /// Compares the policy of a channel with its quorums. `is_quorum` is called with sets of consenters: bit `i` stands for
 /// the `i`-th in the order of [`ChannelConfig::consenters`].
-///
-/// # Errors
-/// [`PolicyFitError`].
 pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Result<PolicyFit, PolicyFitError> {
     policy_fit_of(config, &|_| None, is_quorum)
 }
 
-/// As [`policy_fit`], for a caller that knows by which identities some consenters of type etcdraft sign.
-///
-/// # Errors
-/// [`PolicyFitError`].
+/// Compares the policy of a channel with its quorums, like [`policy_fit`]. `known` gives the signing identities of
+/// those etcdraft consenters for which the caller knows them.
 pub fn policy_fit_of(
     config: &ChannelConfig,
     known: &dyn Fn(&Consenter) -> Option<Identity>,
@@ -57,8 +52,9 @@ pub fn policy_fit_of(
     fit(config, |it| known(it).map_or_else(|| Signer::of(it, config, usize::MAX), Signer::Known), is_quorum)
 }
 
-/// As released members compute it for an ordered update. Where several organizations share a TLS authority, they take
-/// every consenter for one of the first. So no block may be signed early on this result.
+/// Compares policy and quorums exactly as released members do for an ordered update. Where several organizations share
+/// a TLS authority, those members attribute every consenter to the first organization. That may be wrong, so no block
+/// may be signed early on this result.
 pub(crate) fn ordered_fit(
     config: &ChannelConfig,
     is_quorum: impl Fn(u32) -> bool,
@@ -94,7 +90,7 @@ fn fit<'a>(
 
 /// What is known of the identity that a consenter signs with.
 enum Signer<'a> {
-    /// Its configured identity.
+    /// The consenter's exact identity.
     Known(Identity),
     /// Some identity of one of these MSPs: type etcdraft does not configure which.
     Of(Vec<&'a str>),
@@ -103,7 +99,8 @@ enum Signer<'a> {
 }
 
 impl<'a> Signer<'a> {
-    /// On type etcdraft it is of one of the first `issuers_max` organizations that vouch for its TLS certificate.
+    /// What the configuration says about a consenter's signing identity. On type etcdraft, the identity belongs to one
+    /// of the first `issuers_max` organizations whose TLS authorities have issued the consenter's certificate.
     fn of(consenter: &'a Consenter, config: &'a ChannelConfig, issuers_max: usize) -> Self {
         if let (Some(msp_id), Some(named)) = (&consenter.msp_id, &consenter.identity) {
             return config.msps().identity(msp_id, &named.pem).map_or_else(|_| Self::Of(vec![msp_id]), Self::Known);
@@ -113,7 +110,7 @@ impl<'a> Signer<'a> {
         if issuers.is_empty() { Self::Unknown } else { Self::Of(issuers) }
     }
 
-    /// True if its signature could satisfy the principal.
+    /// True if this signer's signature could satisfy the principal.
     fn may_satisfy(&self, principal: &Principal) -> bool {
         match (self, principal) {
             (_, Principal::Never) => false,
@@ -127,7 +124,7 @@ impl<'a> Signer<'a> {
     }
 }
 
-/// A family of sets of consenters: a bit for each, by its mask.
+/// A family of sets of consenters, as a bitmap that is indexed by each set's bit mask.
 #[derive(Clone)]
 struct Sets(Vec<u32>);
 
@@ -213,8 +210,8 @@ impl Search<'_> {
         self.some_of(policy.threshold(), (children.len(), &part), |_, _| true)
     }
 
-    /// All unions of one set from each of `count` different parts. The sets of a part take up to 8 KiB, so they are
-    /// made one at a time.
+    /// All unions of one set from each of `count` different parts, out of `parts`. The sets of a part take up to 8 KiB,
+    /// so `sets_of_part` makes them one part at a time.
     fn some_of(
         &mut self,
         count: usize,
@@ -223,7 +220,7 @@ impl Search<'_> {
     ) -> Result<Sets, PolicyFitError> {
         let signers = self.signers.len();
         if count > parts {
-            // Their steps count all the same.
+            // No set satisfies the threshold, but the parts are still evaluated so that their steps are counted.
             (0..parts).try_for_each(|at| sets_of_part(self, at).map(drop))?;
             return Ok(Sets::none(signers));
         }
@@ -267,8 +264,8 @@ pub fn name_consenters(ids: &[u32]) -> String {
     }
 }
 
-/// So many consenters have 65,536 subsets.
+/// The most consenters that the comparison handles. They have 65,536 subsets.
 const CONSENTERS_TOLD_MAX: usize = 16;
 
-/// Takes a second at most.
+/// The budget of search steps, which takes a second at most.
 const STEPS_MAX: u64 = 200_000_000;

@@ -52,60 +52,35 @@ pub enum BlockReject {
     },
     /// The previous hash is not the hash of the previous header.
     #[error("block {number}: the previous hash is not the hash of the previous header")]
-    WrongPreviousHash {
-        /// The number of the rejected block.
-        number: u64,
-    },
+    WrongPreviousHash { number: u64 },
     /// The metadata has fewer than [`SLOT_COUNT`] slots.
     #[error("block {number}: {count} metadata slots, {SLOT_COUNT} are needed")]
     TooFewSlots {
-        /// The number of the rejected block.
         number: u64,
         /// Slots present; none without metadata.
         count: usize,
     },
     /// The entries are not well formed.
     #[error("block {number}: {why}")]
-    Data {
-        /// The number of the rejected block.
-        number: u64,
-        /// Why the entries are rejected.
-        why: DataError,
-    },
+    Data { number: u64, why: DataError },
     /// The data hash in the header does not match the data.
     #[error("block {number}: the data hash in the header is not the hash of the data")]
-    WrongDataHash {
-        /// The number of the rejected block.
-        number: u64,
-    },
+    WrongDataHash { number: u64 },
     /// The slot SIGNATURES does not parse.
     #[error("block {number}: the signatures in the metadata do not parse")]
-    MalformedSignatures {
-        /// The number of the rejected block.
-        number: u64,
-    },
+    MalformedSignatures { number: u64 },
     /// The block has more than [`BLOCK_SIGNATURES_MAX`] signatures.
     #[error("block {number}: {count} signatures are more than {BLOCK_SIGNATURES_MAX}")]
-    TooManySignatures {
-        /// The number of the rejected block.
-        number: u64,
-        /// The number of signatures in the block.
-        count: usize,
-    },
+    TooManySignatures { number: u64, count: usize },
     /// One signature invalidates the whole block; see [`Reject::spoils_block`].
     #[error("block {number}: signature {index}: {why}")]
     Signature {
-        /// The number of the rejected block.
         number: u64,
         /// Position among the signatures, from zero.
         index: usize,
-        /// Why the signature is rejected.
         why: Reject,
     },
     /// The valid signatures do not satisfy the BlockValidation policy.
     #[error("block {number}: the signatures do not satisfy the BlockValidation policy")]
-    PolicyNotSatisfied {
-        /// The number of the rejected block.
-        number: u64,
-    },
+    PolicyNotSatisfied { number: u64 },
 }

@@ -39,17 +39,16 @@ pub struct BlockVerifier {
     consenters: Arc<Consenters>,
 }
 
-/// The consenters' identities, read once. Consenters whose identity their MSP does not read are absent.
+/// The consenters' identities, parsed once. A consenter whose MSP cannot deserialise its identity is left out.
 #[derive(Debug, Default)]
 struct Consenters {
     by_id: BTreeMap<u32, Identity>,
     by_key: BTreeMap<IdentityKey, u32>,
-    /// By the creator bytes they sign with, so that the usual creator is not parsed for every signature.
+    /// The identities by their serialised form, so that the usual creator is not parsed for every signature.
     by_creator: BTreeMap<Bytes, Identity>,
 }
 
 impl BlockVerifier {
-    /// The verifier for blocks under a configuration.
     #[must_use]
     pub fn new(config: &ChannelConfig) -> Self {
         let accepts_identifiers = config.has_bft_capability();
@@ -85,7 +84,8 @@ impl BlockVerifier {
     }
 
     fn verify_by(&self, identity: Identity, message: &[u8], signature: &[u8]) -> Result<VerifiedSigner, Reject> {
-        // No tables: a quorum of these signatures makes a node or a frontend believe a block.
+        // Precomputed tables are not used here, because a quorum of these signatures makes a node or frontend trust a
+        // block.
         identity.verify_unless_own(message, signature)?;
         let consenter = self.consenters.by_key.get(identity.key()).copied();
         Ok(VerifiedSigner { identity, consenter })
@@ -124,7 +124,8 @@ impl BlockVerifier {
     /// Verifies header and signatures of a block that comes without its data.
     ///
     /// # Errors
-    /// [`BlockReject`], as for [`Self::verify_block`].
+    ///
+    /// [`BlockReject`], the first rule that is broken, in the order of a peer.
     pub fn verify_attestation(
         &self,
         block: &Block,
@@ -137,9 +138,6 @@ impl BlockVerifier {
     }
 
     /// Verifies only that the signatures satisfy the policy.
-    ///
-    /// # Errors
-    /// [`BlockReject`].
     pub fn verify_signatures(&self, header: &BlockHeader, metadata: &BlockMetadata) -> Result<(), BlockReject> {
         let number = header.number;
         let Metadata { value, signatures } =

@@ -20,7 +20,6 @@ pub enum DataError {
     Entry {
         /// Position in the block, from zero.
         index: usize,
-        /// Why the entry is rejected.
         why: EntryError,
     },
 }
@@ -37,10 +36,10 @@ pub enum EntryError {
     /// The signature is absent or empty.
     #[error("has no signature")]
     NoSignature,
-    /// The encoder would write fewer bytes.
+    /// Encoding the parsed envelope again would give this many fewer bytes.
     #[error("has {0} trailing bytes")]
     TrailingBytes(usize),
-    /// The encoder would write other bytes.
+    /// Encoding the parsed envelope again would give other bytes.
     #[error("is not in canonical form")]
     NotCanonical,
 }

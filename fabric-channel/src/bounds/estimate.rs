@@ -1,43 +1,44 @@
 //! What decoding and validating configuration groups would cost, read from their bytes without any allocation.
 //!
 //! Only what can be far larger than its encoding is counted: elements, their paths, and the entries of lists. The
-//! weights are bytes at the peak of an evaluation, with all copies. They are numbers and not `size_of`, because all
-//! replicas must compute the same, whatever their compiler. So they change only with a level.
+//! weights are bytes at the peak of an evaluation, with all copies. They are literal numbers and not `size_of`, because
+//! all replicas must compute the same estimate, whatever their compiler. So they change only with a level.
 
 use fabric_proto::msp::msp_principal::Classification;
 
 use crate::config::config_tree::{ConfigTree, Group, contents, last_content as last, last_int32};
 use crate::limits::{CONSENTERS_MAX, GROUP_DEPTH_MAX, POLICY_DEPTH_MAX};
 
-/// The cost of some groups. Every term is at most the product of two lengths of one message, which fits 64 bits.
+/// The estimated cost of configuration groups. No term overflows: each is at most the product of two lengths in a
+/// message.
 #[derive(Debug, Default)]
 pub(super) struct Estimate {
     memory: u64,
-    /// To check the certificates that MSPs list.
+    /// The bytes hashed to check the certificates that MSPs list.
     hashed: u64,
-    /// Certificates that policies and consenters name. Each may be of any MSP.
+    /// The number of certificates that policies and consenters name. Each may be of any MSP.
     identities: u64,
-    /// The bytes of the authorities of the MSP that has most.
+    /// The largest total size of one MSP's authority certificates.
     authorities_longest: u64,
     msp_id_longest: u64,
 }
 
 impl Estimate {
-    /// Of marshalled root groups.
+    /// The estimate for marshalled root groups.
     pub(super) fn of_roots<'a>(roots: impl Iterator<Item = &'a [u8]>) -> Self {
         let mut estimate = Self::default();
         roots.for_each(|root| estimate.add_group(root, "/Channel".len() as u64, 0));
         estimate
     }
 
-    /// The same as of its encoding.
+    /// The estimate for a decoded tree, which equals that for its encoding.
     pub(super) fn of_tree(tree: &ConfigTree) -> Self {
         let mut estimate = Self::default();
         tree.root.iter().for_each(|root| estimate.add_decoded(root, "/Channel".len() as u64));
         estimate
     }
 
-    /// Of a list of so many byte strings.
+    /// The estimate for a list of `count` byte strings.
     pub(super) fn of_byte_strings(count: usize) -> Self {
         Self { memory: LIST_ENTRY * count as u64, ..Self::default() }
     }
@@ -47,13 +48,13 @@ impl Estimate {
         self.memory + self.msp_id_longest * CONSENTERS_MAX as u64
     }
 
-    /// The chain of each identity is hashed. It may be under an authority that the other groups hold.
+    /// The estimated number of hashed bytes. Each identity's chain is hashed, and may use the authorities in `other`.
     pub(super) fn hashed(&self, other: &Self) -> u64 {
         self.hashed + self.identities * self.authorities_longest.max(other.authorities_longest)
     }
 
     fn add_group(&mut self, group: &[u8], path: u64, depth: usize) {
-        // The decoder stops there.
+        // The decoder refuses deeper groups, so they cost nothing.
         if depth > GROUP_DEPTH_MAX {
             return;
         }
@@ -91,7 +92,7 @@ impl Estimate {
         [group.groups.len(), group.values.len(), group.policies.len()].into_iter().for_each(|it| self.add_map(it));
     }
 
-    /// Returns the length of its path.
+    /// Adds the cost of a group, value or policy, and returns the length of its path.
     fn add_element(&mut self, group_path: u64, name: &[u8]) -> u64 {
         let path = group_path + 1 + name.len() as u64;
         self.memory += ELEMENT + PATH_BYTE * path;
@@ -132,7 +133,7 @@ impl Estimate {
         self.msp_id_longest = self.msp_id_longest.max(last(msp, 1).len() as u64);
     }
 
-    /// A `SignaturePolicyEnvelope`. An `ImplicitMetaPolicy` has no such fields.
+    /// Adds the cost of a `SignaturePolicyEnvelope`. An `ImplicitMetaPolicy` lacks these fields and adds nothing.
     fn add_policy(&mut self, policy: &[u8]) {
         contents(policy, 2).for_each(|rule| self.add_rule(rule, 0));
         contents(policy, 3).for_each(|principal| self.add_principal(principal, 0));
@@ -152,7 +153,7 @@ impl Estimate {
             Ok(Classification::Identity) => self.identities += 1,
             Ok(Classification::Combined) if depth < POLICY_DEPTH_MAX => {
                 let combined = last(principal, 2);
-                // Each level is a copy if one of its fields has the wrong wire type.
+                // The decoder copies each level of a combined principal if one of its fields has the wrong wire type.
                 self.memory += combined.len() as u64;
                 contents(combined, 1).for_each(|part| self.add_principal(part, depth + 1));
             }
@@ -179,12 +180,12 @@ const UNITS: u64 = 7;
 const TLS_ROOTS: u64 = 9;
 const TLS_INTERMEDIATES: u64 = 10;
 
-/// An evaluation holds several forms of a tree, and a `BTreeMap` of one member has space for eleven.
+/// The least cost of a map. An evaluation holds several forms of a tree, and a `BTreeMap` of one has space for eleven.
 const MAP: u64 = 6_000;
 const MAP_ENTRY: u64 = 1_200;
 const ELEMENT: u64 = 256;
 const PATH_BYTE: u64 = 4;
-/// While a vector grows, it holds three times what it needs.
+/// The cost of one entry in a list. While a vector grows, it holds three times what it needs.
 const LIST_ENTRY: u64 = 96;
 const NAMED_ENTRY: u64 = 192;
 const RULE: u64 = 128;

@@ -74,12 +74,7 @@ pub enum BftOptionsError {
     Malformed,
     /// An option is not a positive duration.
     #[error("option {name}: {why}")]
-    Duration {
-        /// Name of the option.
-        name: &'static str,
-        /// Why the duration is refused.
-        why: DurationError,
-    },
+    Duration { name: &'static str, why: DurationError },
     /// `leader_rotation` has an unknown value.
     #[error("option leader_rotation: value {0} is not known")]
     Rotation(i32),
@@ -90,19 +85,13 @@ pub enum BftOptionsError {
 pub enum OptionsFlaw {
     /// An option is not a positive duration.
     #[error("option {name}: {why}")]
-    Duration {
-        /// Name of the option.
-        name: &'static str,
-        /// Why the duration is refused.
-        why: DurationError,
-    },
+    Duration { name: &'static str, why: DurationError },
     /// A count or size is zero.
     #[error("option {0} must not be 0")]
     Zero(&'static str),
     /// A count is too large for Fabric to allocate or convert.
     #[error("option {name} must be at most {maximum}")]
     TooLarge {
-        /// Name of the option.
         name: &'static str,
         /// The largest value that passes.
         maximum: u64,
@@ -112,10 +101,10 @@ pub enum OptionsFlaw {
     Order {
         /// The option that is too great.
         smaller: &'static str,
-        /// The option that bounds it.
+        /// The option that is the upper bound of `smaller`.
         greater: &'static str,
     },
-    /// A batch has to hold the largest request.
+    /// `request_batch_max_bytes` is too small to hold the largest request.
     #[error("option request_batch_max_bytes must be at least {REQUEST_BYTES_CHECKED}")]
     BatchTooSmall,
 }
@@ -158,7 +147,7 @@ pub(crate) fn check_like_fabric(options: &Options) -> Result<(), OptionsFlaw> {
             return Err(OptionsFlaw::Order { smaller, greater });
         }
     }
-    // The default of request_max_bytes is compared, whatever the option says.
+    // Fabric compares with the default of `request_max_bytes`, whatever that option is set to.
     if batch_bytes < REQUEST_BYTES_CHECKED {
         return Err(OptionsFlaw::BatchTooSmall);
     }

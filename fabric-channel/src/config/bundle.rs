@@ -32,7 +32,7 @@ use crate::policy::tree::PolicyTree;
 pub struct Bundle {
     channel_id: ChannelId,
     tree: Arc<ConfigTree>,
-    /// Made when it is asked for, which no node does.
+    /// The tree as a generated message. It is built on demand, and nodes never need it.
     config: OnceLock<Config>,
     capabilities: ChannelCapabilities,
     orderer_addresses: Vec<String>,
@@ -74,7 +74,7 @@ impl Bundle {
         Self::build(channel_id, Arc::new(tree), None, Origin::New)
     }
 
-    /// As [`Self::from_tree`], for a configuration that a chain holds. Fabric may have accepted certificates that this
+    /// Parses and validates a configuration that is already in a chain. Fabric may have accepted certificates that this
     /// service cannot use. They are ignored, and certify nobody: see [`crate::Msp::unreadable`].
     ///
     /// # Errors
@@ -83,7 +83,7 @@ impl Bundle {
         Self::build(channel_id, Arc::new(tree), None, Origin::Stored)
     }
 
-    /// As [`Self::from_tree`], for a later configuration of this channel. Both share the MSPs that are the same.
+    /// Parses and validates a later configuration of this channel. It shares the unchanged MSPs with this one.
     pub(crate) fn followed_by(&self, tree: Arc<ConfigTree>) -> Result<Self, BundleError> {
         Self::build(self.channel_id.as_str(), tree, Some(&self.msps), Origin::New)
     }

@@ -22,7 +22,6 @@ pub enum BundleError {
     IllegalName {
         /// Path of the group that holds the element.
         path: String,
-        /// The illegal name.
         key: String,
     },
     /// Groups are nested deeper than the limit.
@@ -39,7 +38,6 @@ pub enum BundleError {
     UnexpectedKey {
         /// Path of the group.
         path: String,
-        /// The key of the value.
         key: String,
     },
     /// A value that does not parse.
@@ -47,7 +45,6 @@ pub enum BundleError {
     MalformedValue {
         /// Path of the group.
         path: String,
-        /// The key of the value.
         key: String,
         /// The decoder's error.
         why: String,
@@ -111,7 +108,6 @@ pub enum BundleError {
     Msp {
         /// Path of the organization.
         path: String,
-        /// Why the MSP is refused.
         why: MspsError,
     },
     /// The policies do not compile.

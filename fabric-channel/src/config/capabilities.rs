@@ -4,9 +4,10 @@
 //! channel (fabric-channel/CONTRACT.md#valid-configurations). The validity of a *bundle* does not depend on it, because
 //! Fabric separates the two.
 //!
-//! Peers ignore the capabilities of the orderer group, and every Fabric tool preserves them. So the *group marks* of
-//! this service stand there: names that, beside the consenters, say which ordering group has the channel.
-//! Fabric's orderers refuse them there, so a mark also has a *portable* form: the name of a policy of that group.
+//! Peers ignore the capabilities of the orderer group, and every Fabric tool preserves them. So this service keeps its
+//! *group marks* there: names that, together with the consenters, say which ordering group has the channel. Fabric's
+//! orderers refuse unknown capabilities, so a mark also has a *portable* form: the name of a policy in the orderer
+//! group.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -28,7 +29,7 @@ pub struct ChannelCapabilities(BTreeSet<String>);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OrdererCapabilities {
     names: BTreeSet<String>,
-    /// The marks that stand as policies, spelt as capabilities.
+    /// The group marks that are written as policies, converted to the spelling of capabilities.
     portable: BTreeSet<String>,
 }
 
@@ -88,8 +89,9 @@ impl ChannelCapabilities {
 }
 
 impl OrdererCapabilities {
-    /// Earlier releases accept any policy, and members must agree on which configurations are valid. So a policy is no
-    /// mark if it is malformed, or if a capability or an earlier policy is a mark of its kind.
+    /// Reads the capabilities, and the portable marks among the names of `policies`. Earlier releases accept any
+    /// policy, and members must agree on which configurations are valid. So a policy is ignored, and not refused, if it
+    /// is a malformed mark, or if a capability or an earlier policy is already a mark of its kind.
     pub(crate) fn new<'a>(message: CapabilitiesMessage, policies: impl Iterator<Item = &'a String>) -> Self {
         let mut all = Self { names: message.capabilities.into_keys().collect(), portable: BTreeSet::new() };
         let lacks = |kind: &&str| !all.names().any(|name| name.starts_with(kind));
@@ -111,13 +113,13 @@ impl OrdererCapabilities {
         self.names.iter().map(String::as_str)
     }
 
-    /// Does a group mark stand as a policy?
+    /// Whether any group mark is written as a policy.
     #[must_use]
     pub fn has_portable_marks(&self) -> bool {
         !self.portable.is_empty()
     }
 
-    /// Does one stand as a capability, for which Fabric's orderers refuse the channel?
+    /// Whether any group mark is written as a capability, which makes Fabric's orderers refuse the channel.
     #[must_use]
     pub fn bars_fabric(&self) -> bool {
         self.names().any(|name| name.starts_with(MARK_PREFIX))
@@ -134,7 +136,8 @@ impl OrdererCapabilities {
     /// The shared settings that the marks name.
     ///
     /// # Errors
-    /// Their mark is malformed, or there are several.
+    ///
+    /// The mark of the settings is malformed, or there are several.
     pub fn settings(&self) -> Result<Option<NamedSettings>, SettingsMarkError> {
         let mut marks = self.group_marks().filter(|name| name.starts_with(NamedSettings::PREFIX));
         match (marks.next(), marks.next()) {
@@ -148,7 +151,7 @@ impl OrdererCapabilities {
         self.names.union(&self.portable).map(String::as_str).filter(|name| name.starts_with(MARK_PREFIX))
     }
 
-    /// The incarnation that the marks name. Any second one, or another spelling of the number, is unknown.
+    /// The incarnation that the marks name. [`Self::unknown`] reports a second one, or another spelling of the number.
     #[must_use]
     pub fn incarnation(&self) -> Option<NonZeroU32> {
         self.group_marks().find_map(|name| name.strip_prefix(INCARNATION_PREFIX)?.parse().ok())

@@ -34,7 +34,7 @@ use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
 pub struct ChannelConfig {
     bundle: Arc<Bundle>,
     orderer: Arc<OrdererGroup>,
-    /// A copy of the few that it may have: a `const fn` cannot look into an `Arc`.
+    /// A copy of the orderer group's few capabilities, because a `const fn` cannot look into an `Arc`.
     capabilities: OrdererCapabilities,
     consensus: ConsensusType,
     state: ConsensusState,
@@ -55,7 +55,7 @@ pub enum ConsensusType {
     },
     /// Type `etcdraft`: the only type that peers of v2.5 networks accept, whichever service orders.
     EtcdRaft {
-        /// Its consenters and options, as written.
+        /// The consenters and options, as written in the configuration.
         metadata: ConfigMetadata,
     },
 }
@@ -86,7 +86,6 @@ pub enum ConfigError {
     UnknownCapability {
         /// Path of the group that has the capability.
         group: &'static str,
-        /// Name of the unsupported capability.
         name: String,
     },
     /// A type other than BFT and etcdraft.
@@ -112,22 +111,18 @@ pub enum ConfigError {
     Consenters {
         /// Path of the value that lists the consenters.
         path: &'static str,
-        /// Why the set is refused.
         why: ConsentersError,
     },
     /// There is no BlockValidation policy, so no block could be verified.
     #[error("/Channel/Orderer: policy BlockValidation is missing")]
     NoBlockValidation,
-    /// A mark of settings names none.
+    /// The mark of the shared settings is malformed, or there are several.
     #[error("/Channel/Orderer/Capabilities: {0}")]
     SettingsMark(#[from] SettingsMarkError),
 }
 
 impl ChannelConfig {
     /// Reads the configuration out of a configuration block, by [`Bundle::from_stored`]. Signatures are not verified.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn from_block(block: &Block) -> Result<Self, ConfigError> {
         Self::from_bundle(bundle_of(block)?)
     }
@@ -142,29 +137,23 @@ impl ChannelConfig {
         Self::assemble(bundle, orderer, ConsensusType::EtcdRaft { metadata: ConfigMetadata::default() }, Vec::new())
     }
 
-    /// The type of a configuration that only [`Self::from_past_block`] reads.
+    /// The consensus type if it is `solo` or `kafka`, which only [`Self::from_past_block`] accepts.
     #[must_use]
     pub fn legacy_type(&self) -> Option<&str> {
         self.consenters.is_empty().then_some(&self.orderer.consensus_type.r#type)
     }
 
     /// Parses and validates a `Config` message.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn from_config(channel_id: &str, config: &Config) -> Result<Self, ConfigError> {
         Self::from_bundle(Bundle::new(channel_id, config)?)
     }
 
     /// Reads the orderer's part of a valid configuration.
-    ///
-    /// # Errors
-    /// [`ConfigError`].
     pub fn from_bundle(bundle: Bundle) -> Result<Self, ConfigError> {
         Self::from_shared(Arc::new(bundle))
     }
 
-    /// The same without a copy of a bundle that the caller keeps.
+    /// Reads the orderer's part of a valid configuration, sharing the bundle with the caller.
     pub(crate) fn from_shared(bundle: Arc<Bundle>) -> Result<Self, ConfigError> {
         let orderer = bundle.shared_orderer().ok_or(ConfigError::NoOrdererGroup)?;
         check_capabilities(&bundle, &orderer)?;
@@ -250,38 +239,40 @@ impl ChannelConfig {
         &self.capabilities
     }
 
-    /// The shared settings that it names. They override those of nodes and frontends.
+    /// The shared settings that the configuration names. They override those of nodes and frontends.
     #[must_use]
     pub const fn named_settings(&self) -> Option<&NamedSettings> {
         self.named_settings.as_ref()
     }
 
-    /// Whether it has a group mark, and so cannot be read by releases below level 4.
+    /// Whether the configuration has a group mark, and so cannot be read by releases below level 4.
     #[must_use]
     pub fn has_group_marks(&self) -> bool {
         self.orderer.capabilities.group_marks().next().is_some()
     }
 
-    /// Whether it has type BFT and still lacks capability V3_0, which is valid only in maintenance. Peers then read no
-    /// consenter ids in signatures, so its consenters have no identities, and are known and sign as on etcdraft.
+    /// Whether the channel has type BFT and still lacks capability V3_0, which is valid only in maintenance. Peers then
+    /// read no consenter ids in signatures. So the consenters have no identities, and are recognised and sign as on
+    /// etcdraft.
     #[must_use]
     pub fn awaits_bft_capability(&self) -> bool {
         matches!(self.consensus, ConsensusType::Bft { .. }) && !self.has_bft_capability()
     }
 
-    /// Whether releases before 0.3.0 cannot read it.
+    /// Whether releases before 0.3.0 cannot read this configuration.
     #[must_use]
     pub fn bars_earlier_releases(&self) -> bool {
         self.msps().has_idemix_under_v3() || self.awaits_bft_capability()
     }
 
-    /// What tells its group from others of the same consenters: its group marks, and whether earlier releases can read
-    /// it. So those never compute the id of a group whose channels they cannot read.
+    /// The marks that distinguish the channel's group from others with the same consenters: the group marks, and
+    /// [`Self::RELEASE_MARK`] if earlier releases cannot read the configuration. So those releases never compute the id
+    /// of a group whose channels they cannot read.
     pub fn marks_of_group(&self) -> impl Iterator<Item = &str> {
         self.orderer.capabilities.group_marks().chain(self.bars_earlier_releases().then_some(Self::RELEASE_MARK))
     }
 
-    /// No capability of this name is a mark.
+    /// The extra mark of a configuration that releases before 0.3.0 cannot read. No capability can be mistaken for it.
     pub const RELEASE_MARK: &'static str = "since 0.3";
 
     /// The limits by which blocks are cut.
@@ -432,13 +423,14 @@ fn check_capabilities(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), Con
     Ok(())
 }
 
-/// Fabric lets the type come before the capability. Here both must be in force when the maintenance ends.
+/// Whether type BFT is allowed. Fabric lets the type change before capability V3_0 is set. Here that is allowed only in
+/// maintenance.
 fn may_be_bft(bundle: &Bundle, orderer: &OrdererGroup) -> bool {
     let configured = &orderer.consensus_type;
     bundle.capabilities().has_bft() || configured.r#type == "BFT" && configured.state == i32::from(State::Maintenance)
 }
 
-/// Refuses too many consenters before they are decoded: an empty one has two bytes, and takes over a hundred.
+/// Refuses too many consenters before they are decoded: an empty one is two bytes encoded, and over a hundred decoded.
 fn count_consenters(bundle: &Bundle, orderer: &OrdererGroup) -> Result<(), ConfigError> {
     let mapping = bundle.tree().group("Orderer").and_then(|group| group.values.get("Orderers"));
     let (path, list) = match (orderer.consensus_type.r#type.as_str(), mapping) {

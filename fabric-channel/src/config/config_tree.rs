@@ -39,15 +39,11 @@ pub struct ConfigTree {
 pub struct Group {
     /// Grows with each change of the group's own members, not of what they contain.
     pub version: u64,
-    /// Child groups by name.
     pub groups: BTreeMap<String, Group>,
-    /// Values by name.
     pub values: BTreeMap<String, Value>,
-    /// Policies by name.
     pub policies: BTreeMap<String, PolicyEntry>,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -60,7 +56,6 @@ pub struct Value {
     pub value: Bytes,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -73,7 +68,6 @@ pub struct PolicyEntry {
     pub policy: Option<PolicyBody>,
     /// The policy that a change has to satisfy.
     pub mod_policy: String,
-    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 
@@ -84,7 +78,6 @@ pub struct PolicyBody {
     pub kind: i32,
     /// A marshalled message chosen by the kind, never re-encoded.
     pub value: Bytes,
-    /// The unknown fields of the message.
     pub unknown: UnknownFields,
 }
 

@@ -23,20 +23,18 @@ use crate::x509::error::CertificateError;
 /// One replica of a channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Consenter {
-    /// Its number in the channel, from the mapping (BFT) or its position counted from 1 (etcdraft).
+    /// The consenter's number in the channel, from the mapping (BFT) or its position counted from 1 (etcdraft).
     pub id: u32,
-    /// The host at which other replicas reach it.
+    /// The host at which other replicas reach the consenter.
     pub host: String,
-    /// The port at which other replicas reach it.
+    /// The port at which other replicas reach the consenter.
     pub port: u16,
-    /// Its organization's MSP; on etcdraft the one whose TLS authorities issued its server certificate, if there is
-    /// one: the first of several, and none with an ID above 4 KiB. Its node may sign as a member of another.
+    /// The MSP of the consenter's organization. On etcdraft, the first MSP whose TLS authorities issued the server
+    /// certificate; `None` if there is none or its ID exceeds 4 KiB. The node may sign as a member of another MSP.
     pub msp_id: Option<String>,
-    /// Its signing identity, only on type BFT with capability V3_0.
+    /// The consenter's signing identity, only on type BFT with capability V3_0.
     pub identity: Option<ConsenterIdentity>,
-    /// The TLS certificate that it presents as a client.
     pub client_tls_cert: Certificate,
-    /// The TLS certificate that it presents as a server.
     pub server_tls_cert: Certificate,
 }
 
@@ -67,43 +65,27 @@ pub enum ConsentersError {
     /// Two consenters with one id.
     #[error("id {id} is used twice, by {first} and {second}")]
     RepeatedId {
-        /// The repeated id.
         id: u32,
-        /// `host:port` of the first.
+        /// `host:port` of the first consenter with this id.
         first: String,
-        /// `host:port` of the second.
+        /// `host:port` of the second consenter with this id.
         second: String,
     },
     /// A port outside of 1 to 65535.
     #[error("consenter {id}: port {port} is not a TCP port")]
-    Port {
-        /// The id of the consenter.
-        id: u32,
-        /// The configured port.
-        port: u32,
-    },
+    Port { id: u32, port: u32 },
     /// A consenter has an empty host.
     #[error("consenter {id}: the host is empty")]
-    NoHost {
-        /// The id of the consenter.
-        id: u32,
-    },
+    NoHost { id: u32 },
     /// An MSP that the channel does not have.
     #[error("consenter {id}: MSP {msp_id:?} is not defined on the channel")]
-    UnknownMsp {
-        /// The id of the consenter.
-        id: u32,
-        /// The configured MSP ID.
-        msp_id: String,
-    },
+    UnknownMsp { id: u32, msp_id: String },
     /// A certificate of a consenter does not parse.
     #[error("consenter {id}: {what}: {why}")]
     Certificate {
-        /// The id of the consenter.
         id: u32,
-        /// Which of its certificates: identity, client TLS or server TLS.
+        /// Which certificate: identity, client TLS or server TLS.
         what: &'static str,
-        /// Why the certificate does not parse.
         why: CertificateError,
     },
 }
@@ -122,7 +104,7 @@ impl Consenter {
         self.pinned_certificate().spki_der()
     }
 
-    /// Its address for other replicas, `host:port`.
+    /// The consenter's address for other replicas, `host:port`.
     #[must_use]
     pub fn address(&self) -> String {
         format!("{}:{}", self.host, self.port)
@@ -225,7 +207,8 @@ fn read_port(id: u32, port: u32) -> Result<u16, ConsentersError> {
     u16::try_from(port).ok().filter(|port| *port > 0).ok_or(ConsentersError::Port { id, port })
 }
 
-/// A stored consenter with a certificate that cannot be read stays a member, but cannot prove itself by that key.
+/// Parses a consenter's certificate. In a stored configuration, a consenter with an unreadable certificate stays a
+/// member, but cannot authenticate with that key.
 fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> Result<Certificate, ConsentersError> {
     Certificate::from_pem(pem).or_else(|why| match origin {
         Origin::New => Err(ConsentersError::Certificate { id, what, why }),
@@ -233,13 +216,14 @@ fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> 
     })
 }
 
-/// True if a list has too many consenters to be used, and entries too short for a certificate. Decoded, each would take
-/// over a hundred bytes.
+/// True if an encoded list has too many consenters to be used, and its entries are too short to hold a certificate.
+/// Each would take over a hundred bytes when decoded.
 pub(crate) fn is_stuffed(list: &[u8]) -> bool {
     contents(list, 1).count() > (4 * CONSENTERS_MAX).max(list.len() / ENTRY_BYTES_MIN)
 }
 
 const ENTRY_BYTES_MIN: usize = 64;
 
-/// The configuration holds an ID once, and each consenter gets a copy.
+/// The longest MSP ID that is copied into etcdraft consenters. The configuration holds an ID once, but each gets a
+/// copy.
 const COPIED_ID_BYTES_MAX: usize = 4 << 10;

@@ -18,17 +18,12 @@ pub struct ConfigContent {
 
 impl ConfigContent {
     /// Reads the data of a CONFIG payload.
-    ///
-    /// # Errors
-    /// [`TreeError`].
     pub fn decode(bytes: &Bytes) -> Result<Self, TreeError> {
         Self::read(bytes, Decoder::new(bytes))
     }
 
-    /// As [`Self::decode`], for a caller that needs only the sequence or the update. The root group has no members.
-    ///
-    /// # Errors
-    /// [`TreeError`], the same.
+    /// Reads only the sequence and the update from the data of a CONFIG payload; the root group has no members. Fails
+    /// exactly when [`Self::decode`] does.
     pub fn outline(bytes: &Bytes) -> Result<Self, TreeError> {
         Self::read(bytes, Decoder::without_members(bytes))
     }

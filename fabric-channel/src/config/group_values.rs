@@ -52,7 +52,7 @@ impl<'a> GroupValues<'a> {
     }
 
     /// Checks that the message under `key` parses, without keeping it. The fields of a message parse together if each
-    /// does alone, so a long list never stands in memory.
+    /// does alone, so a long list is never held in memory.
     pub(crate) fn check<M: Message + Default + Name>(&self, key: &str) -> Result<(), BundleError> {
         let mut rest = self.bytes(key);
         while !rest.is_empty() {
@@ -62,7 +62,7 @@ impl<'a> GroupValues<'a> {
         Ok(())
     }
 
-    /// As [`Self::message`] for a message that is one list, of which only so many entries are kept.
+    /// The message under `key`, which must consist of one list, cut to its first `count` entries.
     pub(crate) fn first_entries<M: Message + Default + Name>(&self, key: &str, count: usize) -> Result<M, BundleError> {
         self.check::<M>(key)?;
         let bytes = self.bytes(key);
@@ -74,7 +74,8 @@ impl<'a> GroupValues<'a> {
         self.decode(key, bytes.slice(..kept.map(|field| field.raw().len()).sum::<usize>()))
     }
 
-    /// The list in an `OrdererAddresses`. It gets no space to grow, since an entry may have two bytes.
+    /// The addresses in the `OrdererAddresses` under `key`. The vector is sized exactly, since two bytes may encode an
+    /// entry.
     pub(crate) fn addresses(&self, key: &str) -> Result<Vec<String>, BundleError> {
         self.check::<OrdererAddresses>(key)?;
         let bytes = self.bytes(key);

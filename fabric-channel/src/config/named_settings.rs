@@ -23,7 +23,7 @@ pub struct NamedSettings {
 /// Why a mark names no settings.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SettingsMarkError {
-    /// The mark exceeds the bound.
+    /// The mark is too long.
     #[error("the mark of the settings has {0} bytes, more than {MARK_BYTES_MAX}")]
     TooLong(usize),
     /// A word is missing or wrong.
@@ -31,12 +31,12 @@ pub enum SettingsMarkError {
         "the mark of the settings has {found} where {expected} belongs; `orderer-node settings --propose` writes one"
     )]
     Word {
-        /// What belongs there.
+        /// The word that belongs at this place in the mark.
         expected: &'static str,
-        /// What is there.
+        /// The word that the mark has there.
         found: String,
     },
-    /// The settings are valid, and the right spelling is this one.
+    /// The settings are valid, but the mark is not their canonical spelling, which this variant holds.
     #[error("the mark of these settings must be spelt {0}")]
     Spelling(String),
     /// The settings contradict themselves.
@@ -58,7 +58,8 @@ impl NamedSettings {
     pub const LONGEST_INTERVAL: u64 = CHECKPOINT_INTERVAL_MAX;
 
     /// # Errors
-    /// No mark can name these.
+    ///
+    /// The settings are invalid, or their mark would be too long.
     pub fn new(written: WrittenSettings, checkpoint_interval: u64) -> Result<Self, SettingsMarkError> {
         let group = GroupSettings::try_from(written).map_err(SettingsMarkError::Flaw)?;
         if !(1..=CHECKPOINT_INTERVAL_MAX).contains(&checkpoint_interval) {
@@ -69,10 +70,7 @@ impl NamedSettings {
         Ok(named)
     }
 
-    /// Reads a mark.
-    ///
-    /// # Errors
-    /// It is not exactly what [`Self::mark`] writes for some settings.
+    /// Reads a mark. Fails unless `mark` is exactly what [`Self::mark`] writes for some settings.
     pub fn from_mark(mark: &str) -> Result<Self, SettingsMarkError> {
         check_length(mark)?;
         let mut words = Words(mark.split('_').peekable());
@@ -80,7 +78,7 @@ impl NamedSettings {
         let models = [("BYZANTINE", FaultModel::Byzantine), ("CRASH", FaultModel::Crash)];
         let written = WrittenSettings {
             fault_model: Some(words.choice("FAULTS", "BYZANTINE or CRASH", models)?),
-            // The width of `usize` must not decide the verdict.
+            // Read a `u16`, so that the platform's width of `usize` does not decide whether a mark is valid.
             delta: Some(usize::from(words.number::<u16>("DELTA")?)),
             heavy: Some(words.ids("HEAVY")?),
             leaders: Some(words.ids("LEADERS")?),
@@ -92,7 +90,7 @@ impl NamedSettings {
         if canonical == mark { Ok(named) } else { Err(SettingsMarkError::Spelling(canonical)) }
     }
 
-    /// The name of the orderer capability.
+    /// The mark that names these settings, spelt as an orderer capability.
     #[must_use]
     pub fn mark(&self) -> String {
         let group = &self.group;
@@ -112,7 +110,7 @@ impl NamedSettings {
         )
     }
 
-    /// All but the checkpoint interval.
+    /// All settings but the checkpoint interval.
     #[must_use]
     pub const fn group(&self) -> &GroupSettings {
         &self.group
@@ -125,14 +123,14 @@ impl NamedSettings {
     }
 }
 
-/// For a log line or a table.
+/// The settings in words, for a log line or a table.
 impl fmt::Display for NamedSettings {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "{}; checkpoint interval {}", self.group, self.checkpoint_interval)
     }
 }
 
-/// The rest of a mark. Each method reads one key with its value.
+/// The unread words of a mark. Each method reads one key with its value.
 struct Words<'a>(std::iter::Peekable<std::str::Split<'a, char>>);
 
 impl Words<'_> {
@@ -190,10 +188,11 @@ fn check_length(mark: &str) -> Result<(), SettingsMarkError> {
 
 const NONE: &str = "NONE";
 
-/// YAML, and so `configtx.yaml`, allows 1,024 characters in a plain key.
+/// The longest mark. YAML, and so `configtx.yaml`, allows 1,024 characters in a plain key.
 const MARK_BYTES_MAX: usize = 1000;
 
-/// A journal is cut only at a checkpoint, and no single operator can take a named interval back.
+/// The interval is bounded because a journal is cut only at a checkpoint, and no single operator can change a named
+/// one.
 const CHECKPOINT_INTERVAL_MAX: u64 = 100_000;
 
 #[cfg(test)]

@@ -34,9 +34,9 @@ pub struct BatchSize {
 /// One organization that runs orderers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrdererOrganization {
-    /// The ID of its MSP.
+    /// The ID of the organization's MSP.
     pub msp_id: String,
-    /// Where clients reach its orderers, `host:port`.
+    /// Where clients reach the organization's orderers, `host:port`.
     pub endpoints: Vec<String>,
 }
 
@@ -47,8 +47,8 @@ pub struct OrdererGroup {
     pub(crate) batch_timeout: Duration,
     pub(crate) consensus_type: ConsensusType,
     pub(crate) capabilities: OrdererCapabilities,
-    /// Absent if the value is not in the configuration at all. A mapping that is too long to be used is cut, and stays
-    /// too long.
+    /// `None` if the configuration lacks the value. An overlong mapping is cut to one entry more than the limit, so
+    /// that it is still refused.
     pub(crate) consenter_mapping: Option<Orderers>,
     pub(crate) organizations: BTreeMap<String, OrdererOrganization>,
 }

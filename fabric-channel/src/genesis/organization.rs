@@ -18,20 +18,18 @@ use crate::policy::builder::{n_out_of, signature_policy, signed_by};
 /// An organization that runs orderers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OrdererOrganizationProfile {
-    /// Name of its group.
+    /// The name of the organization's configuration group.
     pub name: String,
-    /// The certificates of its MSP.
     pub msp: MspMaterial,
-    /// Where clients and peers reach its orderers, `host:port`; at least one.
+    /// Where clients and peers reach the organization's orderers, `host:port`; at least one.
     pub endpoints: Vec<String>,
 }
 
 /// An organization that runs peers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ApplicationOrganizationProfile {
-    /// Name of its group.
+    /// The name of the organization's configuration group.
     pub name: String,
-    /// The certificates of its MSP.
     pub msp: MspMaterial,
     /// Host and port of the peers that other organizations contact first.
     pub anchor_peers: Vec<(String, u16)>,
@@ -126,7 +124,7 @@ pub(crate) fn implicit_meta(rule: MetaRule, sub_policy: &str) -> Policy {
     Policy { r#type: policy::PolicyType::ImplicitMeta.into(), value: message.encode_to_vec().into() }
 }
 
-/// One signature by an identity that holds one of the roles.
+/// A policy that needs one signature by an identity with one of the roles.
 fn any_role(msp_id: &str, roles: &[MspRoleType]) -> Policy {
     let principal = |role: &MspRoleType| MspPrincipal {
         principal_classification: Classification::Role.into(),

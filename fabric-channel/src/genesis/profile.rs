@@ -34,7 +34,6 @@ use crate::policy::block_validation::derived_bft_policy;
 /// What a channel of type BFT starts with.
 #[derive(Debug, Clone)]
 pub struct GenesisProfile {
-    /// The name of the new channel.
     pub channel_id: ChannelId,
     /// Capability of each group.
     pub capabilities: GenesisCapabilities,
@@ -63,7 +62,7 @@ pub struct GenesisCapabilities {
     pub application: String,
 }
 
-/// What a Fabric v3 network uses.
+/// The capabilities that a Fabric v3 network uses.
 impl Default for GenesisCapabilities {
     fn default() -> Self {
         Self { channel: "V3_0".to_owned(), orderer: "V2_0".to_owned(), application: "V2_5".to_owned() }
@@ -75,17 +74,15 @@ impl Default for GenesisCapabilities {
 pub struct ConsenterProfile {
     /// Unique, not zero, usually counted from 1.
     pub id: u32,
-    /// The host at which other replicas reach it.
+    /// The host at which other replicas reach the consenter.
     pub host: String,
-    /// The port at which other replicas reach it.
+    /// The port at which other replicas reach the consenter.
     pub port: u16,
-    /// Its organization's MSP.
+    /// The MSP of the consenter's organization.
     pub msp_id: String,
-    /// Its signing certificate, PEM.
+    /// The consenter's signing certificate.
     pub identity_pem: Bytes,
-    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Bytes,
-    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Bytes,
 }
 
@@ -97,7 +94,7 @@ impl GenesisProfile {
     pub fn block(&self, created_unix_s: i64, nonce: [u8; 24]) -> Result<Block, ConfigError> {
         let config = Config { sequence: 0, channel_group: Some(self.channel_group()) };
         let block = wrap(&self.channel_id, &config, created_unix_s, nonce);
-        // A block is read leniently, as a stored one.
+        // `bundle_of` reads leniently, as for a stored block, so validate the tree again as a new configuration.
         let stored = bundle_of(&block)?;
         ChannelConfig::from_bundle(Bundle::from_tree(stored.channel_id().as_str(), stored.tree().clone())?)?;
         Ok(block)
@@ -183,7 +180,7 @@ impl ConsenterProfile {
     }
 }
 
-/// A group under construction. Every element of it is changed by the group's Admins.
+/// A group under construction. The `mod_policy` of all its elements is the group's Admins.
 struct GroupBuilder(ConfigGroup);
 
 impl GroupBuilder {
@@ -191,7 +188,8 @@ impl GroupBuilder {
         Self(ConfigGroup { mod_policy: ADMINS.to_owned(), ..ConfigGroup::default() })
     }
 
-    /// Readers and Writers are those of any child group; Admins are a majority of theirs.
+    /// A group whose Readers and Writers are those of any child group, and whose Admins are a majority of the
+    /// children's.
     fn with_usual_policies() -> Self {
         let mut group = Self::new();
         group.policy("Readers", implicit_meta(MetaRule::Any, "Readers"));

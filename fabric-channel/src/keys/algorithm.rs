@@ -25,7 +25,7 @@ pub(crate) enum SignatureAlgorithm {
     Ed25519,
     RsaPkcs1(Hash),
     RsaPss(Hash),
-    /// Known to be refused or not known at all.
+    /// An algorithm that is unknown, or known to be refused.
     Unsupported,
 }
 
@@ -72,7 +72,7 @@ pub(crate) fn signature_algorithm_of(identifier: &[u8]) -> Option<SignatureAlgor
     Some(signature_algorithm(identifier.oid()?, optional_element(identifier)?))
 }
 
-/// The same in a revocation list.
+/// Parses the content of the algorithm identifier of a revocation list's signature. None if it is malformed.
 pub(crate) fn signature_algorithm_in_list(identifier: &[u8]) -> Option<SignatureAlgorithm> {
     older_identifier(Elements::new(identifier)).map(|(oid, parameters)| signature_algorithm(oid, parameters))
 }
@@ -120,7 +120,7 @@ fn pss_hash_of(parameters: &[u8]) -> Option<Hash> {
     (is_usual && is_salt && trailer.is_none_or(|trailer| trailer.rest() == [1])).then_some(hash)
 }
 
-/// A hash without parameters, or with NULL for them.
+/// Parses the identifier of a SHA-2 hash, whose parameters must be absent or NULL.
 fn hash_of(mut identifier: Elements<'_>) -> Option<Hash> {
     let oid = identifier.oid()?;
     match oid {
@@ -176,7 +176,8 @@ const SHA256: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 1];
 const SHA384: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 2];
 const SHA512: &[u8] = &[0x60, 0x86, 0x48, 1, 0x65, 3, 4, 2, 3];
 
-/// An object identifier for a text. The sender chooses its length, and each component takes a string.
+/// An object identifier for an error message. It is truncated, because the sender chooses its length and each component
+/// allocates a string.
 pub(crate) fn shown_oid(oid: &[u8]) -> String {
     match oid.split_at_checked(OID_OCTETS_SHOWN) {
         Some((shown, [_, ..])) => dotted(shown) + "…",

@@ -30,7 +30,7 @@ impl CrossCheck {
 
     /// The final verdict on a signature for which the tables gave `is_good`.
     pub(crate) fn confirm(&self, is_good: bool, verify_by_library: impl FnOnce() -> bool) -> bool {
-        // Signatures may still be pending from before a disagreement.
+        // Check the flag again, because signatures may still be pending from before a disagreement.
         if is_good
             && self.allows_tables()
             && !self.acceptances.fetch_add(1, Ordering::Relaxed).is_multiple_of(ACCEPTANCES_PER_CHECK)

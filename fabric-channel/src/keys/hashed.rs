@@ -1,7 +1,7 @@
 //! Counts the bytes that this crate hashes to check signatures and certificates.
 //!
-//! Tests bound the work that an input causes by this count, which needs no clock. No verdict depends on it. Each thread
-//! has its own, so that tests can run side by side.
+//! Tests use this count to bound the work that an input causes, without a clock. No verdict depends on it. Each thread
+//! has its own count, so that tests can run side by side.
 
 use std::cell::Cell;
 
@@ -13,13 +13,13 @@ pub fn hashed_bytes() -> u64 {
     HASHED.get()
 }
 
-/// Notes that these bytes are hashed once.
+/// Adds the length of `bytes` to the counts of hashed bytes.
 pub(crate) fn count(bytes: &[u8]) {
     fabric_proto::hashed::count(bytes.len());
     HASHED.set(HASHED.get().wrapping_add(bytes.len() as u64));
 }
 
-/// SHA-256, counted.
+/// SHA-256 of `bytes`, which are added to the counts of hashed bytes.
 pub(crate) fn sha256(bytes: &[u8]) -> Digest {
     count(bytes);
     digest(&SHA256, bytes)

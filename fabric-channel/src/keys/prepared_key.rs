@@ -59,12 +59,12 @@ impl PreparedKey {
         Self::portable(octets)
     }
 
-    /// As [`Self::new`] on a processor without vector instructions.
+    /// Prepares a key with a wide table that needs no vector instructions.
     pub(crate) fn portable(octets: &KeyOctets) -> Self {
         Self(Table::Portable(KeyMultiples::new(point_of(octets))))
     }
 
-    /// With a table of [`NARROW_TABLE_BYTES`].
+    /// Prepares a key with a narrow table of [`NARROW_TABLE_BYTES`].
     pub(crate) fn narrow(octets: &KeyOctets) -> Self {
         Self(Table::Narrow(NarrowMultiples::new(point_of(octets))))
     }
@@ -111,7 +111,7 @@ impl PendingSignature {
         Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e) })
     }
 
-    /// As [`verify_all`] for this signature alone.
+    /// Verifies this signature alone. `None` if the tables give no verdict; see [`verify_all`].
     pub(crate) fn verify(&self) -> Option<bool> {
         verify_all(&[self]).pop().flatten()
     }
@@ -154,7 +154,7 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     batch.iter().map(verdict).collect()
 }
 
-/// Points whose sum is that of the products of the base point and the key with their factors.
+/// Points whose sum is `of_base * G + of_key * Q`, for the base point `G` and the key `Q`.
 fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
     let mut entries = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
     BASE_POINT.summands(of_base).chain(key.summands(of_key)).for_each(|entry| entries.push(entry));

@@ -1,6 +1,6 @@
 //! The public key of a certificate, parsed once.
 //!
-//! It verifies two kinds of signatures by different rules, each in a submodule.
+//! A key verifies two kinds of signatures by different rules, each in a submodule.
 
 mod certificate_signature;
 mod fabric_signature;
@@ -29,13 +29,13 @@ pub struct PublicKey(Arc<Parts>);
 struct Parts {
     algorithm: KeyAlgorithm,
     spki_der: Bytes,
-    /// Stands for the key in the cache of valid signatures.
+    /// Identifies the key in the cache of valid signatures.
     spki_digest: Digest,
     /// The key in the library's format: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
     key_octets: Bytes,
-    /// Parsed for Fabric signatures; absent for kinds of keys that make none.
+    /// The key as the library has parsed it for Fabric signatures; absent for kinds of keys that make none.
     fabric_key: Option<ParsedPublicKey>,
-    /// The same for P-224.
+    /// The parsed key if it is on P-224, which the library lacks.
     p224: Option<P224Key>,
     /// Counts signatures and finds the key's table; P-256 only.
     p256: Option<FrequentKey>,
@@ -77,7 +77,7 @@ impl PublicKey {
         Ok(Self(Arc::new(Parts { algorithm, spki_der, spki_digest, key_octets, fabric_key, p224, p256 })))
     }
 
-    /// A key that verifies nothing. `name` stands for its encoding, and tells it apart from other keys.
+    /// A key that verifies nothing. `name` is used as its encoding, and tells it apart from other keys.
     pub(crate) fn unknown(name: &[u8]) -> Self {
         Self(Arc::new(Parts {
             algorithm: KeyAlgorithm::Unknown,

@@ -2,7 +2,7 @@
 
 use fabric_proto::der::{self, Elements, number};
 
-/// Both numbers are positive.
+/// An RSA public key whose modulus and exponent are both positive.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct RsaKey<'a> {
     /// Big-endian, without leading zeros.
@@ -19,7 +19,7 @@ impl<'a> RsaKey<'a> {
         are_positive.then(|| Self { modulus: der::strip_leading_zeros(modulus), exponent })
     }
 
-    /// The only encoding that the library accepts.
+    /// Encodes the key in the only form that the library accepts.
     pub(crate) fn encode(self) -> Vec<u8> {
         der::write(der::SEQUENCE, &[self.modulus, &self.exponent.to_be_bytes()].map(der::write_unsigned).concat())
     }

@@ -17,7 +17,7 @@ use crate::limits::{NARROW_TABLES_BYTES_MAX, PREPARED_KEYS_MAX};
 /// A P-256 key that gets a table once it is used.
 pub(crate) struct FrequentKey {
     octets: KeyOctets,
-    /// Signatures that were verified without a wide table.
+    /// The number of this key's signatures that were verified without a wide table.
     signatures: AtomicU32,
 }
 
@@ -36,7 +36,7 @@ impl FrequentKey {
         if let Some(prepared) = wide.tables.get(&self.octets) {
             return Some(prepared);
         }
-        // Each count is seen by one thread, so that few make the same table.
+        // Each count is seen by only one thread, so that few threads make the same table at once.
         let count = self.signatures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         if wide.admits(count) {
             let prepare = if IS_PORTABLE.load(Ordering::Relaxed) { PreparedKey::portable } else { PreparedKey::new };
@@ -55,8 +55,9 @@ struct Tiers {
 }
 
 impl Tiers {
-    /// A narrow table costs as much as it saves in about 10 signatures, and a wide one in 200 more. So a key whose
-    /// table is always evicted costs at most a fifth more than without it.
+    /// Takes the capacities in tables. A narrow table costs as much as it saves in about 10 signatures, and a wide one
+    /// in 200 more. So with these intervals, a key whose table is always evicted costs at most a fifth more than
+    /// without one.
     fn new(narrow: usize, wide: usize) -> Self {
         Self { narrow: Tier::new(narrow, 1, 32), wide: Tier::new(wide, 32, 1024) }
     }
@@ -65,11 +66,11 @@ impl Tiers {
 /// The tables of one size.
 struct Tier {
     tables: Cache<KeyOctets, Arc<PreparedKey>>,
-    /// How many more may be made early.
+    /// How many more tables may be made at the `early` interval.
     unspent: AtomicUsize,
-    /// Until then, a key without a table gets one with every so many signatures.
+    /// While `unspent` lasts, a key without a table gets one at each multiple of this many signatures.
     early: u32,
-    /// The same afterwards.
+    /// Once `unspent` is used up, a key without a table gets one at each multiple of this many signatures.
     every: u32,
 }
 
@@ -78,7 +79,7 @@ impl Tier {
         Self { tables: Cache::new(capacity), unspent: AtomicUsize::new(capacity), early, every }
     }
 
-    /// Does a key without a table get one with this signature?
+    /// Whether a key without a table gets one with its signature number `count`.
     fn admits(&self, count: u32) -> bool {
         let spend = || self.unspent.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         count.is_multiple_of(self.every) || (count.is_multiple_of(self.early) && spend().is_ok())
@@ -94,9 +95,9 @@ impl Tier {
 /// How the entries of P-256 tables are added. The verdicts are the same; time and memory are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arithmetic {
-    /// On every processor.
+    /// Works on every processor.
     Portable,
-    /// With AVX-512 IFMA. A process uses it wherever it can.
+    /// Uses AVX-512 IFMA. A process chooses this wherever the processor has it.
     Lanes,
 }
 

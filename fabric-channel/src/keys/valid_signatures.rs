@@ -15,18 +15,18 @@ use aws_lc_rs::digest::{Digest, SHA256, digest};
 
 use crate::limits::VALID_SIGNATURES_MAX;
 
-/// Names a key, a message and a signature.
+/// A digest that identifies a key, a message and a signature together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Fingerprint([u8; 32]);
 
 /// What found a signature valid, in ascending order of trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Witness {
-    /// Counts only for the admission of envelopes.
+    /// The precomputed tables, whose verdict counts only for the admission of envelopes.
     Tables = 1,
-    /// This process has made the signature. Counts for blocks too.
+    /// This process has made the signature. That counts for blocks too.
     Signer,
-    /// Counts everywhere.
+    /// The library (aws-lc-rs), whose verdict counts everywhere.
     Library,
 }
 
@@ -51,7 +51,7 @@ impl ValidSignatures {
         Self([const { Mutex::new(Set::EMPTY) }; SETS])
     }
 
-    /// True if `least` or a more trusted witness has found this signature valid.
+    /// True if `least` or a more trusted source has found this signature valid.
     pub(crate) fn contains(&self, fingerprint: &Fingerprint, least: Witness) -> bool {
         let set = self.set(fingerprint);
         set.way(fingerprint).is_some_and(|way| set.witnesses[way] >= Some(least))
@@ -78,7 +78,7 @@ impl ValidSignatures {
 #[repr(C)]
 struct Set {
     tags: [u16; WAYS],
-    /// None in a way that was never used.
+    /// What found each way's signature valid. None in a way that was never used.
     witnesses: [Option<Witness>; WAYS],
     oldest: u8,
     fingerprints: [Fingerprint; WAYS],

@@ -21,7 +21,7 @@ use crate::x509::error::CertificateError;
 /// Why there is no single valid chain from a certificate to a root.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChainError {
-    /// No certificate authority of the MSP has signed it.
+    /// No certificate authority of the MSP has signed the certificate.
     #[error("no certificate authority of this MSP has issued it")]
     UnknownAuthority,
     /// The start of the certificate's validity lies outside of the validity of a certificate in its chain.
@@ -51,7 +51,7 @@ pub enum ChainError {
     /// The search reached its limit of signature checks.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} signatures would have to be checked to find its chain")]
     TooManyChecks,
-    /// An authority that may have issued it has a key with which Go verifies and the library does not.
+    /// A possible issuer has a key with which Go verifies signatures and the library does not.
     #[error("a signature in its chain cannot be checked: use RSA keys of 2048 to 8192 bits, or canonical Ed25519 keys")]
     Unverifiable,
 }
@@ -93,7 +93,7 @@ impl CaTree {
         }
         let mut search = Search::new(self, Some(now_unix_s));
         let mut chains = search.run(certificate)?;
-        // Peers may see a second chain there.
+        // Peers, which can verify that signature, may find a second chain through it.
         if search.has_unverifiable {
             return Err(ChainError::Unverifiable);
         }
@@ -106,7 +106,7 @@ impl CaTree {
         Ok(chain)
     }
 
-    /// The chain of one of its authorities, unless key usage or path length rule out all that this one issues.
+    /// The chain of one of the tree's authorities. `None` if key usage or path length forbid that authority to issue.
     pub(crate) fn issuing_chain(&self, authority: &Certificate) -> Option<Chain> {
         let chain = self.unique_chain(authority).ok()?;
         let has_room = chain.iter().enumerate().all(|(below, link)| allows_path_length(link, below));
@@ -173,7 +173,7 @@ pub(crate) fn certifiers_identifier(authorities: &[Certificate], algorithm: &'st
 
 struct Search<'a> {
     tree: &'a CaTree,
-    /// Without it dates are not checked.
+    /// The time at which certificates must be valid. If `None`, dates are not checked.
     now_unix_s: Option<i64>,
     checks: usize,
     /// How many more times an intermediate may be tried.
@@ -249,7 +249,7 @@ impl<'a> Search<'a> {
         child.is_signed_by(candidate)
     }
 
-    /// The checks on one certificate authority above `chain`.
+    /// Whether `authority` may extend `chain`. If not, records the reason in `last_refusal`.
     fn is_sound(&mut self, chain: &[Certificate], authority: &Certificate, is_intermediate: bool) -> bool {
         let refusal = match self.check_alone(authority) {
             Err(error) => error,
@@ -294,7 +294,7 @@ fn allows_path_length(authority: &Certificate, intermediates: usize) -> bool {
     }
 }
 
-/// Keeps the chains that pass the checks on complete ones; the last refusal if none does.
+/// Keeps the chains that pass the checks on names, policies and key usage. Returns the last refusal if none does.
 fn keep_sound(
     chains: &mut Vec<Chain>,
     check_usage: fn(&[Certificate]) -> Result<(), ChainError>,

@@ -32,12 +32,12 @@ pub enum Unsupported {
     Namesakes,
 }
 
-/// `chain` leads from the certificate to a root of the tree, or is empty.
+/// Why the first release refused `certificate`, if it did. `chain` leads from it to a root of the tree, or is empty.
 pub(crate) fn of_certificate(tree: &CaTree, certificate: &Certificate, chain: &[Certificate]) -> Option<Unsupported> {
     of_text(certificate).or_else(|| (0..chain.len()).find_map(|at| of_link(tree, &chain[at], &chain[at + 1..])))
 }
 
-/// As [`of_certificate`], but builds the chain first.
+/// Why the first release refused `certificate` under these authorities, if it did. Builds the chain itself.
 pub(crate) fn under(tree: &CaTree, certificate: &Certificate) -> Option<Unsupported> {
     of_certificate(tree, certificate, &tree.some_chain(certificate))
 }
@@ -46,7 +46,7 @@ pub(crate) fn of_text(certificate: &Certificate) -> Option<Unsupported> {
     certificate.has_legacy_unit().then_some(Unsupported::UnitText)
 }
 
-/// The first release parsed such a key but verified no signature with it.
+/// Whether the certificate has a P-224 key. The first release parsed such a key but verified no signature with it.
 pub(crate) fn has_p224_key(certificate: &Certificate) -> bool {
     certificate.public_key().algorithm() == KeyAlgorithm::Ecdsa(Curve::P224)
 }

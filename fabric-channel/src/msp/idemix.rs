@@ -36,7 +36,7 @@ struct Definition {
     revocation_key: Bytes,
 }
 
-/// Both fields are lists. Read as single values, they parse alike and take no memory for each entry.
+/// The issuer key's two lists, declared as single values. They parse alike that way, and take no memory for each entry.
 #[derive(Clone, PartialEq, Message)]
 struct IssuerKey {
     #[prost(string, tag = "1")]

@@ -81,7 +81,6 @@ impl Identity {
         &self.0.key
     }
 
-    /// The MSP it belongs to.
     #[must_use]
     pub fn msp_id(&self) -> &str {
         &self.0.key.msp_id
@@ -93,10 +92,11 @@ impl Identity {
         &self.0.certificate
     }
 
-    /// Whether the MSP accepts it, decided when it was read.
+    /// Whether the MSP accepts the identity. That was decided when it was deserialised.
     ///
     /// # Errors
-    /// [`InvalidIdentity`], the first rule it breaks.
+    ///
+    /// [`InvalidIdentity`], the first rule that the identity breaks.
     pub fn validity(&self) -> Result<(), InvalidIdentity> {
         self.0.validation.validity.clone()
     }
@@ -105,27 +105,27 @@ impl Identity {
         &self.0.validation
     }
 
-    /// Its organizational units with the chain that certifies them; empty if there is no chain.
+    /// The identity's organizational units with the chain that certifies them; empty if there is no chain.
     #[must_use]
     pub fn units(&self) -> &[OuIdentifier] {
         &self.0.units
     }
 
-    /// Has it the role of an orderer? None if it has no role at all, as in an MSP without NodeOUs.
+    /// Whether the identity has the role of an orderer. None if it has no role at all, as in an MSP without NodeOUs.
     #[must_use]
     pub fn is_orderer(&self) -> Option<bool> {
         let roles = self.roles();
         (roles.orderer || roles.client || roles.peer || roles.admin).then_some(roles.orderer)
     }
 
-    /// Has it the role of a peer, or no role at all?
+    /// Whether the identity has the role of a peer, or no role at all.
     #[must_use]
     pub fn may_be_peer(&self) -> bool {
         self.roles().peer || self.is_orderer().is_none()
     }
 
-    /// Can [`Self::verify`] accept what a node or a tool signs with this key? They sign over SHA-256, and Ed25519 takes
-    /// no hash.
+    /// Whether [`Self::verify`] can accept what a node or a tool signs with this key. Those sign over SHA-256, whatever
+    /// hash the MSP names. Ed25519 uses no separate hash.
     #[must_use]
     pub fn verifies_usual_signatures(&self) -> bool {
         self.0.signing_hash == SigningHash::Sha256
@@ -137,22 +137,19 @@ impl Identity {
     }
 
     /// Verifies a Fabric signature by this identity. Says nothing about the validity of the identity.
-    ///
-    /// # Errors
-    /// [`SignatureError`].
     pub fn verify(&self, message: &[u8], signature: &[u8]) -> Result<(), SignatureError> {
         self.0.certificate.public_key().verify_over(self.0.signing_hash, message, signature)
     }
 
-    /// As [`Self::verify`], but believes a signature that this process has made.
+    /// Verifies a Fabric signature by this identity, unless this process has made the signature itself.
     pub(crate) fn verify_unless_own(&self, message: &[u8], signature: &[u8]) -> Result<(), SignatureError> {
         self.0.certificate.public_key().verify_unless_own(self.0.signing_hash, message, signature)
     }
 
-    /// As [`Self::verify`], but uses precomputed tables and defers the costly part for batching. Only for
+    /// Starts to verify a signature with precomputed tables, and defers the costly part for batching. Only for
     /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
-        // Anybody can make invalid identities, and would spend the budget for tables with them.
+        // Use no tables for an invalid identity: anybody can make those, and could use up the budget for tables.
         if self.0.validation.validity.is_err() {
             return Verification::Done(self.verify(message, signature));
         }

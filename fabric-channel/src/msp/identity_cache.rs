@@ -1,5 +1,5 @@
-//! A cache of validated identities, keyed by their bytes. That of the process also has their MSP's definition in the
-//! key.
+//! A cache of validated identities, keyed by their bytes. The process-wide instance also has the definition of their
+//! MSP in the key.
 //!
 //! An identity depends only on these bytes and the MSPs, so neither a hit nor an eviction changes a verdict. Only valid
 //! identities are cached: certificates that no authority of the channel has issued take no space. One valid certificate
@@ -45,7 +45,7 @@ impl KnownIdentities {
             && serialised.len() <= KNOWN_IDENTITY_BYTES_MAX
             && identity.validity().is_ok()
         {
-            // A copy, since the bytes may be part of a large message.
+            // Copy the key, so that it does not keep a large message alive.
             cache.insert(Bytes::copy_from_slice(serialised), identity.clone());
         }
     }

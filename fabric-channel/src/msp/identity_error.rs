@@ -38,7 +38,7 @@ pub enum InvalidIdentity {
     /// There is no single chain.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// Its issuer has issued another certificate authority.
+    /// The identity's issuer has also issued another certificate authority.
     #[error("its issuer also issues certificate authorities and may not issue identities")]
     IssuerIsInternal,
     /// Listed in a revocation list of its issuer.
@@ -50,7 +50,7 @@ pub enum InvalidIdentity {
     /// The MSP requires organizational units and there are none.
     #[error("it has no organizational unit, which its MSP demands")]
     NoOrganizationalUnit,
-    /// None of its units is listed by the MSP.
+    /// None of the identity's units is listed by the MSP.
     #[error("none of its organizational units is listed by its MSP")]
     UnitNotInMsp,
     /// No organizational unit marks a role.

@@ -1,10 +1,10 @@
 //! The MSPs of one channel, by ID.
 //!
-//! Every organization of the channel has one; the same ID may appear in several groups if the definitions are equal. A
-//! valid identity is cached by its serialised bytes, so a repeated signer needs no certificate parsing and no chain
-//! building. Clones share the cache. A new configuration has an empty one, and fills it from a cache of the
-//! process, where identities stand under the definition of their MSP. See
-//! fabric-channel/CONTRACT.md#valid-configurations and fabric-channel/CONTRACT.md#channel-msps.
+//! Every organization of the channel has an MSP; the same ID may appear in several groups if the definitions are equal.
+//! A valid identity is cached by its serialised bytes, so a repeated signer needs no certificate parsing and no chain
+//! building. Clones share the cache. A new configuration starts with an empty cache, and fills it from a process-wide
+//! one that is keyed by the MSP's definition too. See fabric-channel/CONTRACT.md#valid-configurations and
+//! fabric-channel/CONTRACT.md#channel-msps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, LazyLock, OnceLock};
@@ -45,14 +45,14 @@ struct Member {
 }
 
 impl Member {
-    /// The key of one of its identities in [`OF_PROCESS`].
+    /// The key under which one of this MSP's identities is cached in [`OF_PROCESS`].
     fn key_of(&self, version: MspVersion, id_bytes: &[u8]) -> Vec<u8> {
         let source = || [&[version as u8], &self.definition.known.encode_to_vec()[..]].concat();
         [self.fingerprint.get_or_init(|| hashed::sha256(&source()).as_ref().to_vec()), id_bytes].concat()
     }
 }
 
-/// Channels share their organisations, and most updates leave an MSP as it was.
+/// The process-wide cache of identities. It pays because channels share organisations, and most updates keep an MSP.
 static OF_PROCESS: LazyLock<KnownIdentities> = LazyLock::new(KnownIdentities::default);
 
 /// A definition with its unknown fields, by field number. Go compares both.
@@ -106,18 +106,12 @@ impl Msps {
     }
 
     /// Adds the MSP of an organization and returns its ID.
-    ///
-    /// # Errors
-    /// [`MspsError`].
     pub fn add(&mut self, definition: &MspConfig) -> Result<String, MspsError> {
         self.add_encoded(&definition.encode_to_vec().into())
     }
 
     /// Adds the MSP of an organization from its encoded definition and returns its ID. Unknown fields count when two
     /// definitions are compared.
-    ///
-    /// # Errors
-    /// [`MspsError`].
     pub fn add_encoded(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
         let definition = Definition::read(encoded).ok_or(MspError::Malformed)?;
         let (id, member) = self.set_up(definition, Origin::New)?;
@@ -154,12 +148,12 @@ impl Msps {
         Ok(id)
     }
 
-    /// Only a Fabric later than 3.1.5 makes such a configuration, and no earlier release of this service reads it.
+    /// Whether there is an Idemix MSP under capability V3_0. Only a Fabric later than 3.1.5 makes such a configuration,
+    /// and no earlier release of this service reads it.
     pub(crate) fn has_idemix_under_v3(&self) -> bool {
         self.version >= MspVersion::V3_0 && self.has_idemix()
     }
 
-    /// Whether one of them is an Idemix MSP.
     #[must_use]
     pub fn has_idemix(&self) -> bool {
         self.members.values().any(|member| member.msp.is_none())
@@ -201,16 +195,13 @@ impl Msps {
         Ok(identity)
     }
 
-    /// As [`Self::deserialise`], if that costs only a lookup.
+    /// The identity with these serialised bytes, if it is in the cache. Costs only a lookup.
     #[must_use]
     pub fn cached(&self, serialised: &[u8]) -> Option<Identity> {
         self.known.get(serialised)
     }
 
     /// Reads an identity from its MSP ID and its PEM certificate.
-    ///
-    /// # Errors
-    /// [`IdentityError`], as for [`Self::deserialise`].
     pub fn identity(&self, msp_id: &str, id_bytes: &[u8]) -> Result<Identity, IdentityError> {
         self.deserialise(&identity::serialise(msp_id, id_bytes))
     }
@@ -239,8 +230,8 @@ impl Msps {
         self.distinct_verified(claims, |identity, entry| identity.verify(entry.data, entry.signature).is_ok())
     }
 
-    /// As [`Self::distinct_signers`], for a caller that puts the signed bytes together only when they are needed. Each
-    /// claim comes with its serialised identity.
+    /// The identities with a valid signature, each once, for a caller that builds the signed bytes only when they are
+    /// needed. Each claim comes with its serialised identity, and `verifies` checks one.
     pub fn distinct_verified<'a, C>(
         &self,
         claims: impl IntoIterator<Item = (&'a [u8], C)>,
@@ -265,7 +256,7 @@ impl Msps {
 pub(crate) struct MspsBuilder<'a> {
     msps: Msps,
     earlier: Option<&'a Msps>,
-    /// Is this an update to a configuration with V3_0 from one that had not both that and Idemix?
+    /// Whether Idemix MSPs are refused: this update leads to V3_0 from a configuration that lacked V3_0 or Idemix.
     bars_idemix: bool,
     origin: Origin,
 }
@@ -281,7 +272,8 @@ impl<'a> MspsBuilder<'a> {
         }
     }
 
-    /// As [`Msps::add_encoded`].
+    /// Adds an MSP from its encoded definition and returns its ID. Reuses the earlier configuration's MSP if it is
+    /// equal.
     pub(crate) fn add(&mut self, encoded: &Bytes) -> Result<String, MspsError> {
         let definition = Definition::read(encoded).ok_or(MspError::Malformed)?;
         if self.bars_idemix && definition.known.r#type == TYPE_IDEMIX {

@@ -76,7 +76,7 @@ impl NodeOus {
         self.is_enabled && self.admin.is_some()
     }
 
-    /// The name of that unit.
+    /// The name of the unit that makes an admin; none while node OUs are off.
     pub(crate) fn admin_name(&self) -> Option<&str> {
         self.admin.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
     }
@@ -135,7 +135,8 @@ impl NodeOus {
         Ok(())
     }
 
-    /// Where several roles share a unit's name, old versions take the first of them and newer ones the last.
+    /// The role unit with this name. If several share it, MSP versions before 1.4.3 take the first and later ones the
+    /// last.
     fn role_named(&self, name: &str, version: MspVersion) -> Option<&OuIdentifier> {
         let in_order = [&self.client, &self.peer, &self.admin, &self.orderer];
         let mut named = in_order.into_iter().flatten().filter(|role| role.name == name);

@@ -41,11 +41,12 @@ pub struct Msp {
     pub(crate) admins: Vec<Certificate>,
     pub(crate) tls_authorities: CaTree,
     pub(crate) has_mislabelled_tls_authority: bool,
-    /// Why the first certificate of a stored definition was left out.
+    /// For a stored definition from which certificates were left out: why the first of them was.
     pub(crate) unreadable: Option<String>,
-    /// The roots and intermediates that were left out.
+    /// The roots and intermediates of a stored definition that were left out because this service cannot use them.
     pub(crate) ignored_authorities: Vec<Certificate>,
-    /// Found out once: it can take a search for each authority, and every status report asks.
+    /// Whether an authority could issue an admin. Cached: it takes a search per authority, and every status report
+    /// asks.
     pub(crate) issues_admins: OnceLock<bool>,
 }
 
@@ -112,20 +113,20 @@ impl Msp {
         !self.revocation_lists.iter().all(RevocationList::names_authority)
     }
 
-    /// The same for the content of one file.
+    /// Whether this PEM or DER revocation list lacks the authority key identifier, which makes every identity invalid.
     #[must_use]
     pub fn is_unusable_revocation_list(list: &[u8]) -> bool {
         RevocationList::parse(list).is_ok_and(|list| !list.names_authority())
     }
 
-    /// Does it verify ECDSA signatures as they are made? Nodes, peers and the tools of both sign over SHA-256, whatever
-    /// the channel says.
+    /// Whether the MSP verifies ECDSA signatures over SHA-256. Nodes, peers and the tools of both sign that way,
+    /// whatever the channel says.
     #[must_use]
     pub fn verifies_usual_signatures(&self) -> bool {
         self.signing_hash == SigningHash::Sha256
     }
 
-    /// Can any ECDSA signature verify under it?
+    /// Whether Fabric knows the MSP's signature hash family. If not, no ECDSA signature verifies.
     #[must_use]
     pub fn has_known_hash_family(&self) -> bool {
         self.signing_hash != SigningHash::Unknown
@@ -143,8 +144,8 @@ impl Msp {
         self.tls_authorities.intermediates()
     }
 
-    /// Has a TLS authority another PEM label than `CERTIFICATE`? Fabric sets the MSP up with any, but then dials nobody
-    /// with its authorities.
+    /// Whether a TLS authority has another PEM label than `CERTIFICATE`. Fabric sets the MSP up with any label, but
+    /// then dials nobody with the MSP's authorities.
     #[must_use]
     pub fn has_mislabelled_tls_authority(&self) -> bool {
         self.has_mislabelled_tls_authority
@@ -179,7 +180,7 @@ impl Msp {
         let unsupported = match &chain {
             Ok(chain) => first_release::of_certificate(&self.authorities, &certificate, chain),
             Err(InvalidIdentity::Chain(_)) => first_release::of_certificate(&self.authorities, &certificate, &[]),
-            // An invalid identity can still satisfy a policy.
+            // Apply the first release's rules here too, because an invalid identity can still satisfy a policy.
             Err(_) => first_release::under(&self.authorities, &certificate),
         };
         let validity = self.validate_with(&certificate, chain, &units);
@@ -201,7 +202,7 @@ impl Msp {
         self.validate_with(certificate, chain, &units)
     }
 
-    /// The same rules, in Fabric's order, with chain and units already computed.
+    /// Applies the rules of identity validation in Fabric's order, with chain and units already computed.
     fn validate_with(
         &self,
         certificate: &Certificate,

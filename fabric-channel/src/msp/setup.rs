@@ -41,56 +41,39 @@ pub enum MspError {
     EmptyId,
     /// The definition has no root certificate.
     #[error("MSP {msp}: at least one root certificate is needed")]
-    NoRoot {
-        /// The ID of the refused MSP.
-        msp: String,
-    },
+    NoRoot { msp: String },
     /// A listed certificate is malformed or invalid.
     #[error("MSP {msp}: {what}: {why}")]
     Certificate {
-        /// The ID of the refused MSP.
         msp: String,
-        /// The list that holds it, with its subject or position.
+        /// The list that holds the certificate, with the certificate's subject or position.
         what: String,
-        /// Why the certificate is refused.
         why: String,
     },
     /// A revocation list is malformed.
     #[error("MSP {msp}: revocation list {index}: {why}")]
     RevocationList {
-        /// The ID of the refused MSP.
         msp: String,
         /// Position among the revocation lists, from zero.
         index: usize,
-        /// Why the list is refused.
         why: CrlError,
     },
     /// A private key or signing identity in a channel configuration.
     #[error("MSP {msp}: a channel's MSP definition must not contain a signing identity")]
-    SigningIdentity {
-        /// The ID of the refused MSP.
-        msp: String,
-    },
+    SigningIdentity { msp: String },
     /// The hash function for identity identifiers is unknown.
     #[error("MSP {msp}: hash function {name:?} is not known")]
     HashFunction {
-        /// The ID of the refused MSP.
         msp: String,
         /// The name as configured.
         name: String,
     },
     /// Node OUs of an MSP before version 1.4.3 need both a client and a peer unit.
     #[error("MSP {msp}: node OUs need both a client and a peer organizational unit")]
-    IncompleteNodeOus {
-        /// The ID of the refused MSP.
-        msp: String,
-    },
+    IncompleteNodeOus { msp: String },
     /// There are neither admin certificates nor an admin unit, so the organization could never be administered.
     #[error("MSP {msp}: without admin certificates an admin organizational unit has to be enabled")]
-    NoAdmins {
-        /// The ID of the refused MSP.
-        msp: String,
-    },
+    NoAdmins { msp: String },
 }
 
 /// Where an MSP definition comes from.
@@ -102,14 +85,15 @@ pub(crate) enum Origin {
     Stored,
 }
 
-/// Decides what becomes of a certificate that cannot be used.
+/// Handles certificates that cannot be used: an error in a new definition, and left out of a stored one.
 struct Failures {
     origin: Origin,
     first: Option<MspError>,
 }
 
 impl Failures {
-    /// None if the certificate is to be left out.
+    /// Passes `outcome` on, but turns a failure in a stored definition into `None`, so that the certificate is left
+    /// out.
     fn tolerate<T>(&mut self, outcome: Result<T, MspError>) -> Result<Option<T>, MspError> {
         match (outcome, self.origin) {
             (Ok(value), _) => Ok(Some(value)),
@@ -140,7 +124,7 @@ impl Msp {
         if config.r#type != TYPE_X509 {
             return Err(MspError::Type(config.r#type));
         }
-        // Counted first, since a decoded entry takes many times the two bytes of an empty one.
+        // Count the entries before decoding, since a decoded one takes many times the two bytes of an empty one.
         let is_entry = |field: &Field<'_>| LISTS.contains(&field.number) && field.content().is_some();
         let entries = wire::fields(&config.config).flatten().filter(is_entry).count();
         if entries > ENTRIES_UNCOUNTED_MAX.max(config.config.len() / ENTRY_BYTES_MIN) {
@@ -427,7 +411,7 @@ const NO_CERTIFIERS: Bytes = Bytes::from_static(b"none");
 const TYPE_X509: i32 = 0;
 /// The repeated fields of `FabricMSPConfig`. Each entry must hold a certificate or a revocation list.
 const LISTS: [u64; 7] = [2, 3, 4, 5, 7, 9, 10];
-/// None of these is shorter: a time alone has 13 bytes.
+/// No certificate or revocation list is shorter: a time alone has 13 bytes.
 const ENTRY_BYTES_MIN: usize = 16;
-/// So few are decoded in any case, so that the error can name the one at fault.
+/// A definition with at most this many entries is always decoded, so that the error can name the one at fault.
 const ENTRIES_UNCOUNTED_MAX: usize = 1024;

@@ -22,7 +22,7 @@ pub struct SignatureVerdicts<'a> {
 }
 
 impl<'a> SignatureVerdicts<'a> {
-    /// For a set that is to count under these MSPs.
+    /// Starts on a set of signatures that are to count under these MSPs.
     #[must_use]
     pub const fn new(msps: &'a Msps) -> Self {
         Self { msps, counted: BTreeSet::new() }

@@ -78,8 +78,8 @@ impl Policy {
         }
     }
 
-    /// As [`Self::is_satisfied_by`], but false unless the stricter releases of Fabric agree. They satisfy no oversized
-    /// principal and no unknown rule, and may not find a sub-policy by an absolute name.
+    /// Whether the signers satisfy the policy in the stricter releases of Fabric too. Those treat an oversized
+    /// principal and an unknown rule as unsatisfied, and may not find a sub-policy by an absolute name.
     pub(crate) fn is_satisfied_in_every_release(&self, signers: &[Identity]) -> bool {
         match self {
             Self::Signature(policy) => {
@@ -112,9 +112,9 @@ impl Policy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SignaturePolicy {
     rule: Rule,
-    /// Those that a leaf points at.
+    /// The principals that at least one leaf refers to.
     principals: Vec<Principal>,
-    /// For each principal, how many identities the MSPs allow that satisfy it, at the most.
+    /// For each principal, the most identities that the MSPs allow to satisfy it.
     holders_max: Vec<usize>,
     /// The indices of the principals that Fabric 3.1.6 and later find too large.
     oversized: BTreeSet<usize>,
@@ -131,23 +131,17 @@ pub(crate) enum Rule {
 
 impl SignaturePolicy {
     /// Compiles a marshalled `SignaturePolicyEnvelope`.
-    ///
-    /// # Errors
-    /// [`PolicyError`].
     pub fn from_bytes(bytes: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
         encoded::check_form(bytes)?;
         Self::read(bytes, msps)
     }
 
     /// Compiles a policy against the MSPs of a channel.
-    ///
-    /// # Errors
-    /// [`PolicyError`].
     pub fn compile(envelope: &SignaturePolicyEnvelope, msps: &Msps) -> Result<Self, PolicyError> {
         Self::read(&envelope.encode_to_vec(), msps)
     }
 
-    /// How many identities the MSPs allow that satisfy the principal with this index, at the most.
+    /// The most identities that the MSPs allow to satisfy the principal with this index.
     pub(crate) fn holders_max(&self, principal: usize) -> usize {
         self.holders_max[principal]
     }
@@ -156,7 +150,7 @@ impl SignaturePolicy {
         &self.rule
     }
 
-    /// What the leaves point at.
+    /// The principals that the leaves refer to.
     pub(crate) fn principals(&self) -> &[Principal] {
         &self.principals
     }
@@ -164,7 +158,7 @@ impl SignaturePolicy {
     /// True if these distinct signers satisfy the policy.
     #[must_use]
     pub fn is_satisfied_by(&self, signers: &[Identity]) -> bool {
-        // An envelope has one signer, and is checked against the policies of many organizations.
+        // Avoid an allocation for a single signer: every envelope has one, and is checked against many policies.
         match signers {
             [_] => self.evaluate(&self.rule, signers, &BTreeSet::new(), &mut [false]),
             _ => self.evaluate(&self.rule, signers, &BTreeSet::new(), &mut vec![false; signers.len()]),
@@ -190,7 +184,7 @@ impl SignaturePolicy {
             Rule::NOutOf { n, rules } => {
                 let mut satisfied = 0;
                 for rule in rules {
-                    // A leaf that fails has taken no signer.
+                    // Only a threshold needs a snapshot to roll back to. A leaf that fails has taken no signer.
                     let before = matches!(rule, Rule::NOutOf { .. }).then(|| used.to_vec());
                     if self.evaluate(rule, signers, barred, used) {
                         satisfied += 1;
@@ -254,7 +248,8 @@ pub struct ImplicitMetaPolicy {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Children {
     pub(crate) names: Arc<[String]>,
-    /// By position among the names, ascending. A group that has none counts as not satisfied.
+    /// The sub-policies, each with its group's index in `names`, ascending. A group without one counts as not
+    /// satisfied.
     pub(crate) policies: Arc<[(usize, Arc<Policy>)]>,
 }
 
@@ -285,7 +280,7 @@ impl ImplicitMetaPolicy {
         &self.sub_policy
     }
 
-    /// In how many child groups it has to be satisfied.
+    /// In how many child groups the sub-policy has to be satisfied.
     #[must_use]
     pub fn threshold(&self) -> usize {
         self.threshold

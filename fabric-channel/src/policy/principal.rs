@@ -91,8 +91,7 @@ impl Principal {
         compiled.unwrap_or(Self::Never)
     }
 
-    /// How many identities can satisfy this principal at the most, whatever the authorities issue. It was compiled from
-    /// `written`.
+    /// The most identities that can satisfy this principal, whatever the authorities issue. `written` is its source.
     pub(super) fn holders_max(&self, written: Written<'_>, msps: &Msps) -> usize {
         match self {
             Self::Identity(_) => msps.deserialise(written.bytes).is_ok_and(|named| named.roles().member).into(),
@@ -121,7 +120,7 @@ impl Principal {
         }
     }
 
-    /// False if it asks for an identity of another MSP than these.
+    /// False if the principal needs an identity of an MSP for which `is_among` does not hold.
     pub(crate) fn admits_msp(&self, is_among: &dyn Fn(&str) -> bool) -> bool {
         match self {
             Self::Role { msp_id, .. } | Self::OrganizationalUnit { msp_id, .. } => is_among(msp_id),
@@ -239,7 +238,7 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
         return None;
     }
     go::decode::<CombinedForm>(bytes).ok()?;
-    // A part without content has two bytes, and asks the same each time.
+    // Keep only one empty part of each classification. Such a part costs its sender two bytes, and repeats add nothing.
     let distinct = || {
         let mut seen = BTreeSet::new();
         let parts = contents(bytes, 1).map(Written::read);
@@ -263,7 +262,7 @@ pub(crate) fn is_oversized(encoded: &[u8]) -> bool {
     !fits(Written::read(encoded), levels_max, &mut parts_max)
 }
 
-/// An `MSPPrincipal` within the bytes of its policy.
+/// An uncompiled `MSPPrincipal`, borrowed from the bytes of its policy.
 #[derive(Clone, Copy)]
 pub(super) struct Written<'a> {
     classification: i32,
@@ -271,7 +270,7 @@ pub(super) struct Written<'a> {
 }
 
 impl<'a> Written<'a> {
-    /// Of a message that parses.
+    /// Reads an encoded `MSPPrincipal` that is known to parse.
     pub(super) fn read(encoded: &'a [u8]) -> Self {
         Self { classification: last_int32(encoded, 1).unwrap_or_default(), bytes: last_content(encoded, 2) }
     }

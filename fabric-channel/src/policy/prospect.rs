@@ -1,7 +1,7 @@
-//! Whether signers who are not at hand could satisfy a policy.
+//! Whether further signers, who have not signed yet, could satisfy a policy.
 //!
 //! The answers err towards yes, so a no is certain. From level 5 on they decide whether an update is executed, and all
-//! members must agree on that. So any change of them needs a new level.
+//! members must agree on that. So any change to the answers needs a new level.
 
 use std::collections::BTreeMap;
 
@@ -10,8 +10,9 @@ use crate::policy::evaluation::{Policy, Rule, SignaturePolicy, sum_of_smallest};
 use crate::policy::principal::{Principal, Role};
 
 impl Policy {
-    /// A lower bound on how many signers must join these distinct ones to satisfy the policy, if they may be any
-    /// identities of the MSPs for which `is_among` holds. Zero exactly if it is satisfied, and none if no signers help.
+    /// A lower bound on how many signers must be added to the distinct `signers` to satisfy the policy. The added ones
+    /// may be any identities of the MSPs for which `is_among` holds. Zero exactly if the policy is satisfied, and
+    /// `None` if no signers help.
     #[must_use]
     pub fn signers_lacking(&self, signers: &[Identity], is_among: &dyn Fn(&str) -> bool) -> Option<usize> {
         if self.is_satisfied_by(signers) {
@@ -79,7 +80,7 @@ fn lacking(
             let before = used.to_vec();
             let parts = within_holders(policy, rules).filter_map(|rule| lacking(policy, rule, signers, used, is_among));
             let sum = sum_of_smallest(usize::try_from(*n).unwrap_or(0), parts);
-            // Its signers may be of more use to another rule.
+            // Release the signers of an unsatisfied threshold, because they may be of more use to another rule.
             if sum != Some(0) {
                 used.copy_from_slice(&before);
             }

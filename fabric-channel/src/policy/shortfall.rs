@@ -6,7 +6,7 @@ use crate::limits::POLICY_TEXT_BYTES_MAX;
 use crate::msp::identity::Identity;
 use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, SignaturePolicy};
 
-/// Why signers do not satisfy a policy. Prints as the predicate of a sentence about it.
+/// Why signers do not satisfy a policy. `Display` gives a predicate to follow the policy's name, such as `needs ...`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortfall {
     /// A rule over principals, in words.
@@ -15,11 +15,11 @@ pub enum Shortfall {
     SubPolicies {
         /// The name of the policy that is evaluated in each group.
         sub_policy: String,
-        /// In how many groups it has to be satisfied.
+        /// In how many groups the sub-policy has to be satisfied.
         needed: usize,
-        /// The groups in which it is satisfied.
+        /// The groups in which the sub-policy is satisfied.
         satisfied: Vec<String>,
-        /// The groups in which it is not satisfied, with what is missing there.
+        /// The groups in which the sub-policy is not satisfied, with what is missing there.
         missing: Vec<SubShortfall>,
     },
 }
@@ -27,9 +27,8 @@ pub enum Shortfall {
 /// What is missing in one group.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SubShortfall {
-    /// Name of the group.
     pub group: String,
-    /// Absent if the group has no such policy at all.
+    /// What the group's policy needs. `None` if the group has no such policy at all.
     pub why: Option<Shortfall>,
 }
 
@@ -41,7 +40,7 @@ impl Policy {
     }
 }
 
-/// Explains policies within a bound for all of them together: each may list every organization of the channel.
+/// Explains policies within one budget of bytes for all of them, since each may list every organization of the channel.
 pub(crate) struct Explainer {
     bytes_left: usize,
 }
@@ -55,7 +54,8 @@ impl Explainer {
         self.bytes_left > 0
     }
 
-    /// As [`Policy::shortfall`]. Once there is no space, groups are still named and rules are not put in words.
+    /// What these signers lack to satisfy the policy. Once the budget is spent, groups are still named but rules are
+    /// elided.
     pub(crate) fn explain(&mut self, policy: &Policy, signers: &[Identity]) -> Shortfall {
         match policy {
             Policy::Signature(policy) => {
@@ -102,7 +102,7 @@ fn text_of(policy: &SignaturePolicy) -> String {
     text.0
 }
 
-/// Refuses to grow beyond a readable length.
+/// A string that refuses to grow beyond [`POLICY_TEXT_BYTES_MAX`].
 struct Bounded(String);
 
 impl fmt::Write for Bounded {

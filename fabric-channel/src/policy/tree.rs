@@ -17,13 +17,13 @@ use crate::policy::evaluation::{Children, ImplicitMetaPolicy, Policy, PolicyErro
 /// The policies of one group and its descendants.
 #[derive(Debug, Clone)]
 pub struct PolicyTree {
-    /// Without a leading separator: `Channel`, `Channel/Orderer`.
+    /// The group's path without a leading separator: `Channel`, `Channel/Orderer`.
     path: String,
     policies: ByName<Arc<Policy>>,
     children: ByName<PolicyTree>,
 }
 
-/// Sorted by name. A map of one entry would have space for eleven.
+/// A vector sorted by name, used as a map. A `BTreeMap` of one entry would allocate space for eleven.
 #[derive(Debug, Clone)]
 struct ByName<T>(Vec<(String, T)>);
 
@@ -47,7 +47,6 @@ pub enum PolicyTreeError {
         path: String,
         /// Name of the policy.
         name: String,
-        /// Why the policy does not compile.
         why: PolicyError,
     },
     /// Groups are nested deeper than the limit.
@@ -105,12 +104,13 @@ impl PolicyTree {
         self.descend(relative)
     }
 
-    /// The names of a valid configuration have no separator, so only the first one can lead to a child.
+    /// Finds a policy by a relative path. Valid names contain no separator, so only the first separator can end a
+    /// child's name.
     fn descend(&self, relative: &str) -> Option<&Arc<Policy>> {
         if self.children.0.is_empty() {
             return self.policies.get(relative);
         }
-        // No name is that long, and each child would search a long path again.
+        // Search only the head for a separator: no name is longer, and each child would scan a long path again.
         let head = &relative.as_bytes()[..relative.len().min(CHILD_NAME_BYTES_MAX)];
         let below = |at: usize| self.child(&relative[..at])?.descend(&relative[at + 1..]);
         memchr::memchr(b'/', head).and_then(below).or_else(|| self.policies.get(relative))

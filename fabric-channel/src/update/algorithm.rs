@@ -16,8 +16,9 @@ use crate::config::names::illegal_part;
 pub(super) struct Overlay<'a> {
     present: Option<&'a Group>,
     delta: Elements<'a>,
-    /// Channels of Fabric 1.0 have elements without mod_policy, which could never be changed. As soon as the orderer
-    /// group has capabilities, each update gives these elements one.
+    /// The `mod_policy` given to elements that have none, or empty for no default. Channels of Fabric 1.0 have such
+    /// elements, which could never be changed. Once the orderer group has capabilities, each update gives them a
+    /// policy.
     default_mod_policy: &'static str,
     /// The first element whose change only some releases of Fabric find authorised.
     pub(super) disputed: Option<ElementKey>,
@@ -118,8 +119,8 @@ impl<'a> Overlay<'a> {
         self.delta.get(place).copied().or_else(|| place.find(self.present))
     }
 
-    /// The first changed element, if the result is the present tree. An element that exists gets another version, and a
-    /// new one needs a group that exists to list it.
+    /// The first changed element if the update has no effect on the tree, else `None`. An update has no effect if it
+    /// only adds elements that no existing group lists.
     pub(super) fn futile_change(&self) -> Option<ElementKey> {
         let has_effect = self.delta.keys().any(|place| place.find(self.present).is_some())
             || !self.default_mod_policy.is_empty() && self.present.is_some_and(lacks_a_mod_policy);

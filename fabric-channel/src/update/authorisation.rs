@@ -25,7 +25,7 @@ pub(super) fn check(
     signatures: &Signatures<'_>,
 ) -> Result<Option<ElementKey>, UpdateError> {
     let policies = find_policies(current, delta)?;
-    // Each signature costs a hash of the whole update.
+    // Verify no signature if no policy needs one, because each costs a hash of the whole update.
     if policies.is_empty() {
         return Ok(None);
     }
@@ -91,7 +91,7 @@ fn absolute_path(key: &ElementKey, mod_policy: &str) -> String {
     if mod_policy.starts_with('/') { mod_policy.to_owned() } else { format!("{}/{mod_policy}", key.policy_group()) }
 }
 
-/// Each policy is evaluated once, however many elements it governs.
+/// Caches the verdict on each policy, so that it is evaluated once however many elements it governs.
 struct Verdicts<'a> {
     signers: &'a [Identity],
     by_policy: BTreeMap<*const Policy, Verdict>,

@@ -57,7 +57,7 @@ pub(crate) fn check(next: &ConfigTree) -> Result<(), BftUpdateError> {
     Ok(())
 }
 
-/// The policy has to be equal byte for byte, not only in meaning.
+/// Checks that BlockValidation equals the derived policy byte for byte, not only in meaning.
 fn check_block_validation(orderer: &Group) -> Result<(), BftUpdateError> {
     let mapping = orderer.values.get("Orderers").ok_or(BftUpdateError::NoMapping)?;
     if is_stuffed(&mapping.value) {

@@ -49,7 +49,7 @@ pub struct ConfigChange {
 /// Why an update is refused, by the first check it fails.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ChangeError {
-    /// The update algorithm refuses it.
+    /// The update algorithm refuses the update.
     #[error(transparent)]
     Update(#[from] UpdateError),
     /// The resulting configuration is invalid.
@@ -61,13 +61,13 @@ pub enum ChangeError {
     /// The resulting configuration may not follow the present one.
     #[error(transparent)]
     Transition(#[from] TransitionError),
-    /// It breaks a rule for the options or consenters of type etcdraft.
+    /// The update breaks a rule for the options or consenters of type etcdraft.
     #[error("/Channel/Orderer/ConsensusType: {0}")]
     RaftMetadata(#[from] RaftMetadataError),
-    /// It breaks a rule of maintenance mode.
+    /// The update breaks a rule of maintenance mode.
     #[error(transparent)]
     Maintenance(#[from] MaintenanceError),
-    /// It breaks a rule for the consenters, BlockValidation or options of type BFT.
+    /// The update breaks a rule for the consenters, BlockValidation or options of type BFT.
     #[error(transparent)]
     Bft(#[from] BftUpdateError),
 }
@@ -89,7 +89,7 @@ pub enum ResourcesError {
 /// Why this service refuses an update that Fabric would accept.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OrderableError {
-    /// Only the sequence would grow.
+    /// The update would change nothing but the sequence.
     #[error("the update has no effect: no group lists {0}, which it adds")]
     NoEffect(ElementKey),
     /// Orderers would halt, or peers of an older version stop.
@@ -101,7 +101,7 @@ pub enum OrderableError {
     /// Releases of Fabric may read the update or its result differently.
     #[error(transparent)]
     Unlisted(#[from] Unlisted),
-    /// A negative tick, with which orderers of type etcdraft do not start.
+    /// The tick interval is negative, with which orderers of type etcdraft do not start.
     #[error("/Channel/Orderer/ConsensusType: option tick_interval: {0}")]
     TickInterval(DurationError),
 }
@@ -130,18 +130,12 @@ impl ConfigChange {
     /// Evaluates an update against the present configuration, with the verdict of a Fabric orderer.
     ///
     /// The filters for all envelopes (size, signature, writers) come before and are not repeated.
-    ///
-    /// # Errors
-    /// [`ChangeError`].
     pub fn evaluate(current: &Bundle, envelope: &Envelope, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
         Self::check(current, update::propose(current, envelope)?, expiry)
     }
 
-    /// As [`Self::evaluate`], for an orderer. An update without effect gives the verdict of [`Self::check_orderable`]
-    /// at once, before anything is built.
-    ///
-    /// # Errors
-    /// [`ChangeError`].
+    /// Evaluates an update for an orderer. Unlike [`Self::evaluate`], it returns [`OrderableError::NoEffect`] for an
+    /// update without effect at once, before the next configuration is built.
     pub fn evaluate_effective(
         current: &Bundle,
         envelope: &Envelope,
@@ -172,14 +166,11 @@ impl ConfigChange {
 
     /// Evaluates the update inside a CONFIG transaction and checks that the transaction holds its result byte for byte.
     /// A replica does this before it votes.
-    ///
-    /// # Errors
-    /// [`RecomputeError`].
     pub fn recompute(current: &Bundle, content: &Bytes) -> Result<Self, RecomputeError> {
         Self::evaluate(current, &update_in(content)?, ExpiryCheck::Skip)?.matching(content)
     }
 
-    /// The same by [`Self::evaluate_effective`].
+    /// Recomputes a CONFIG transaction like [`Self::recompute`], but stops early at an update without effect.
     pub(crate) fn recompute_effective(
         current: &Bundle,
         content: &Bytes,
@@ -196,21 +187,18 @@ impl ConfigChange {
 
     /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that it
     /// is on the [`allowlist`].
-    ///
-    /// # Errors
-    /// [`OrderableError`].
     pub fn check_orderable(&self) -> Result<ChannelConfig, OrderableError> {
         let next = self.check_result()?;
         self.check_allowlist()?;
         Ok(next)
     }
 
-    /// Applies only before ordering. Earlier releases have ordered changes that are not on the list.
+    /// Checks the allowlist. This applies only before ordering, because earlier releases have ordered unlisted changes.
     pub(crate) fn check_allowlist(&self) -> Result<(), Unlisted> {
         self.listed.clone()
     }
 
-    /// The checks that also apply after ordering.
+    /// Checks that the change has an effect and that orderers can go on with it. This applies after ordering too.
     pub(crate) fn check_result(&self) -> Result<ChannelConfig, OrderableError> {
         if !self.proposed.has_effect()
             && let Some(element) = self.proposed.changed().first()
@@ -255,7 +243,7 @@ fn check_resources(next: &Bundle) -> Result<&OrdererGroup, ResourcesError> {
     Ok(orderer)
 }
 
-/// The sign of the tick is the one option that Fabric does not check.
+/// Checks that the tick interval is positive. Its sign is the only thing about the options that Fabric does not check.
 fn check_tick(metadata: &ConfigMetadata) -> Result<(), OrderableError> {
     let Some(options) = &metadata.options else {
         return Ok(());

@@ -55,9 +55,9 @@ pub enum ConfigTransactionReject {
     /// The envelope names another channel.
     #[error("the envelope is for channel {named:?}, not for {channel}")]
     Channel {
-        /// The channel in its header.
+        /// The channel in the envelope's header.
         named: String,
-        /// The channel it was submitted to.
+        /// The channel that the envelope was submitted to.
         channel: ChannelId,
     },
     /// The envelope is not in canonical form.
@@ -72,7 +72,7 @@ pub enum ConfigTransactionReject {
     /// The content does not parse.
     #[error("the content of the configuration transaction: {0}")]
     Content(#[from] TreeError),
-    /// Made for another configuration than the one in force.
+    /// The envelope was made for another configuration than the one in force.
     #[error("the channel is at config sequence {current}, so {found} cannot be next")]
     Sequence {
         /// Sequence of the configuration in force.
@@ -93,9 +93,6 @@ pub enum ConfigTransactionReject {
 
 /// Wraps the result of an update in a canonical CONFIG envelope (fabric-channel/CONTRACT.md#config-transactions).
 /// `nonce` has to be random; `seconds` is the time since 1970.
-///
-/// # Errors
-/// [`SignError`] of the signer.
 pub fn wrap(
     change: &ConfigChange,
     signer: &dyn EnvelopeSigner,
@@ -127,8 +124,9 @@ pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<Channe
     Ok(next)
 }
 
-/// As [`verify`], for an envelope that has been ordered: accepts what is not on the [`allowlist`]. Replicas of an earlier
-/// release make a block of such an envelope, and may have done so before this one replays its journal.
+/// Verifies a CONFIG envelope that has been ordered. Unlike [`verify`], it accepts what is not on the [`allowlist`].
+/// Replicas of an earlier release make a block of such an envelope, and may have done so before this release replays
+/// the journal.
 ///
 /// # Errors
 /// [`ConfigTransactionReject`], the first check that fails.
@@ -193,7 +191,7 @@ fn check_form(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Config
     Ok(())
 }
 
-/// A separate check with its own error, because correct frontends fail it when two updates race.
+/// Checks the config sequence. It has an error of its own, because correct frontends fail it when two updates race.
 fn check_sequence(current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigTransactionReject> {
     let content = ConfigContent::outline(envelope.data())?;
     let found = content.config.map_or(0, |config| config.sequence);

@@ -48,8 +48,8 @@ pub enum MoveError {
     Marks(#[from] MarkError),
 }
 
-/// True if both have the same consensus type, the same consenter ids with the same pinned keys, and the same group
-/// marks: one group orders under both.
+/// True if one group orders under both configurations: they have the same consensus type, the same consenter ids with
+/// the same pinned keys, and the same group marks.
 #[must_use]
 pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let members = |config: &ChannelConfig| -> Vec<_> {
@@ -59,12 +59,8 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     is_bft(current) == is_bft(next) && members(current) == members(next) && has_same_marks
 }
 
-/// Checks that the channel can be ordered by the consenters of `next` after those of `current`: they are the same, or a
-/// quorum of the present ones or one of two is among them, and they are enough for its policy BlockValidation. It includes
-/// [`group_marks::check`].
-///
-/// # Errors
-/// [`MoveError`].
+/// Checks that the consenters of `next` can take over from those of `current`. They must include a quorum of the
+/// present ones, or one of two, and be enough for the policy BlockValidation. This includes [`group_marks::check`].
 pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
     let (now, then) = (current.consenters(), next.consenters());
     for (at, second) in then.iter().enumerate() {
@@ -80,11 +76,8 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
     Ok(group_marks::check(current, next)?)
 }
 
-/// Checks that a quorum of the present consenters stays, also if they are two. Levels below 5 demand that, and so does
-/// a recovery, in which the other one might order on.
-///
-/// # Errors
-/// [`MoveError::TooFewKept`].
+/// Checks that a quorum of the present consenters stays, even if there are only two. Levels below 5 demand that. So
+/// does a recovery, in which the second consenter might go on ordering.
 pub fn check_quorum_stays(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
     check_kept(current, next, bft_quorum(current.consenters().len()))
 }
@@ -121,7 +114,8 @@ fn is_bft(config: &ChannelConfig) -> bool {
     matches!(config.consensus(), ConsensusType::Bft { .. }) && config.has_bft_capability()
 }
 
-/// The only consenter cannot leave, and a new key counts as leaving.
+/// The advice for an update that keeps too few consenters. A lone consenter cannot leave, and a new key counts as
+/// leaving.
 fn workaround(consenters: usize) -> &'static str {
     if consenters > 1 {
         return "do it in steps";

@@ -35,10 +35,11 @@ pub(crate) enum Element<'a> {
     Policy(&'a PolicyEntry),
 }
 
-/// Where an element stands, in the names of its tree. It sorts as its [`ElementKey`] does, whose path may have 4 KiB.
+/// An element's location, as names borrowed from its tree. It sorts like its [`ElementKey`] without building that path,
+/// which may have 4 KiB.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Place<'a> {
-    /// Below the root.
+    /// The names along the path, without the root's.
     names: Vec<&'a str>,
     kind: ElementKind,
 }
@@ -61,7 +62,6 @@ impl ElementKey {
         &self.path
     }
 
-    /// Whether an element is a group, a value or a policy.
     #[must_use]
     pub fn kind(&self) -> ElementKind {
         self.kind

@@ -27,9 +27,8 @@ pub enum UpdateError {
     /// The update names another channel.
     #[error("the update is for channel {named:?}, not for {channel:?}")]
     WrongChannel {
-        /// The channel in the update.
         named: String,
-        /// The channel it was sent to.
+        /// The channel that the update was sent to.
         channel: String,
     },
     /// A name that no element may have.
@@ -37,26 +36,20 @@ pub enum UpdateError {
     IllegalName {
         /// The set that holds the element.
         set: UpdateSet,
-        /// The kind of the element.
         kind: ElementKind,
         /// Path of the group that holds the element.
         group: String,
-        /// The illegal name.
         name: String,
     },
     /// The read set has an element that does not exist.
     #[error("the update was made from a configuration with {element}, which this channel does not have")]
-    ReadUnknown {
-        /// Kind and path of the element at fault.
-        element: ElementKey,
-    },
+    ReadUnknown { element: ElementKey },
     /// The read set has an element at another version than the present one.
     #[error(
         "the update was made when {element} had version {version}, it has version {current} now: make it anew from \
          the latest configuration"
     )]
     ReadVersion {
-        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the read set.
         version: u64,
@@ -77,14 +70,10 @@ pub enum UpdateError {
     EmptyDelta,
     /// A changed element without mod_policy.
     #[error("{element}: the update leaves its mod_policy empty")]
-    ModPolicyEmpty {
-        /// Kind and path of the element at fault.
-        element: ElementKey,
-    },
+    ModPolicyEmpty { element: ElementKey },
     /// A changed element whose mod_policy cannot be a policy path.
     #[error("{element}: its new mod_policy {mod_policy:?} is no path of a policy, because of the part {part:?}")]
     ModPolicyIllegal {
-        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The new `mod_policy`.
         mod_policy: String,
@@ -94,7 +83,6 @@ pub enum UpdateError {
     /// A new element that does not begin at version zero.
     #[error("{element} does not exist yet and must begin with version 0, not {version}")]
     NewElementVersion {
-        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the write set.
         version: u64,
@@ -105,7 +93,6 @@ pub enum UpdateError {
         .current.wrapping_add(1)
     )]
     WrongVersion {
-        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The version in the write set.
         version: u64,
@@ -118,7 +105,6 @@ pub enum UpdateError {
          that lists it instead"
     )]
     ModPolicyMissing {
-        /// Kind and path of the element at fault.
         element: ElementKey,
         /// The present `mod_policy`.
         mod_policy: String,

@@ -1,6 +1,6 @@
 //! The rules for changing the group marks of a channel (docs/internals/membership.md#group-marks).
 //!
-//! They are part of an update's validity, so they depend on the two configurations alone.
+//! These rules are part of an update's validity, so they depend on the two configurations alone.
 
 use std::num::NonZeroU32;
 
@@ -16,7 +16,7 @@ use crate::config::named_settings::NamedSettings;
 /// Why the marks of a configuration cannot follow the present ones.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MarkError {
-    /// The nodes would fall back on their files, which need not agree.
+    /// The mark of the settings is removed. The nodes would fall back on their files, which need not agree.
     #[error("the channel names its shared settings: they can be changed, but their mark cannot be removed")]
     SettingsRemoved,
     /// The incarnation of the present configuration is removed or lowered.
@@ -43,9 +43,6 @@ pub enum MarkError {
 }
 
 /// Checks that the marks of `next` may follow those of `current`.
-///
-/// # Errors
-/// [`MarkError`].
 pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MarkError> {
     if let Some(present) = current.orderer_capabilities().incarnation()
         && next.orderer_capabilities().incarnation() < Some(present)
@@ -55,7 +52,8 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MarkEr
     match (current.named_settings(), next.named_settings()) {
         (Some(_), None) => Err(MarkError::SettingsRemoved),
         (present, Some(named)) if present != Some(named) => check_fit(named, next),
-        // Settings that stay must not stand in the way of a change of consenters: what does not fit lapses.
+        // Unchanged settings are not checked, so that they never block a change of consenters. What does not fit
+        // lapses.
         _ => Ok(()),
     }
 }
@@ -81,7 +79,7 @@ fn check_fit(named: &NamedSettings, config: &ChannelConfig) -> Result<(), MarkEr
     if let Some(leader) = settings.leaders().iter().find(|leader| !ids.contains(leader)) {
         return Err(MarkError::Leader(*leader));
     }
-    // Quorums do not depend on the id.
+    // Any group id will do, because quorums do not depend on it.
     let view = settings.view(GroupId([0; 32]), &ids)?;
     if !settings.is_tentative() {
         return Ok(());

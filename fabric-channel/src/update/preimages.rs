@@ -1,4 +1,4 @@
-//! What the signatures of an update cover: each its own header, then the update.
+//! The bytes that the signatures of an update cover: each signature's own header, followed by the update.
 
 /// Puts the signed bytes together for one signature at a time. All share one copy of the update, so that many
 /// signatures over a long update do not take the product of both.
@@ -10,7 +10,7 @@ pub struct Preimages<'a> {
 }
 
 impl<'a> Preimages<'a> {
-    /// For this marshalled `ConfigUpdate`.
+    /// `update` is the marshalled `ConfigUpdate`.
     #[must_use]
     pub const fn new(update: &'a [u8]) -> Self {
         Self { update, buffer: Vec::new() }
@@ -20,7 +20,7 @@ impl<'a> Preimages<'a> {
     pub fn of(&mut self, header: &[u8]) -> &[u8] {
         let length = header.len() + self.update.len();
         if self.buffer.len() < length {
-            // Twice the space, or ever longer headers would each cost a copy of the update.
+            // Reserve twice the header's length, or ever longer headers would each cost a copy of the update.
             self.buffer = vec![0; 2 * header.len()];
             self.buffer.extend_from_slice(self.update);
         }

@@ -75,7 +75,6 @@ pub enum RaftMetadataError {
         address: String,
         /// `client` or `server`.
         what: &'static str,
-        /// Why the certificate does not parse.
         why: CertificateError,
     },
     /// No TLS authority of an orderer organization accepts a certificate.
@@ -147,7 +146,8 @@ pub(crate) fn check(
 /// Applies the rules that need no predecessor to a configuration that no update has led to. Type BFT passes.
 ///
 /// # Errors
-/// [`RaftMetadataError`]; every update that leaves the flaw in place gets the same.
+///
+/// [`RaftMetadataError`]. Every update that leaves the flaw in place is refused with the same error.
 pub fn check_raft_metadata(config: &ChannelConfig) -> Result<(), RaftMetadataError> {
     match (config.consensus(), config.bundle().orderer()) {
         (ConsensusType::EtcdRaft { metadata }, Some(orderer)) => {

@@ -25,7 +25,7 @@ pub(super) struct Update {
 /// The signatures over an update, with their headers read.
 pub(super) struct Signatures<'a> {
     update: &'a [u8],
-    /// Each with its creator.
+    /// Each signature with the creator from its header.
     entries: Vec<(Bytes, &'a ConfigSignature)>,
 }
 
@@ -35,7 +35,7 @@ impl Update {
         if header_type != i32::from(HeaderType::ConfigUpdate) {
             return Err(UpdateError::NotAnUpdate { header_type });
         }
-        // Counted first: an empty signature has two bytes, and takes 64 once it is decoded.
+        // Count the signatures before decoding: an empty one has two bytes, and takes 64 once it is decoded.
         let count = contents(envelope.data(), 2).count();
         if count > UPDATE_SIGNATURES_MAX {
             return Err(UpdateError::TooManySignatures(count));
@@ -68,12 +68,12 @@ impl Update {
 }
 
 impl Signatures<'_> {
-    /// The serialised identity that each claims.
+    /// The serialised identity that each signature claims.
     pub(super) fn creators(&self) -> impl ExactSizeIterator<Item = &Bytes> {
         self.entries.iter().map(|(creator, _)| creator)
     }
 
-    /// As [`Msps::distinct_signers`].
+    /// The identities with a valid signature over the update, each once; see [`Msps::distinct_signers`].
     pub(super) fn distinct_signers(&self, msps: &Msps) -> Vec<Identity> {
         let mut preimages = Preimages::new(self.update);
         msps.distinct_verified(self.entries.iter().map(|(creator, entry)| (&creator[..], entry)), |signer, entry| {
@@ -81,7 +81,7 @@ impl Signatures<'_> {
         })
     }
 
-    /// The verdict on each, in order, computed when it is asked for.
+    /// The verdict on each signature, in order, computed lazily.
     pub(super) fn verdicts(&self, msps: &Msps) -> impl Iterator<Item = SignatureVerdict> {
         let (mut preimages, mut verdicts) = (Preimages::new(self.update), SignatureVerdicts::new(msps));
         self.entries.iter().map(move |(identity, entry)| {

@@ -19,7 +19,7 @@ pub struct ProposedConfig {
     config: Arc<ConfigTree>,
     last_update: common::Envelope,
     update: Arc<Update>,
-    /// Made when it is asked for: the paths may be far longer than the update, and replicas need none.
+    /// The changed elements, computed on demand: their paths may be far longer than the update, and replicas need none.
     changed: OnceLock<Vec<ElementKey>>,
     signers: Vec<Bytes>,
     has_effect: bool,
@@ -44,7 +44,7 @@ impl ProposedConfig {
         Self { config, last_update, update: Arc::new(update), changed: OnceLock::new(), signers, has_effect, disputed }
     }
 
-    /// The configuration, its sequence one higher.
+    /// The next configuration, whose sequence is one above the present one's.
     #[must_use]
     pub fn config(&self) -> &ConfigTree {
         &self.config
@@ -56,7 +56,7 @@ impl ProposedConfig {
         ConfigContent { config: Some(self.config().clone()), last_update: Some(self.last_update.clone()) }
     }
 
-    /// That content, encoded.
+    /// The content of the CONFIG payload, encoded.
     pub(crate) fn encode(&self) -> Vec<u8> {
         content::encode(Some(&self.config), Some(&self.last_update))
     }

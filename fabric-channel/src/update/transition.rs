@@ -17,7 +17,7 @@ pub enum TransitionError {
     /// The update removes a group that must stay.
     #[error("/Channel/{0} must not be removed")]
     GroupRemoved(&'static str),
-    /// The update adds the group Consortiums, but system channels are no longer supported.
+    /// The update adds the group Consortiums, but system channels are not supported.
     #[error("/Channel/Consortiums cannot be added")]
     ConsortiumsAdded,
     /// Another consensus type, on a channel that does not support migration.
@@ -81,7 +81,7 @@ fn check_consortiums(current: &Bundle, next: &Bundle) -> Result<(), TransitionEr
     }
 }
 
-/// Organizations that are in both have to keep their MSP IDs.
+/// Checks that organizations that are in both configurations keep their MSP IDs.
 fn check_msp_ids(
     path: &str,
     current: &BTreeMap<String, String>,

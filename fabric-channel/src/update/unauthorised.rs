@@ -8,11 +8,11 @@ use crate::policy::shortfall::Shortfall;
 /// The elements that an update is not authorised to change, with a report on its signatures.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unauthorised {
-    /// The elements, the first few of them. Never empty.
+    /// The first few unauthorised elements. Never empty.
     pub elements: Vec<UnauthorisedElement>,
     /// The number of further unauthorised elements.
     pub more: usize,
-    /// The signatures of the update in order, the first few of them.
+    /// The first few signatures of the update, in order.
     pub signatures: Vec<SignatureReport>,
     /// The number of further signatures.
     pub more_signatures: usize,
@@ -21,9 +21,8 @@ pub struct Unauthorised {
 /// An element whose policy is not satisfied.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnauthorisedElement {
-    /// Kind and path of the element at fault.
     pub element: ElementKey,
-    /// Its present `mod_policy`, as written.
+    /// The element's present `mod_policy`, as written.
     pub mod_policy: String,
     /// The policy's absolute path.
     pub policy_path: String,

@@ -37,9 +37,6 @@ pub enum ValidationError {
 }
 
 /// Validates the content of a CONFIG transaction as a peer with the configuration `current` does.
-///
-/// # Errors
-/// [`ValidationError`].
 pub fn validate(current: &Bundle, content: &ConfigContent) -> Result<(), ValidationError> {
     let config = content.config.as_ref().ok_or(ValidationError::NoConfig)?;
     let sequence = current.sequence();

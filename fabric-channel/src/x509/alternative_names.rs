@@ -5,8 +5,8 @@ use fabric_proto::der::{self, Elements};
 
 use crate::x509::uri::host_of;
 
-/// Names of the subject besides the distinguished one. They are read again when asked for: a list of them could take many
-/// times their size.
+/// The subject's alternative names. They are parsed again on demand, because a parsed list could take many times their
+/// size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AlternativeNames {
     /// The value of the extension: two certificates with equal subject, key and names count as one in a chain.
@@ -14,7 +14,7 @@ pub(crate) struct AlternativeNames {
 }
 
 impl AlternativeNames {
-    /// None if a name is malformed. Those of other kinds are skipped.
+    /// Parses the extension's value. None if a name is malformed. Names of kinds that Go ignores are skipped.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let mut names = Elements::new(value).inside(der::SEQUENCE)?;
         while !names.is_empty() {
@@ -68,7 +68,7 @@ pub(crate) fn ascii(content: &[u8]) -> Option<&str> {
     std::str::from_utf8(content).ok().filter(|text| text.is_ascii())
 }
 
-/// Labels of visible characters, none of them empty. No label at all is fine.
+/// True for labels of visible characters, none of them empty. The empty text passes too.
 pub(crate) fn is_domain(text: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
     text.is_empty() || text.split('.').all(is_label)

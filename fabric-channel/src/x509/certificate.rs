@@ -31,7 +31,7 @@ pub struct Certificate(Arc<Parts>);
 
 struct Parts {
     der: Bytes,
-    /// Stands for it in the cache of signature checks, so that it is hashed once however often it is asked about.
+    /// Identifies the certificate in the cache of signature checks, so that it is hashed only once.
     digest: Digest,
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
@@ -50,18 +50,12 @@ struct Parts {
 
 impl Certificate {
     /// Reads the first PEM block of `pem`, whatever its label, as Fabric does.
-    ///
-    /// # Errors
-    /// [`CertificateError`].
     pub fn from_pem(pem: &[u8]) -> Result<Self, CertificateError> {
         let der = pem::first_block(pem).ok_or(CertificateError::NotPem)?;
         Self::from_der(&der)
     }
 
     /// Reads one certificate; bytes after it are an error.
-    ///
-    /// # Errors
-    /// [`CertificateError`].
     pub fn from_der(der: &[u8]) -> Result<Self, CertificateError> {
         let mut input = Elements::new(der);
         let mut parts = input.inside(der::SEQUENCE).ok_or_else(|| malformed("frame of the certificate"))?;
@@ -233,13 +227,13 @@ impl Certificate {
         &self.0.serial
     }
 
-    /// Do its extended key usages allow it on a TLS server?
+    /// Whether the extended key usages allow the certificate on a TLS server.
     #[must_use]
     pub fn may_authenticate_servers(&self) -> bool {
         self.extensions().may_authenticate_servers
     }
 
-    /// The same for a TLS client.
+    /// Whether the extended key usages allow the certificate on a TLS client.
     #[must_use]
     pub fn may_authenticate_clients(&self) -> bool {
         self.extensions().may_authenticate_clients

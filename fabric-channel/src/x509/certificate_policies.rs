@@ -9,7 +9,7 @@ use fabric_proto::der::{self, Elements, OBJECT_IDENTIFIER, number, shortest};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct CertificatePolicies {
     pub(crate) named: BTreeSet<Bytes>,
-    /// Encoded, since a list of them could take many times their size.
+    /// The policy mappings, kept encoded because a parsed list could take many times their size.
     mappings: Bytes,
     /// The numbers of certificates after which a policy is required, mappings are inhibited, and `anyPolicy` is
     /// inhibited.
@@ -41,7 +41,7 @@ impl CertificatePolicies {
         Some(())
     }
 
-    /// Each a policy of the issuer, and the one of the subject that counts as the same.
+    /// The policy mappings: pairs of an issuer's policy and the subject's policy that is equivalent to it.
     pub(crate) fn mappings(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
         let mut mappings = Elements::new(&self.mappings);
         std::iter::from_fn(move || next_mapping(&mut mappings))
@@ -67,7 +67,7 @@ fn next_mapping<'a>(mappings: &mut Elements<'a>) -> Option<(&'a [u8], &'a [u8])>
     Some((mapping.tagged(OBJECT_IDENTIFIER)?.content, mapping.tagged(OBJECT_IDENTIFIER)?.content))
 }
 
-/// Components may be of any size here, unlike in other identifiers.
+/// True for a valid policy identifier. Its components may be of any size, unlike those of other object identifiers.
 fn is_policy(oid: &[u8]) -> bool {
     let begins = |at: usize| at == 0 || oid[at - 1] & 0x80 == 0;
     oid.last().is_some_and(|last| last & 0x80 == 0) && !(0..oid.len()).any(|at| begins(at) && oid[at] == 0x80)

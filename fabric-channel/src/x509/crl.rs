@@ -26,7 +26,7 @@ pub(crate) struct RevocationList {
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
     signature: Bytes,
-    /// Stands for the list in the cache of signature checks. The prefix keeps it apart from certificates.
+    /// Identifies the list in the cache of signature checks. A prefix keeps it apart from certificates.
     name: Vec<u8>,
 }
 
@@ -146,7 +146,7 @@ fn authority_of(mut extensions: Elements<'_>) -> Option<Option<Bytes>> {
     Some(authority.and_then(key_identifier_of))
 }
 
-/// None if any part of the identifier is malformed.
+/// The key identifier in the value of an authority key identifier extension. None if any part is malformed.
 fn key_identifier_of(value: &[u8]) -> Option<Bytes> {
     let mut identifier = Elements::new(value).inside(der::SEQUENCE)?;
     let id = identifier.older_optional(KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);

@@ -8,7 +8,8 @@ use fabric_proto::der::{self, BOOLEAN, Elements, OBJECT_IDENTIFIER, SET, number}
 use crate::keys::algorithm::shown_oid;
 use crate::x509::time;
 
-/// A name, byte for byte. Its attributes are read again when asked for: a list of them could take many times its size.
+/// A distinguished name in DER. Its attributes are parsed again on demand, because a list could take many times its
+/// size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct DirectoryName {
     pub(crate) der: Bytes,
@@ -18,7 +19,7 @@ pub(crate) struct DirectoryName {
 }
 
 impl DirectoryName {
-    /// The next element. None if Go does not read it.
+    /// Reads the next element as a distinguished name. None if Go would refuse it.
     pub(crate) fn read(elements: &mut Elements<'_>) -> Option<Self> {
         let name = elements.tagged(der::SEQUENCE)?;
         let (mut relative, mut common_name) = (Elements::new(name.content), None);
@@ -39,7 +40,7 @@ impl DirectoryName {
         Some(Self { der: Bytes::copy_from_slice(name.raw), common_name, has_legacy_unit })
     }
 
-    /// A name that is only compared.
+    /// A name that is kept unparsed, and serves only for comparison.
     pub(crate) fn opaque(der: &[u8]) -> Self {
         Self { der: Bytes::copy_from_slice(der), common_name: None, has_legacy_unit: false }
     }
@@ -125,7 +126,7 @@ pub(crate) fn text(tag: u8, content: &[u8]) -> Option<String> {
         PRINTABLE_STRING => ascii(|byte| byte.is_ascii_alphanumeric() || b" '()+,-./:=?*&".contains(byte)),
         NUMERIC_STRING => ascii(|byte| byte.is_ascii_digit() || *byte == b' '),
         IA5_STRING => ascii(u8::is_ascii),
-        // An old code page, which is commonly read as Latin-1.
+        // T.61 is an old code page, which is commonly read as Latin-1.
         T61_STRING => ascii(|_| true),
         BMP_STRING => characters_of_two_octets(content),
         _ => None,

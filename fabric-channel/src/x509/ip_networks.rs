@@ -1,8 +1,8 @@
 //! The IP networks of a name constraint, searched as Go 1.26 searches them.
 //!
-//! That version sorts networks by their addresses as written, and tests only the neighbour of the address in question.
-//! So it may miss a network whose address has bits outside of its mask. Members must go on reaching the same verdicts
-//! on ordered envelopes, so the search stays. The allowlist keeps such networks from deciding about an update.
+//! Go 1.26 sorts networks by their addresses as written, and tests only the neighbour of the address in question. So it
+//! may miss a network whose address has bits outside of its mask. This code keeps that flaw, because members must go on
+//! reaching the same verdicts on ordered envelopes. The allowlist keeps such networks from deciding about an update.
 
 /// Sorted networks, none contained in its predecessor.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -26,7 +26,7 @@ struct Subtrees {
 }
 
 impl NameConstraints {
-    /// None if they are malformed.
+    /// Parses the extension's value. None if it is malformed.
     pub(crate) fn read(value: &[u8]) -> Option<Self> {
         let mut outer = Elements::new(value);
         let mut both = outer.inside(der::SEQUENCE)?;
@@ -129,7 +129,7 @@ fn is_within(name: &str, base: &str) -> bool {
     name.strip_suffix(&base).is_some_and(|prefix| prefix.is_empty() || prefix.ends_with('.'))
 }
 
-/// `*.example.com` also matches `a.example.com`, which may be excluded.
+/// True if the wildcard `name` also matches `base`, as `*.example.com` does `a.example.com`, which may be excluded.
 fn is_parent_of_wildcard(name: &str, base: &str) -> bool {
     let parent = |text: &str| text.split_once('.').map(|(_, parent)| parent.to_ascii_lowercase());
     name.starts_with('*') && parent(name).is_some() && parent(name) == parent(base)

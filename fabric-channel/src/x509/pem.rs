@@ -16,7 +16,7 @@ pub(crate) fn first_block(data: &[u8]) -> Option<Vec<u8>> {
     first(data).map(|(_, bytes)| bytes)
 }
 
-/// The same, if the block has this label.
+/// The bytes of the first well-formed block of `data`, if that block has this label.
 #[must_use]
 pub(crate) fn first_block_labelled(data: &[u8], label: &[u8]) -> Option<Vec<u8>> {
     first(data).filter(|(found, _)| *found == label).map(|(_, bytes)| bytes)
@@ -58,8 +58,8 @@ pub(crate) fn certificate_block(der: &[u8]) -> String {
     text
 }
 
-/// `text` begins just after `-----BEGIN `; `label_at` is the offset just after `\n-----END `. None ends the whole
-/// search: headers have led beyond the end of the block.
+/// Parses one block, or gives `Some(None)` if it is bad. `text` begins just after `-----BEGIN `; `label_at` is the
+/// offset just after `\n-----END `. None ends the whole search, because headers have led beyond the end of the block.
 #[allow(clippy::option_option, reason = "what follows a bad block is looked at, what follows such headers is not")]
 fn block_between(text: &[u8], label_at: usize) -> Option<Option<(&[u8], Vec<u8>)>> {
     let (begin_line, body) = line_at(text, 0);

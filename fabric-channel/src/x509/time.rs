@@ -17,8 +17,8 @@ pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {
     }
 }
 
-/// The same in a revocation list, where a GeneralizedTime may have fractions of a second: up to nine digits, the last
-/// not zero.
+/// Reads the next element as a time in a revocation list, in seconds since the Unix epoch. A GeneralizedTime may have
+/// fractions of a second there: up to nine digits, the last not zero.
 pub(crate) fn read_in_list(elements: &mut Elements<'_>) -> Option<i64> {
     let mut same = *elements;
     let element = same.any()?;
@@ -41,7 +41,7 @@ pub(crate) fn is_next(elements: Elements<'_>) -> bool {
     elements.begins_with(UTC_TIME) || elements.begins_with(GENERALIZED_TIME)
 }
 
-/// The two-digit year means 1950 to 2049; the seconds may be absent.
+/// Parses a UTCTime. Its two-digit year means 1950 to 2049, and the seconds may be absent.
 fn utc_time(text: &str) -> Option<i64> {
     let (year, rest) = digits(text, 2)?;
     let year = if year < 50 { 2000 + year } else { 1900 + year };
@@ -60,7 +60,7 @@ fn moment(year: i64, text: &str, has_seconds: bool) -> Option<i64> {
     Some(local.assume_utc().unix_timestamp() - offset(zone)?)
 }
 
-/// `Z`, or hours and minutes that are not zero together.
+/// A time zone's offset in seconds. The zone is `Z`, or a sign with hours and minutes that are not both zero.
 fn offset(text: &str) -> Option<i64> {
     if text == "Z" {
         return Some(0);

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-/// None if Go refuses the URI.
+/// The host of a URI with its port; empty if it has none. None if Go refuses the URI.
 pub(super) fn host_of(uri: &str) -> Option<String> {
     let (uri, fragment) = uri.split_once('#').unwrap_or((uri, ""));
     if uri.bytes().any(|byte| byte.is_ascii_control()) {
@@ -49,7 +49,8 @@ fn split_scheme(uri: &str) -> Option<(&str, &str)> {
     Some(("", uri))
 }
 
-/// Brackets hold an IPv6 address. Otherwise the port begins at the last colon, or for HTTP at the first.
+/// Validates and unescapes a host with its port. Brackets hold an IPv6 address. Otherwise the port begins at the last
+/// colon, or for HTTP at the first.
 fn checked_host(scheme: &str, host: &str) -> Option<String> {
     let port = match host.rfind('[') {
         Some(0) => host[1..].rsplit_once(']').filter(|(address, _)| is_address_in_brackets(address))?.1,

@@ -38,7 +38,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         .btree_map(["."])
         .enable_type_names()
         .compile_fds(descriptors)?;
-    // A test compares these, so that no change of a source is left out.
+    // A test compares these digests with the `.proto` files, so that no change to them is left ungenerated.
     let mut digests = String::new();
     for name in SOURCES {
         Sha256::digest(std::fs::read(sources.join(name))?).iter().try_for_each(|byte| write!(digests, "{byte:02x}"))?;
@@ -48,7 +48,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// The table as source: each message with its fields, in order of the names.
+/// The source code of the `SHAPES` table: each message with its fields, sorted by name.
 fn shapes(descriptors: &FileDescriptorSet) -> Result<String, Box<dyn Error>> {
     let mut messages = Vec::new();
     for file in &descriptors.file {

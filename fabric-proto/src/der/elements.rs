@@ -3,8 +3,8 @@
 //! Bytes after the last field that the caller reads are ignored. Where Go rejects them, the caller checks
 //! [`Elements::is_empty`].
 //!
-//! Revocation lists, parameters of RSA-PSS and certificates that are sanitised go through Go's older parser,
-//! `encoding/asn1`. Where that differs, a method's name begins with `older`.
+//! Go reads revocation lists, RSA-PSS parameters and certificates to be sanitised with its older parser,
+//! `encoding/asn1`. The methods that imitate that parser have names beginning with `older`.
 
 use crate::der::{self, BOOLEAN, Element, OBJECT_IDENTIFIER};
 
@@ -57,8 +57,8 @@ impl<'a> Elements<'a> {
         self.tagged(tag).map(|element| Self(element.content))
     }
 
-    /// As [`Self::inside`], but `Some(None)` if the next element has another tag or is absent. `None` if it is
-    /// malformed.
+    /// A cursor over the next element's content if it has this tag. `Some(None)` if it has another tag or is absent,
+    /// and `None` if it is malformed.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }

@@ -1,9 +1,9 @@
 //! A fast path for envelopes as encoders write them: known fields, each at most once, in ascending order.
 //!
 //! A node reads each envelope two or three times. The generated decoder clones and drops the buffer for each layer,
-//! which changes an atomic count that all envelopes of a request share. This one clones it only for what is kept.
+//! which changes an atomic count that all envelopes of a request share. This decoder clones it only for what is kept.
 //!
-//! It gives the generated decoder's result or none, and never refuses an envelope.
+//! The fast path gives either the generated decoder's result or `None`. It never rejects an envelope by itself.
 
 use bytes::Bytes;
 use prost_types::Timestamp;
@@ -13,7 +13,7 @@ use crate::canonical;
 use crate::common::{ChannelHeader, SignatureHeader};
 use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
 
-/// What the check of an envelope's form and the cutting of blocks need. Reading it allocates nothing.
+/// The fields needed to check an envelope's form and to cut blocks. Reading them allocates nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EnvelopeOutline<'a> {
     /// See [`Envelope::header_type`].
@@ -59,7 +59,7 @@ pub(super) fn decode(bytes: &Bytes) -> Option<Envelope> {
     })
 }
 
-/// The fields of an envelope, in its buffer.
+/// The fields of an envelope, borrowed from its buffer.
 struct Plain<'a> {
     payload: &'a [u8],
     signature: &'a [u8],
@@ -123,8 +123,8 @@ fn decode_timestamp(message: &[u8]) -> Option<Timestamp> {
     fields.end(timestamp)
 }
 
-/// The unread fields of a message. One that is not the next reads as its default, and a malformed one as `None`.
-/// Numbers are below 16, so that a tag is one byte.
+/// The unread fields of a message. A requested field that does not come next reads as its default, and a malformed one
+/// as `None`. Field numbers are below 16, so that a tag is one byte.
 struct Fields<'a>(&'a [u8]);
 
 impl<'a> Fields<'a> {
@@ -150,7 +150,7 @@ impl<'a> Fields<'a> {
         Some(value)
     }
 
-    /// What was read counts only if no field is left, since a later one could replace it.
+    /// Returns `read` only if no field is left, since a later field could replace an earlier one.
     fn end<T>(self, read: T) -> Option<T> {
         self.0.is_empty().then_some(read)
     }
@@ -166,7 +166,8 @@ mod tests {
     use super::*;
     use crate::wire::push_content;
 
-    /// Whether the fast path takes it. If so, the result and the outline are those of the generated decoder.
+    /// Whether the fast path decodes `bytes`. If so, asserts that result and outline are those of the generated
+    /// decoder.
     fn is_taken(bytes: Vec<u8>) -> bool {
         let parts =
             |it: Envelope| (it.bytes, it.payload, it.signature, it.channel_header, it.signature_header, it.data);

@@ -17,10 +17,7 @@ pub struct BatchEdit {
 }
 
 impl BatchEdit {
-    /// Sets the limits.
-    ///
-    /// # Errors
-    /// [`EditError`] if there is no orderer group, or its values do not parse.
+    /// Sets the given limits. Fails if there is no orderer group, or its values do not parse.
     pub fn apply(&self, tree: &mut ConfigTree) -> Result<(), EditError> {
         let orderer = group_mut(tree, &["Orderer"])?;
         let numbers = [self.max_message_count, self.absolute_max_bytes, self.preferred_max_bytes];

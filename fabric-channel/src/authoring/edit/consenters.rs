@@ -15,36 +15,32 @@ use crate::config::config_tree::ConfigTree;
 /// A consenter to add.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct NewConsenter {
-    /// Its id, only on type BFT; without one it gets the number after the greatest in use.
+    /// The consenter's id, only on type BFT. The default is the greatest id in use plus one.
     pub id: Option<u32>,
-    /// The host at which other replicas reach it.
+    /// The host at which other replicas reach the consenter.
     pub host: String,
-    /// The port at which other replicas reach it.
+    /// The port at which other replicas reach the consenter.
     pub port: u16,
-    /// Its organization's MSP, only on type BFT.
+    /// The MSP of the consenter's organization, only on type BFT.
     pub msp_id: Option<String>,
-    /// Its signing certificate in PEM, only on type BFT.
+    /// The consenter's signing certificate, only on type BFT.
     pub identity_pem: Option<Bytes>,
-    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Bytes,
-    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Bytes,
 }
 
 /// Changes to a consenter; an absent field keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct ConsenterEdit {
-    /// The host at which other replicas reach it.
+    /// The host at which other replicas reach the consenter.
     pub host: Option<String>,
-    /// The port at which other replicas reach it.
+    /// The port at which other replicas reach the consenter.
     pub port: Option<u16>,
-    /// Its organization's MSP, only on type BFT.
+    /// The MSP of the consenter's organization, only on type BFT.
     pub msp_id: Option<String>,
-    /// Its signing certificate in PEM, only on type BFT.
+    /// The consenter's signing certificate, only on type BFT.
     pub identity_pem: Option<Bytes>,
-    /// Its client TLS certificate, PEM.
     pub client_tls_cert_pem: Option<Bytes>,
-    /// Its server TLS certificate, PEM.
     pub server_tls_cert_pem: Option<Bytes>,
 }
 
@@ -57,10 +53,7 @@ pub enum ConsenterSelector {
     Address(String),
 }
 
-/// Adds a replica. On type BFT the policy BlockValidation is updated to match.
-///
-/// # Errors
-/// [`EditError`].
+/// Adds a consenter. On type BFT the policy BlockValidation is updated to match.
 pub fn add_consenter(tree: &mut ConfigTree, consenter: &NewConsenter) -> Result<(), EditError> {
     match consensus_type(tree)? {
         Kind::Bft => bft::add(tree, consenter),
@@ -68,10 +61,7 @@ pub fn add_consenter(tree: &mut ConfigTree, consenter: &NewConsenter) -> Result<
     }
 }
 
-/// Removes a replica. On type BFT the policy BlockValidation is updated to match.
-///
-/// # Errors
-/// [`EditError`].
+/// Removes a consenter. On type BFT the policy BlockValidation is updated to match.
 pub fn remove_consenter(tree: &mut ConfigTree, which: &ConsenterSelector) -> Result<(), EditError> {
     match consensus_type(tree)? {
         Kind::Bft => bft::remove(tree, which),
@@ -79,11 +69,8 @@ pub fn remove_consenter(tree: &mut ConfigTree, which: &ConsenterSelector) -> Res
     }
 }
 
-/// Changes a replica: other certificates, another address, or a new machine in its place. On type BFT the policy
+/// Changes a consenter: other certificates, another address, or a new machine in its place. On type BFT the policy
 /// BlockValidation is updated to match.
-///
-/// # Errors
-/// [`EditError`].
 pub fn replace_consenter(
     tree: &mut ConfigTree,
     which: &ConsenterSelector,

@@ -50,7 +50,8 @@ pub fn make_marks_portable(tree: &mut ConfigTree) -> Result<(), EditError> {
     Ok(())
 }
 
-/// Returns the name of the policy. Nothing refers to it, so its rule, ANY Admins, grants nothing.
+/// Adds `mark` in its portable form, a policy, and returns the policy's name. Nothing refers to that policy, so its
+/// rule, ANY Admins, grants nothing.
 fn add_portable(orderer: &mut Group, mark: &str) -> String {
     let (name, mut rule) = (mark.replace('_', "-"), Vec::new());
     push_content(&mut rule, 1, b"Admins");
@@ -61,7 +62,7 @@ fn add_portable(orderer: &mut Group, mark: &str) -> String {
     name
 }
 
-/// Returns the names that it has taken out.
+/// Replaces the orderer capabilities that begin with `prefix` by `mark`, and returns the removed names.
 fn replace_capabilities(orderer: &mut Group, prefix: &str, mark: Option<&str>) -> Result<Vec<String>, EditError> {
     let mut replaced = Vec::new();
     edit_value(orderer, "/Channel/Orderer", "Capabilities", |fields| {
@@ -76,7 +77,7 @@ fn replace_capabilities(orderer: &mut Group, prefix: &str, mark: Option<&str>) -
             }
         }
         entries.extend(mark.map(|mark| (mark.into(), entry(mark))));
-        // Fabric's tools write maps in the order of their keys, and would see a change in any other.
+        // Fabric's tools write maps sorted by key, and would report any other order as a change.
         entries.sort();
         fields.set_contents(1, entries.into_iter().map(|(_, entry)| entry));
         Ok(())

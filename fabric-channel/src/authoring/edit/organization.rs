@@ -75,7 +75,8 @@ pub fn endpoints(tree: &ConfigTree, organization: &str) -> Result<Vec<String>, E
 /// Sets the addresses at which clients find an organization's orderers.
 ///
 /// # Errors
-/// As for [`endpoints`].
+///
+/// [`EditError`] if there is no such organization of orderers, or its value does not parse.
 pub fn set_endpoints(tree: &mut ConfigTree, organization: &str, addresses: &[String]) -> Result<(), EditError> {
     let names = ["Orderer", organization];
     let group = group_mut(tree, &names)?;

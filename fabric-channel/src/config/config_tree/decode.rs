@@ -13,9 +13,6 @@ use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
 
 impl ConfigTree {
     /// Reads a marshalled `Config`.
-    ///
-    /// # Errors
-    /// [`TreeError`].
     pub fn decode(bytes: &Bytes) -> Result<Self, TreeError> {
         let mut tree = Self::default();
         Decoder::new(bytes).merge_tree(&mut tree, bytes)?;
@@ -41,7 +38,8 @@ impl<'a> Decoder<'a> {
         Self { source, elements_left: CONFIG_ELEMENTS_MAX, keeps_members: true }
     }
 
-    /// One with the same verdicts that leaves every group empty. A group of one member takes some hundred times its bytes.
+    /// A decoder that reports the same errors but leaves every group empty, to save memory. A decoded group of one
+    /// member takes some hundred times its encoded size.
     pub(crate) fn without_members(source: &'a Bytes) -> Self {
         Self { keeps_members: false, ..Self::new(source) }
     }
@@ -165,12 +163,12 @@ pub(crate) fn contents(message: &[u8], number: u64) -> impl Iterator<Item = &[u8
     wire::fields(message).flatten().filter(move |field| field.number == number).filter_map(|field| field.content())
 }
 
-/// A field of bytes: of several, the last counts.
+/// The content of the last field with this number, which is the one that counts in protobuf. Empty if there is none.
 pub(crate) fn last_content(message: &[u8], number: u64) -> &[u8] {
     contents(message, number).last().unwrap_or_default()
 }
 
-/// A field of type `int32`, which is the lower half of its varint: of several, the last counts.
+/// The last field with this number as an `int32`, which is the lower half of its varint.
 pub(crate) fn last_int32(message: &[u8], number: u64) -> Option<i32> {
     let fields = wire::fields(message).flatten().filter(|field| field.number == number);
     fields.filter_map(|field| field.varint()).last().map(|varint| varint as i32)

@@ -1,6 +1,6 @@
 //! Writing a tree: fields by number, maps sorted by key, unknown fields last.
 //!
-//! Lengths are counted first, so that the bytes stand in memory once and not once for each level of groups.
+//! Lengths are counted first, so that the bytes are held in memory once and not once for each level of groups.
 
 use prost::encoding::{encode_varint, encoded_len_varint};
 
@@ -67,7 +67,7 @@ impl PolicyBody {
     }
 }
 
-/// Takes the fields of a message, to count their bytes or to write them.
+/// A sink for the fields of a message, which either counts their bytes or writes them.
 pub(crate) enum Encoder {
     Counting(usize),
     Writing(Vec<u8>),
@@ -94,7 +94,7 @@ impl Encoder {
         }
     }
 
-    /// A message, empty or not.
+    /// Writes a nested message, even if it is empty.
     pub(crate) fn message(&mut self, number: u64, fields: Fields<'_>) {
         let length = Self::length_of(fields);
         self.varint(number << 3 | LENGTH_DELIMITED);
@@ -105,7 +105,7 @@ impl Encoder {
         }
     }
 
-    /// Bytes or a string, unless empty: proto3 does not write empty ones.
+    /// Writes bytes or a string, unless empty: proto3 omits empty ones.
     fn bytes(&mut self, number: u64, content: &[u8]) {
         if !content.is_empty() {
             self.message(number, &|out| out.raw(content));
@@ -119,7 +119,7 @@ impl Encoder {
         });
     }
 
-    /// A number, unless it is zero.
+    /// Writes a number, unless it is zero.
     fn number(&mut self, number: u64, value: u64) {
         if value != 0 {
             self.varint(number << 3);

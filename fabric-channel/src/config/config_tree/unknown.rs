@@ -14,7 +14,6 @@ use crate::unknown_fields::by_number;
 pub struct UnknownFields(Vec<u8>);
 
 impl UnknownFields {
-    /// True if there are none.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -3,7 +3,7 @@
 //! Each lane adds up an eighth of the summands of one signature. Then neighbouring lanes are added three times, for up
 //! to eight signatures at once. The formulas (madd-2008-s and add-2008-s, in the coordinates of [`super::point`]) do
 //! not cover two points with the same x. They give a `zz` of zero then, which every later addition preserves, and such
-//! a sum is reported as unknown. It takes a signature that was made for the purpose.
+//! a sum is reported as unknown. Only a signature that was crafted for the purpose causes this.
 //!
 //! `fearless_simd` detects the instructions and makes it safe to call them.
 
@@ -59,12 +59,12 @@ fearless_simd::kernel!(
         for _ in 0..LANES.ilog2() {
             let pairs = sums.len().div_ceil(2);
             for at in 0..pairs {
-                // Without a partner, the upper lanes are not needed.
+                // The last sum may have no partner. It is then folded with itself, and the upper lanes are ignored.
                 sums[at] = sums[2 * at].fold(sums.get(2 * at + 1).unwrap_or(&sums[2 * at]));
             }
             sums.truncate(pairs);
         }
-        // The factor of the Montgomery form cancels.
+        // The Montgomery factor cancels in the fraction `x / zz`, so neither is converted.
         let (x, zz) = (sums[0].x.values(), sums[0].zz.values());
         let mut abscissas = [None; LANES];
         for lane in 0..eight.len() {
@@ -156,7 +156,7 @@ impl Sums {
     fn fold(&self, upper: &Self) -> Self {
         let ((x, other_x), (y, other_y)) = (self.x.unzip(&upper.x), self.y.unzip(&upper.y));
         let ((zz, other_zz), (zzz, other_zzz)) = (self.zz.unzip(&upper.zz), self.zzz.unzip(&upper.zzz));
-        // Over common denominators.
+        // Bring both sums to common denominators.
         let one =
             Self { x: x.times(&other_zz), y: y.times(&other_zzz), zz: zz.times(&other_zz), zzz: zzz.times(&other_zzz) };
         one.plus_scaled(&other_x.times(&zz), &other_y.times(&zzz))

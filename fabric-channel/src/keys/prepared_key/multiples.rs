@@ -10,15 +10,15 @@ use super::point::{Point, Sum};
 /// The table of one point. An entry `T` is a point in the form in which it is added.
 pub(super) struct Multiples<T, const BITS: usize>(Box<[T]>);
 
-/// 52 KiB.
+/// A key's narrow table, of 52 KiB.
 pub(super) type NarrowMultiples = Multiples<Point, 5>;
-/// 148 KiB.
+/// A key's wide table, of 148 KiB.
 pub(super) type KeyMultiples<T> = Multiples<T, 7>;
-/// 832 KiB.
+/// The table of the base point, of 832 KiB.
 pub(super) type BaseMultiples<T> = Multiples<T, 10>;
 
 impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
-    /// The whole digits of 256 bits, and one more for the bits that remain and the last carry.
+    /// One row for each whole digit in 256 bits, and one more for the remaining bits and the last carry.
     pub(super) const ROWS: usize = LIMBS * 64 / BITS + 1;
     const ROW_LENGTH: usize = 1 << (BITS - 1);
     pub(super) const BYTES: usize = Self::ROWS * Self::ROW_LENGTH * size_of::<T>();
@@ -40,7 +40,7 @@ impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
     }
 
     /// At most [`Self::ROWS`] entries whose sum is `factor` times the point, each with whether it is to be negated.
-    /// Least significant limb first.
+    /// `factor` has its least significant limb first.
     pub(super) fn summands(&self, factor: [u64; LIMBS]) -> impl Iterator<Item = (&T, bool)> {
         let mut is_negated = false;
         self.0.chunks(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
@@ -54,7 +54,7 @@ impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
     }
 }
 
-/// The bits from this one on; beyond the last limb there are zeros.
+/// The bits of `limbs` from position `from` on. Beyond the last limb there are zeros.
 fn bits_from(limbs: &[u64; LIMBS], from: usize) -> usize {
     let limb = |at: usize| u128::from(limbs.get(at).copied().unwrap_or(0));
     let two = limb(from / 64) | limb(from / 64 + 1) << 64;

@@ -53,7 +53,7 @@ impl Sum {
         is_zero(self.zz)
     }
 
-    /// None at infinity.
+    /// The x coordinate of the sum. None at infinity.
     pub(super) fn abscissa(&self) -> Option<Abscissa> {
         Abscissa::new(self.x, self.zz)
     }
@@ -62,7 +62,7 @@ impl Sum {
         let u = self.y.mul2();
         let v = u.square();
         let (w, s) = (u * v, self.x * v);
-        // Three times, because the curve is y^2 = x^3 - 3 x + b.
+        // The slope's numerator is 3 (x^2 - 1), because the curve is y^2 = x^3 - 3 x + b.
         let m = (self.x.square() - self.zz.square()).mul3();
         let x = m.square() - s.mul2();
         Self { x, y: m * (s - x) - w * self.y, zz: v * self.zz, zzz: w * self.zzz }
@@ -149,7 +149,7 @@ impl AddAssign<Point> for Sum {
 }
 
 impl Point {
-    /// Has no branch, which would be mispredicted half of the time.
+    /// Negates the point if `is_negated`, without a branch, which would be mispredicted half of the time.
     pub(super) fn negated_if(mut self, is_negated: bool) -> Self {
         self.y.set_cond(&-self.y, u32::from(is_negated).wrapping_neg());
         self
@@ -167,7 +167,7 @@ fn is_zero(element: FieldElement) -> bool {
     element.iszero() != 0
 }
 
-/// A division takes as long as 130 multiplications.
+/// The fewest pairs for which a round of [`add_neighbours`] pays. Its one division costs 130 multiplications.
 const NEIGHBOURS_MIN: usize = 50;
-/// Further rounds do not pay. The bound also ends the loop for points that always have the same x.
+/// More rounds of [`add_neighbours`] do not pay. The bound also ends the loop for points that always have the same x.
 const ROUNDS_MAX: usize = 3;

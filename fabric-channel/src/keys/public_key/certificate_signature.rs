@@ -50,7 +50,7 @@ impl PublicKey {
         let Some(verification) = certificate_verification_of(kind, algorithm) else {
             return false;
         };
-        // The usual hash is the one for which the key is parsed already.
+        // `fabric_key` is already parsed for the usual algorithms, so reuse it for those.
         let is_parsed = matches!(algorithm, SignatureAlgorithm::Ecdsa(Hash::Sha256) | SignatureAlgorithm::Ed25519);
         let outcome = match &self.0.fabric_key {
             Some(key) if is_parsed => key.verify_sig(to_be_signed, signature),

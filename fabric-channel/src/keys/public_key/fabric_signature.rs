@@ -54,7 +54,7 @@ impl PublicKey {
         self.verify_over(SigningHash::Sha256, message, signature)
     }
 
-    /// As [`Self::verify`], with the hash of the signer's MSP, which Ed25519 ignores. Trusts only the library:
+    /// Verifies a Fabric signature over the hash of the signer's MSP, which Ed25519 ignores. Trusts only the library:
     /// replicas must reach the same verdict, and tables depend on what a process has verified before.
     pub(crate) fn verify_over(
         &self,
@@ -66,7 +66,7 @@ impl PublicKey {
         good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Library) || claim.verify_by_library())
     }
 
-    /// As [`Self::verify_over`], but believes a signature that this process has made.
+    /// Verifies a Fabric signature with the library, unless this process has made the signature itself.
     pub(crate) fn verify_unless_own(
         &self,
         hash: SigningHash,
@@ -113,7 +113,7 @@ struct Claim<'a> {
     message: &'a [u8],
     digest: Digest,
     signature: &'a [u8],
-    /// None for Ed25519.
+    /// The parsed signature. None for Ed25519.
     ecdsa: Option<EcdsaSignature<'a>>,
     fingerprint: Fingerprint,
 }
@@ -127,7 +127,7 @@ impl<'a> Claim<'a> {
     ) -> Result<Self, SignatureError> {
         let (ecdsa, digest) = match key.0.algorithm {
             KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => return Err(SignatureError::Unsupported),
-            // This digest serves only the fingerprint.
+            // Ed25519 signs the message itself, so this digest is needed only for the fingerprint.
             KeyAlgorithm::Ed25519 => (None, digest::digest(&digest::SHA256, message)),
             KeyAlgorithm::Ecdsa(curve) => {
                 let parsed = EcdsaSignature::parse_lenient(signature).ok_or(SignatureError::Malformed)?;
@@ -157,7 +157,7 @@ impl<'a> Claim<'a> {
         is_good
     }
 
-    /// None unless the key has a table.
+    /// Prepares the signature for verification by tables. None unless the key has a table.
     fn defer(&self) -> Option<Deferred> {
         let signature = self.ecdsa.as_ref()?;
         let pending = PendingSignature::new(self.key.0.p256.as_ref()?.prepared()?, &self.digest, signature)?;

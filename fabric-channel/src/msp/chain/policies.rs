@@ -31,7 +31,7 @@ pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     let Some((_, below_root)) = chain.split_last().filter(|(_, below)| !below.is_empty()) else { return true };
     let length = below_root.len() as i64 + 1;
     let (mut explicit, mut unmapped, mut no_any) = (Countdown(length), Countdown(length), Countdown(length));
-    // Each valid policy with the identifiers that it maps to below; none once a certificate has listed no policy.
+    // Each valid policy with the identifiers that it maps to below. `None` once a certificate has listed no policy.
     let mut valid = Some(Valid::from([(ANY_POLICY, ANY_POLICY)]));
     for (position, certificate) in below_root.iter().enumerate().rev() {
         let policies = &certificate.extensions().policies;
@@ -76,7 +76,7 @@ impl CertificatePolicies {
         let named = self.named.iter().map(|policy| &policy[..]);
         let named = named.filter(|policy| *policy != ANY_POLICY && (has_any || expected.contains(policy)));
         let mut valid = Valid::new();
-        // Unlike `collect`, this makes no list of all first.
+        // Unlike `collect`, `extend` does not first build a temporary list of all pairs.
         valid.extend(named.chain(expected.iter().copied().filter(|_| inherits)).map(|policy| (policy, policy)));
         valid
     }

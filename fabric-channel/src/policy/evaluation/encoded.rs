@@ -1,7 +1,7 @@
-//! Compiles a signature policy from its bytes, with the verdict of the generated decoder.
+//! Compiles a signature policy straight from its bytes, accepting exactly what the generated decoder accepts.
 //!
-//! That decoder makes 40 bytes of a principal of two, in a list that grows by doubling. Here every list is counted first,
-//! and a principal that no leaf points at is never compiled.
+//! That decoder turns a principal of two bytes into 40, in a list that grows by doubling. Here every list is counted
+//! first, and a principal that no leaf refers to is never compiled.
 
 use std::collections::BTreeSet;
 
@@ -22,13 +22,13 @@ pub(super) fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
 }
 
 impl SignaturePolicy {
-    /// Of bytes that parse.
+    /// Compiles a marshalled `SignaturePolicyEnvelope` that is known to parse.
     pub(super) fn read(envelope: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
         if let Some(version) = last_int32(envelope, 1).filter(|version| *version != 0) {
             return Err(PolicyError::Version(version));
         }
         let mut leaves = Leaves { slots: vec![None; contents(envelope, 3).count()], used: 0 };
-        // A message that occurs twice is merged, which is to read one after the other.
+        // Protobuf merges a message that occurs twice, which is the same as reading the concatenation of both.
         let mut rule = Vec::new();
         contents(envelope, 2).for_each(|part| rule.extend_from_slice(part));
         let rule = leaves.read_rule(&rule, 0)?;
@@ -48,7 +48,7 @@ impl SignaturePolicy {
 
 /// Numbers the principals in the order in which leaves first point at them.
 struct Leaves {
-    /// By the index as written.
+    /// The new number of each principal, by its index in the policy. `None` if no leaf has referred to it yet.
     slots: Vec<Option<u32>>,
     used: u32,
 }
@@ -58,7 +58,7 @@ impl Leaves {
         if depth >= POLICY_DEPTH_MAX {
             return Err(PolicyError::TooDeep);
         }
-        // A leaf replaces all that came before it. The thresholds after it replace the leaf, and are merged.
+        // A rule is a `oneof`: a leaf replaces all earlier fields. Later thresholds replace the leaf, and are merged.
         let (mut rest, mut read) = (rule, 0);
         for field in wire::fields(rule).flatten() {
             read += field.raw().len();
@@ -87,8 +87,8 @@ impl Leaves {
     }
 }
 
-/// A `SignaturePolicyEnvelope` with a single message for each list. It parses exactly if that does, and the entries of a
-/// list are merged into one.
+/// A `SignaturePolicyEnvelope` with a single message in place of each list. It parses exactly if the real message does,
+/// but merges a list's entries into one, and so takes no memory for each.
 #[derive(Clone, PartialEq, Message)]
 struct EnvelopeForm {
     #[prost(int32, tag = "1")]

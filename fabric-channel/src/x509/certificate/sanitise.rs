@@ -52,7 +52,8 @@ impl Certificate {
     }
 }
 
-/// Fabric parses a certificate again to sanitise it, and that parser reads the fields after the key in every version.
+/// Checks the fields after the key. To sanitise a certificate, Fabric parses it again with Go's older parser, which
+/// reads those fields in every X.509 version.
 fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
     fields.optional(EXPLICIT_0)?;
     for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {

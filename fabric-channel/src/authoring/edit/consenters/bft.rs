@@ -1,6 +1,7 @@
 //! Edits of the consenter mapping of type BFT.
 //!
-//! The BlockValidation policy must change with it in the same update. See fabric-channel/CONTRACT.md#bft-consenters.
+//! The BlockValidation policy must change in the same update as the mapping. See
+//! fabric-channel/CONTRACT.md#bft-consenters.
 
 use bytes::Bytes;
 use fabric_proto::common::Consenter;
@@ -87,7 +88,7 @@ impl Entry {
         format!("{}:{}", self.message.host, self.message.port)
     }
 
-    /// The public key of its identity, in DER.
+    /// The public key of the consenter's identity, in DER.
     fn key(&self) -> Result<Bytes, EditError> {
         let id = self.message.id;
         let certificate = Certificate::from_pem(&self.message.identity);

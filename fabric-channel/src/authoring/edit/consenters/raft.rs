@@ -1,6 +1,6 @@
 //! Edits of the consenters in the metadata of type etcdraft.
 //!
-//! The rule that they change one at a time is checked on the result, not here.
+//! The rule that consenters change one at a time is checked on the result, not here.
 
 use bytes::Bytes;
 use fabric_proto::etcdraft::Consenter;
@@ -78,7 +78,7 @@ fn edit_consenters(
     })
 }
 
-/// Numbered from 1 in order, with their addresses.
+/// Each consenter's position, counted from 1, and its address.
 fn names(entries: &[Vec<u8>]) -> Result<Vec<(u32, String)>, EditError> {
     let read = |(id, bytes): (u32, &Vec<u8>)| {
         let entry = go::decode::<Consenter>(&bytes[..]).map_err(|_| malformed())?;

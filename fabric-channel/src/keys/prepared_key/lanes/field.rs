@@ -34,7 +34,7 @@ impl Elements {
         Self::reduced([splat(0), splat(0), splat(0), splat(0), splat(1 << 52)])
     }
 
-    /// The integers that `of_lane` gives, least significant limb first.
+    /// Loads into each lane the integer that `of_lane` gives for it, least significant limb first.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn load<'a>(of_lane: impl Fn(usize) -> &'a [u64; LIMBS]) -> Self {
@@ -92,7 +92,7 @@ impl Elements {
         Self::carried(upper)
     }
 
-    /// Subtracts up to three others.
+    /// Subtracts up to three elements from this one.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn minus<const COUNT: usize>(&self, others: [&Self; COUNT]) -> Self {
@@ -106,8 +106,8 @@ impl Elements {
         Self::reduced(digits)
     }
 
-    /// Takes signed digits below 2^54 in magnitude. With `t` the part from 2^256 on, subtracts `(t - 1) p`. That leaves
-    /// between 2^256 and 2^257, give or take 2^231.
+    /// Reduces signed digits below 2^54 in magnitude. With `t` the part from 2^256 on, subtracts `(t - 1) p`. The
+    /// result lies between 2^256 and 2^257, give or take 2^231.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn reduced([a, b, c, d, e]: [__m512i; DIGITS]) -> Self {
@@ -121,7 +121,7 @@ impl Elements {
         ])
     }
 
-    /// Takes signed digits whose whole is in `0..2^258`.
+    /// Propagates the carries of signed digits whose total value is in `0..2^258`.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn carried(mut digits: [__m512i; DIGITS]) -> Self {
@@ -132,7 +132,7 @@ impl Elements {
         Self(digits)
     }
 
-    /// With the elements of `other` in the lanes whose bits are set.
+    /// A copy with the elements of `other` in the lanes whose bits are set in `lanes`.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn replaced(mut self, lanes: u8, other: &Self) -> Self {
@@ -142,7 +142,7 @@ impl Elements {
         self
     }
 
-    /// The even and the odd ones of the sixteen lanes of both.
+    /// Splits the sixteen lanes of `self` and `upper` into the even and the odd ones.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn unzip(&self, upper: &Self) -> (Self, Self) {
@@ -155,7 +155,7 @@ impl Elements {
     }
 }
 
-/// The integer that stands for an element in the lanes.
+/// The Montgomery form of an element, `element * 2^260 mod p`, as the lanes use it.
 pub(super) fn montgomery_form(element: FieldElement) -> [u64; LIMBS] {
     limbs(&(element * TWO_TO_256).mul16().encode32())
 }
