@@ -45,15 +45,15 @@ struct Wait {
     /// The sources that have denied this node read access. An unreachable source keeps its last answer.
     forbidding: BTreeSet<String>,
     /// How many received blocks have not continued our chain since a source was last unreachable.
-    refusals: usize,
+    contradictions: usize,
 }
 
 impl Wait {
     /// Counts a block that does not continue our chain, and returns whether to give the chain up. A channel may have
     /// too few endpoints to be sure of a correct one. Then it is enough that all sources keep contradicting the chain.
-    const fn is_hopeless(&mut self, against: usize, sources: usize) -> bool {
-        self.refusals += 1;
-        against >= sources && self.refusals >= REFUSALS_MAX
+    const fn count_contradiction(&mut self, against: usize, sources: usize) -> bool {
+        self.contradictions += 1;
+        against >= sources && self.contradictions >= CONTRADICTIONS_MAX
     }
 }
 
@@ -184,7 +184,7 @@ impl Turns {
                 self.wait.forbidding.remove(source);
                 // This address also leads to an orderer that does not contradict our chain.
                 if self.wait.contradicting.contains(source) {
-                    self.wait.refusals = 0;
+                    self.wait.contradictions = 0;
                 }
             }
             End::Forbidden => _ = self.wait.forbidding.insert(source.to_owned()),
@@ -192,8 +192,10 @@ impl Turns {
             End::Unfit | End::Contradicts if next <= self.join.number => {
                 self.unfitting.insert(source.to_owned());
                 // The source that sent the pulled chain may never contradict it, so its answer is not waited for.
-                let giver = self.newest_from.iter().filter(|giver| !self.unfitting.contains(*giver)).count();
-                if self.suffice(&self.unfitting) || self.wait.is_hopeless(self.unfitting.len() + giver, sources) {
+                let chain_source = self.newest_from.iter().filter(|it| !self.unfitting.contains(*it)).count();
+                if self.suffice(&self.unfitting)
+                    || self.wait.count_contradiction(self.unfitting.len() + chain_source, sources)
+                {
                     return self.misled_by(self.newest_from.as_deref().unwrap_or("an earlier source"));
                 }
             }
@@ -201,11 +203,12 @@ impl Turns {
                 // When a source comes a second time, all have had their turn, and none continued our chain.
                 let is_again = !self.wait.contradicting.insert(source.to_owned());
                 let against = self.wait.contradicting.len();
-                if is_again && self.suffice(&self.wait.contradicting) || self.wait.is_hopeless(against, sources) {
+                if is_again && self.suffice(&self.wait.contradicting) || self.wait.count_contradiction(against, sources)
+                {
                     return Next::Lost;
                 }
             }
-            End::Failed => self.wait.refusals = 0,
+            End::Failed => self.wait.contradictions = 0,
             End::Unfit => {}
         }
         self.wait.turns += 1;
@@ -250,7 +253,7 @@ impl Turns {
 
 /// How many contradicting blocks it takes to give a chain up if the sources are too few to include a correct one for
 /// certain. One address may lead to several orderers, and a faulty one must not undo what the others have sent.
-const REFUSALS_MAX: usize = 16;
+const CONTRADICTIONS_MAX: usize = 16;
 
 /// The initial timeout for a block up to the join block. Such a block is known to exist.
 const BLOCK_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -382,9 +385,9 @@ mod tests {
                 ends.iter().cycle().take(100).map(|(source, end)| turns.on_end((source, ends.len()), next, *end));
             all.position(|next| !matches!(next, Next::Turn(_))).map(|turn| 1 + turn / ends.len())
         };
-        assert_eq!(last_round(2, &[("a", End::Unfit)]), Some(REFUSALS_MAX));
-        assert_eq!(last_round(2, &[("a", End::Lacks), ("b", End::Unfit)]), Some(REFUSALS_MAX));
-        assert_eq!(last_round(7, &[("a", End::Contradicts)]), Some(REFUSALS_MAX));
+        assert_eq!(last_round(2, &[("a", End::Unfit)]), Some(CONTRADICTIONS_MAX));
+        assert_eq!(last_round(2, &[("a", End::Lacks), ("b", End::Unfit)]), Some(CONTRADICTIONS_MAX));
+        assert_eq!(last_round(7, &[("a", End::Contradicts)]), Some(CONTRADICTIONS_MAX));
         assert_eq!(last_round(2, &[("a", End::Failed), ("b", End::Unfit)]), None, "the correct one may be down");
         assert_eq!(last_round(7, &[("a", End::Lacks), ("b", End::Contradicts)]), None);
     }
@@ -392,7 +395,7 @@ mod tests {
     #[test]
     fn one_orderer_behind_the_only_endpoint_does_not_make_the_follower_of_an_idle_channel_give_up() {
         let mut turns = turns(7);
-        for end in [End::Contradicts, End::Silent].repeat(2 * REFUSALS_MAX) {
+        for end in [End::Contradicts, End::Silent].repeat(2 * CONTRADICTIONS_MAX) {
             assert_matches!(turns.on_end(("a", 1), 7, end), Next::Turn(_));
         }
     }

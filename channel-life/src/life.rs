@@ -101,7 +101,7 @@ impl Life {
             Input::Repaired(id) => self.turn(&id, &mut steps, |turn| turn.try_again()),
             Input::CanReadmit(group) => self.on_can_readmit(group, &mut steps),
             Input::Tick(now, running) => {
-                self.tend(now, &running, &mut steps);
+                self.tick_groups(now, &running, &mut steps);
                 for (id, channel) in &self.channels {
                     if let Phase::HeldBack { group, .. } = channel.phase {
                         steps.push(Step::Channel(id.clone(), ChannelStep::LookAtName(group)));

@@ -11,7 +11,7 @@ use crate::serving::Presence;
 
 /// What a consenter knows about the name of a channel that it has joined but not yet taken up.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight {
+pub struct NameEvidence {
     /// The block after which the group is to order the chain that is joined here.
     pub opening: Tip,
     /// Whether the ledger ends with the block `opening`.
@@ -77,7 +77,7 @@ impl Holders {
     }
 }
 
-impl Sight {
+impl NameEvidence {
     #[must_use]
     pub fn next(&self) -> Next {
         let otherwise = if self.is_refused { Next::Refuse } else { Next::TakeUp };
@@ -110,9 +110,9 @@ mod tests {
     const SAME: Occupant = Occupant { opened_at: OURS, has_blocks: true, is_moved: false };
     const OTHER: Occupant = Occupant { opened_at: Tip { number: 0, header_hash: [2; 32] }, ..SAME };
 
-    fn sight(occupant: Occupant) -> Sight {
+    fn sight(occupant: Occupant) -> NameEvidence {
         let (occupant, holders) = (Some(occupant), Holders::Nobody);
-        Sight {
+        NameEvidence {
             opening: OURS,
             is_fresh: true,
             is_refused: false,
@@ -126,10 +126,10 @@ mod tests {
     #[test]
     fn a_chain_is_closed_only_when_every_member_is_heard_to_lack_it() {
         for occupant in [SAME, OTHER] {
-            let next = |holders| Sight { holders, ..sight(occupant) }.next();
+            let next = |holders| NameEvidence { holders, ..sight(occupant) }.next();
             let all = [Holders::Nobody, Holders::Unknown, Holders::Somebody];
             assert_eq!(all.map(next), [Next::Close, Next::Wait, Next::TakeUp]);
-            assert_eq!(Sight { may_close: false, ..sight(occupant) }.next(), Next::TakeUp);
+            assert_eq!(NameEvidence { may_close: false, ..sight(occupant) }.next(), Next::TakeUp);
         }
     }
 
@@ -145,14 +145,14 @@ mod tests {
     #[test]
     fn the_name_of_a_chain_that_was_taken_over_and_has_moved_is_free_for_another_genesis_block() {
         let occupant = Occupant { opened_at: Tip { number: 9, header_hash: [3; 32] }, is_moved: true, ..SAME };
-        assert_eq!(Sight { has_seen_other_leave: true, ..sight(occupant) }.next(), Next::Close);
+        assert_eq!(NameEvidence { has_seen_other_leave: true, ..sight(occupant) }.next(), Next::Close);
     }
 
     #[test]
     fn a_node_whose_ledger_has_blocks_or_contradicts_the_same_chain_never_votes() {
-        assert_eq!(Sight { is_refused: true, ..sight(OTHER) }.next(), Next::Close);
-        assert_eq!(Sight { is_refused: true, is_fresh: false, ..sight(OTHER) }.next(), Next::Refuse);
-        assert_eq!(Sight { is_refused: true, ..sight(SAME) }.next(), Next::Refuse);
+        assert_eq!(NameEvidence { is_refused: true, ..sight(OTHER) }.next(), Next::Close);
+        assert_eq!(NameEvidence { is_refused: true, is_fresh: false, ..sight(OTHER) }.next(), Next::Refuse);
+        assert_eq!(NameEvidence { is_refused: true, ..sight(SAME) }.next(), Next::Refuse);
         assert_eq!(sight(Occupant { has_blocks: false, ..SAME }).next(), Next::TakeUp);
     }
 }

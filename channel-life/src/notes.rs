@@ -19,7 +19,7 @@ use fabric_proto::ChannelId;
 use mod_smart::replica::Founding;
 use mod_smart::{GroupId, View, Voters};
 
-pub use self::left::{Genesis, Left, Parting};
+pub use self::left::{DepartureKind, Genesis, Left};
 pub use self::mark::Mark;
 
 /// The notes of one node.

@@ -11,7 +11,7 @@ use fabric_proto::metadata::{metadata_value, ordered_by, parse_signatures_slot};
 use mod_smart::{GroupId, ReplicaId, View, Voters};
 
 pub use self::progress::{Awaited, Progress, Step, next_step};
-use crate::notes::{Genesis, Left, Parting};
+use crate::notes::{DepartureKind, Genesis, Left};
 use crate::serving::Reason;
 
 /// The groups that one channel's recovery ends: every group under which a proposed block was made.
@@ -39,7 +39,7 @@ impl Fence {
     /// Notes the groups as ended in `left` too, because earlier releases know only that note.
     pub fn add_to(&self, left: &mut Left) {
         for (group, _) in &self.groups {
-            left.add(self.genesis, *group, Parting::Ended);
+            left.add(self.genesis, *group, DepartureKind::Ended);
         }
     }
 
@@ -47,8 +47,8 @@ impl Fence {
     #[must_use]
     pub fn has_seen_move(&self, left: &Left, fenced: &BTreeSet<GroupId>) -> bool {
         self.groups.last().is_some_and(|(group, members)| {
-            let has = |parting| left.has(self.genesis, *group, parting);
-            has(Parting::Moved) || has(Parting::Ended) && !fenced.contains(members)
+            let has = |departure| left.has(self.genesis, *group, departure);
+            has(DepartureKind::Moved) || has(DepartureKind::Ended) && !fenced.contains(members)
         })
     }
 }
@@ -152,7 +152,7 @@ mod tests {
         assert_eq!(fenced, BTreeSet::from([GroupId([11; 32]), GroupId([12; 32])]));
         assert!(!fence.has_seen_move(&left, &fenced));
         assert!(fence.has_seen_move(&left, &BTreeSet::new()), "others have proven that one");
-        left.add([9; 32], GroupId([2; 32]), Parting::Moved);
+        left.add([9; 32], GroupId([2; 32]), DepartureKind::Moved);
         assert!(fence.has_seen_move(&left, &fenced));
     }
 

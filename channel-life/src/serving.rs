@@ -38,13 +38,13 @@ pub use self::evidence::{
 };
 use self::lag::Lag;
 pub use self::need::Need;
-use self::need::Others;
+use self::need::OtherMembers;
 use self::peer_ahead::{Part, PeerWatch};
 pub use self::peer_ahead::{PeerAhead, PeerRequest};
 use self::peer_behind::BehindWatch;
 pub use self::peer_behind::PeerBehind;
 pub use self::reason::Reason;
-use self::relay::Pace;
+use self::relay::RelayProgress;
 pub use self::verdict::{Obstacle, Verdict};
 
 /// How long anything may take before it is overdue. Several leader changes fit into this time. Together with the
@@ -52,7 +52,7 @@ pub use self::verdict::{Obstacle, Verdict};
 pub const OVERDUE: Duration = Duration::from_secs(14);
 
 /// An obstacle that lasts less than this is a normal step in opening a channel, and frontends are not warned of it.
-const BRIEF: Duration = Duration::from_millis(500);
+const WARN_FRONTENDS_AFTER: Duration = Duration::from_millis(500);
 
 /// How long readers wait at a lagging node before they are sent away, if the channel sets no limit. A peer that
 /// compares orderers has left by then, but one with `deliveryclient.policy: simple` would stay for ever.
@@ -65,9 +65,9 @@ pub struct Judge {
     is_returning: bool,
     has_served: bool,
     progress: Option<Progress>,
-    others: Others,
+    others: OtherMembers,
     need: Option<Need>,
-    pace: Pace,
+    relay_progress: RelayProgress,
     /// How far a follower is behind its sources.
     lag: Lag,
     group: Option<GroupId>,
@@ -94,9 +94,9 @@ impl Judge {
             is_returning: false,
             has_served: false,
             progress: None,
-            others: Others::default(),
+            others: OtherMembers::default(),
             need: Some(Need::Unknown),
-            pace: Pace::default(),
+            relay_progress: RelayProgress::default(),
             lag: Lag::default(),
             group: None,
             moving_since: None,
@@ -149,7 +149,7 @@ impl Judge {
         self.unserved_since = self.unserved_since.or(Some(now)).filter(|_| !self.verdict.takes_updates());
         let concerns_frontends =
             !matches!(self.verdict.reason(), Some(Reason::NotOpen | Reason::Takeover | Reason::CutOff));
-        let is_lasting = now.saturating_sub(self.reason_since) >= BRIEF && concerns_frontends;
+        let is_lasting = now.saturating_sub(self.reason_since) >= WARN_FRONTENDS_AFTER && concerns_frontends;
         let is_unserved = self.unserved_since.is_some() && !self.verdict.takes_probes();
         self.warns_frontends = is_unserved && (self.warns_frontends || is_lasting);
         self.has_other_chain |= self.verdict.reason() == Some(Reason::OtherChain);
@@ -179,7 +179,7 @@ impl Judge {
             _ => Part::NotServing,
         };
         let behind = self.behind.look(now, &requests).map(ToString::to_string);
-        let ahead = self.peers.look(now, (part, height), requests).map(ToString::to_string);
+        let ahead = self.peers.look(now, part, height, requests).map(ToString::to_string);
         ahead.into_iter().chain(behind).collect()
     }
 
@@ -254,7 +254,7 @@ impl Judge {
     /// Should a process that relays the channel pull blocks, because the pushed ones do not come or are far behind?
     #[must_use]
     pub fn wants_blocks(&self, now: Duration) -> bool {
-        self.pace.wants_blocks(now)
+        self.relay_progress.wants_blocks(now)
     }
 
     fn note_need(&mut self, now: Duration, role: &Role<'_>) {
@@ -265,7 +265,7 @@ impl Judge {
             Role::Relay(Relay { votes: false, .. })
             | Role::Follower(Follower { is_member: false, votes: false, .. }) => None,
             _ => {
-                self.others = Others::default();
+                self.others = OtherMembers::default();
                 Some(Need::Unknown)
             }
         };
@@ -285,14 +285,16 @@ impl Judge {
             }
         };
         if has_arrived {
-            self.others = Others::default();
-            self.pace.on_new_group();
+            self.others = OtherMembers::default();
+            self.relay_progress.on_new_group();
             self.progress.iter_mut().for_each(Progress::on_new_group);
         }
         if self.verdict == Verdict::Serving && has_left || self.verdict.takes_envelopes() && has_arrived {
             // A relay may learn of a move long after it was made. Its readers have waited since it fell behind.
-            let earlier =
-                self.moving_since.or_else(|| self.pace.behind_since()).filter(|_| matches!(role, Role::Relay(_)));
+            let earlier = self
+                .moving_since
+                .or_else(|| self.relay_progress.behind_since())
+                .filter(|_| matches!(role, Role::Relay(_)));
             self.moving_since = earlier.or(Some(now));
         }
     }
@@ -311,7 +313,9 @@ impl Judge {
                     if self.lag.is_below(now, newest.saturating_add(1), self.height));
                 of_follower(follower, self.height, was_well, !is_slow)
             }
-            Role::Relay(relay) => self.pace.obstacle(now, (self.height, now.saturating_sub(self.advanced_at)), relay),
+            Role::Relay(relay) => {
+                self.relay_progress.obstacle(now, self.height, now.saturating_sub(self.advanced_at), relay)
+            }
             Role::Changing => Some(Reason::Moving.into()),
             Role::HeldBack(progress) => {
                 Some(Obstacle::new(Reason::NameInUse, format!("{} ({progress})", Reason::NameInUse.cause())))

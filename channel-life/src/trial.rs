@@ -71,18 +71,18 @@ pub struct Census<'a> {
 impl Census<'_> {
     /// Has the group begun, and are its journals lost at so many members that it can never decide again?
     fn is_lost(&self) -> bool {
-        self.view.is_believable(self.those(|standing| standing.has_begun)) && self.lacks_journals()
+        self.view.is_believable(self.members_with(|standing| standing.has_begun)) && self.lacks_journals()
     }
 
     fn lacks_journals(&self) -> bool {
-        let without_votes = self.those(|standing| !standing.votes);
+        let without_votes = self.members_with(|standing| !standing.votes);
         !self.view.is_quorum(self.view.replicas().filter(|member| !without_votes.contains(*member)).collect())
     }
 
     /// Whether the members that have replied could readmit one that has lost its journal.
     #[must_use]
     pub fn can_readmit(&self) -> bool {
-        self.view.is_quorum(self.those(|standing| standing.has_begun && standing.votes && standing.is_on_call))
+        self.view.is_quorum(self.members_with(|standing| standing.has_begun && standing.votes && standing.is_on_call))
     }
 
     /// Checks the join of a genesis block with this configuration, at a node that knows its group to have begun.
@@ -116,7 +116,7 @@ impl Census<'_> {
     /// Does no member know of a decision of the group?
     #[must_use]
     pub fn may_be_new(&self) -> bool {
-        self.those(|standing| standing.has_begun).is_empty()
+        self.members_with(|standing| standing.has_begun).is_empty()
     }
 
     /// Whether any member runs a release that takes no part in trials.
@@ -128,18 +128,18 @@ impl Census<'_> {
     /// Checks that the channel may move to this group, as far as the members' replies to the inquiry show.
     pub fn check_move(&self, current: &ChannelConfig, next: &ChannelConfig, now: SystemTime) -> Result<(), Refusal> {
         if self.is_lost() {
-            let lost = names(next, self.those(|standing| !standing.votes));
+            let lost = names(next, self.members_with(|standing| !standing.votes));
             return Err(Refusal::Stops(format!(
                 "it leads to an ordering group that has worked before and cannot decide any more, because its journals \
                  are lost at {lost}. {}",
                 move_elsewhere(next, now)
             )));
         }
-        let holders = self.those(|standing| standing.holds_channel);
+        let holders = self.members_with(|standing| standing.holds_channel);
         if self.has_older() || can_begin(self.view, founders(current, next), holders) {
             return Ok(());
         }
-        let unjoined = self.those(|standing| !standing.holds_channel);
+        let unjoined = self.members_with(|standing| !standing.holds_channel);
         let may_hold: Voters = self.view.replicas().filter(|member| !unjoined.contains(*member)).collect();
         let silent: Voters = may_hold.iter().filter(|member| !holders.contains(*member)).collect();
         let mut why = String::from(
@@ -185,7 +185,7 @@ impl Census<'_> {
         self.replies.iter().map(|reply| if *reply == Reply::None { well } else { *reply }).collect()
     }
 
-    fn those(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
+    fn members_with(&self, is_wanted: impl Fn(&Standing) -> bool) -> Voters {
         let counts = |reply: &Reply| matches!(reply, Reply::Standing(standing) if is_wanted(standing));
         self.view.replicas().zip(self.replies).filter(|(_, reply)| counts(reply)).map(|(member, _)| member).collect()
     }

@@ -120,7 +120,7 @@ impl ChainEnd {
     #[must_use]
     pub fn recovery_block(&self, envelope: Bytes) -> Block {
         let data = vec![envelope];
-        let metadata = metadata_by_hand(self.next);
+        let metadata = recovery_metadata(self.next);
         Block { header: Some(self.header_of(&data)), data: Some(BlockData { data }), metadata: Some(metadata) }
     }
 
@@ -171,7 +171,7 @@ impl Proposal {
         for block in blocks {
             let config = Arc::clone(&end.config);
             end.extend(&block)?;
-            let block = Block { metadata: Some(metadata_by_hand(end.last_config)), ..block };
+            let block = Block { metadata: Some(recovery_metadata(end.last_config)), ..block };
             entries.push(Proposed { header: block.header.clone().unwrap_or_default(), block, config });
         }
         let incarnation = |config: &ChannelConfig| config.orderer_capabilities().incarnation();
@@ -246,6 +246,6 @@ pub fn merge_tails(next: u64, blocks: impl IntoIterator<Item = Block>) -> Result
 /// The metadata of a block that is signed outside consensus. It names instance 0, which orders nothing. So these
 /// signatures never add up with tentative ones over the same header, whose signers may have gone on to sign another
 /// block.
-fn metadata_by_hand(last_config: u64) -> BlockMetadata {
+fn recovery_metadata(last_config: u64) -> BlockMetadata {
     block_metadata(last_config, ordered_by(0), Vec::new())
 }

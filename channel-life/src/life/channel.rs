@@ -18,8 +18,8 @@ use super::groups::Groups;
 use super::input::{Event, Failure, NameState};
 use super::step::{Arrival, ChannelStep as Do, GroupStep, Occasion, Opening, Refusal, Step, Stint, Why};
 use super::survey::{Role, Survey};
-use crate::name_reuse::{self, Next, Sight};
-use crate::notes::{Mark, Note, Parting};
+use crate::name_reuse::{self, NameEvidence, Next};
+use crate::notes::{DepartureKind, Mark, Note};
 
 /// What a node remembers of a channel that is joined.
 #[derive(Debug)]
@@ -128,7 +128,7 @@ impl Turn<'_> {
             (Event::Moved, Some(group)) => self.take([Do::LetMove(group), Do::Survey]),
             (Event::Ended, Some(group)) => {
                 let Some(survey) = &mut self.channel.survey else { return };
-                survey.left.add(survey.genesis, group, Parting::Ended);
+                survey.left.add(survey.genesis, group, DepartureKind::Ended);
                 let left = survey.left.clone();
                 self.enter(Phase::Idle);
                 self.take([Do::NoteLeft(left), Do::Leave, Do::EndTakeover, Do::Survey]);
@@ -185,7 +185,7 @@ impl Turn<'_> {
         for (at, span) in survey.former().iter().enumerate() {
             // Note the `members` id too: it identifies the group even after its folder is gone and settings change.
             for id in [span.group, span.members] {
-                is_news |= left.add(survey.genesis, id, Parting::Moved);
+                is_news |= left.add(survey.genesis, id, DepartureKind::Moved);
             }
             if span.is_member && (span.has_begun || span.is_given_up) {
                 self.note(survey, Note::Begun(span.group));
@@ -292,7 +292,8 @@ impl Turn<'_> {
         let is_refused = refusal.is_some() && base <= survey.notes.base(group, self.id);
         let is_fresh = survey.height == opening.number + 1;
         let has_seen_other_leave = survey.left.has_group(group) && !survey.left.has_chain(survey.genesis);
-        let next = Sight { opening, is_fresh, is_refused, has_seen_other_leave, occupant, holders, may_close }.next();
+        let next =
+            NameEvidence { opening, is_fresh, is_refused, has_seen_other_leave, occupant, holders, may_close }.next();
         match (next, refusal) {
             (Next::TakeUp, refusal) => {
                 if base > survey.notes.base(group, self.id) {

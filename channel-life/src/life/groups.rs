@@ -33,7 +33,7 @@ impl Groups {
 }
 
 impl Life {
-    pub(super) fn tend(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
+    pub(super) fn tick_groups(&mut self, now: Duration, running: &[GroupState], steps: &mut Vec<Step>) {
         let (mut quiet, mut asleep_without_vote) = (BTreeMap::new(), Vec::new());
         for group in running {
             let mut take = |step| steps.push(Step::Group(group.id, step));

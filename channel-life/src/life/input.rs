@@ -114,7 +114,7 @@ pub struct GroupState {
     pub is_busy: bool,
     /// Whether the replica votes, and holds non-empty requests that are not ordered yet.
     pub holds_requests: bool,
-    /// Whether the notes say that the group has made a decision, and this node votes in it.
+    /// Whether it has been noted, since the group started, that it has made a decision and that this node votes in it.
     pub is_noted: bool,
     /// The channel names whose chains this node currently votes to close.
     pub closing_votes: Vec<ChannelId>,

@@ -7,7 +7,7 @@ use fabric_proto::block::Tip;
 use mod_smart::GroupId;
 
 use super::step::{Opening, Why};
-use crate::notes::{Genesis, Left, Mark, Notes, Parting};
+use crate::notes::{DepartureKind, Genesis, Left, Mark, Notes};
 
 /// A channel's ledger and notes at one moment.
 #[derive(Clone, Debug, Default)]
@@ -76,11 +76,11 @@ impl Survey {
     pub fn role(&self) -> Role {
         let Some(at) = self.present() else { return Role::Follower(Why::Onboarding) };
         let (span, has_later) = (&self.spans[at], at + 1 < self.spans.len());
-        let has = |group, parting| self.left.has(self.genesis, group, parting);
-        let has_moved = has(span.group, Parting::Moved) || has(span.members, Parting::Moved);
+        let has = |group, departure| self.left.has(self.genesis, group, departure);
+        let has_moved = has(span.group, DepartureKind::Moved) || has(span.members, DepartureKind::Moved);
         // If the ledger already has later blocks, the old group is needed only for the missing certificates, and can
         // give them only if its folder still exists.
-        let is_closed = has(span.group, Parting::Ended) || has_moved && !(has_later && span.has_folder);
+        let is_closed = has(span.group, DepartureKind::Ended) || has_moved && !(has_later && span.has_folder);
         match span {
             _ if self.fenced.contains(&span.members) => Role::Follower(Why::Fenced),
             _ if is_closed => Role::Follower(Why::Left),

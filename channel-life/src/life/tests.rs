@@ -9,7 +9,7 @@ use mod_smart::{GroupId, InstanceId};
 
 use super::*;
 use crate::name_reuse::{Holders, Occupant};
-use crate::notes::{Note, Notes, Parting};
+use crate::notes::{DepartureKind, Note, Notes};
 
 const GENESIS: Tip = Tip { number: 0, header_hash: [7; 32] };
 const FIRST: GroupId = GroupId([1; 32]);
@@ -255,7 +255,7 @@ fn a_restore_from_before_a_move_whose_group_is_gone() {
     let (mut node, _) = Node::started(new_chain());
     node.sees(Event::Ended, "NoteLeft; Leave; EndTakeover; Survey");
     let mut ended = new_chain();
-    ended.left.add(ended.genesis, FIRST, Parting::Ended);
+    ended.left.add(ended.genesis, FIRST, DepartureKind::Ended);
     node.finds(ended, "follow (Left)");
     node.sees(Event::Promoted, "Survey");
 }
@@ -324,7 +324,7 @@ fn a_node_that_took_no_part_in_a_recovery_gives_the_recovered_chain_to_the_new_g
 #[test]
 fn a_group_that_only_a_removed_chain_has_left_sleeps_with_its_requests() {
     let mut anew = new_chain();
-    anew.left.add([9; 32], SECOND, Parting::Moved);
+    anew.left.add([9; 32], SECOND, DepartureKind::Moved);
     let (mut node, _) = Node::started(anew);
     let holding = [GroupState { holds_requests: true, ..idle(SECOND) }];
     node.at(0, &holding, "");

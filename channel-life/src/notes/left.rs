@@ -14,14 +14,14 @@ pub type Genesis = [u8; 32];
 /// Lines of `<genesis> <group>`, with ` ended` behind a group that has no running member left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Left {
-    groups: BTreeSet<(Genesis, GroupId, Parting)>,
+    groups: BTreeSet<(Genesis, GroupId, DepartureKind)>,
     /// Lines that this release cannot parse. They are written back, for a release that can.
     other_lines: BTreeSet<String>,
 }
 
 /// How a node has learnt that a channel has left a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Parting {
+pub enum DepartureKind {
     /// The node has had the block that moved the channel.
     Moved,
     /// Others have proven the move, or the node has fenced the group. It may lack blocks that the group has ordered.
@@ -33,8 +33,8 @@ impl Left {
     pub fn parse(text: &str) -> Self {
         let hash = |text: &str| <[u8; 32]>::try_from(hex::decode(text).ok()?).ok();
         let parse = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
-            [genesis, group] => Some((hash(genesis)?, GroupId(hash(group)?), Parting::Moved)),
-            [genesis, group, ENDED] => Some((hash(genesis)?, GroupId(hash(group)?), Parting::Ended)),
+            [genesis, group] => Some((hash(genesis)?, GroupId(hash(group)?), DepartureKind::Moved)),
+            [genesis, group, ENDED] => Some((hash(genesis)?, GroupId(hash(group)?), DepartureKind::Ended)),
             _ => None,
         };
         let other_lines = text.lines().filter(|line| parse(line).is_none()).map(str::to_owned).collect();
@@ -42,14 +42,14 @@ impl Left {
     }
 
     /// Records that the chain has left `group`, and returns whether the entry is new.
-    pub fn add(&mut self, genesis: Genesis, group: GroupId, parting: Parting) -> bool {
-        self.groups.insert((genesis, group, parting))
+    pub fn add(&mut self, genesis: Genesis, group: GroupId, departure: DepartureKind) -> bool {
+        self.groups.insert((genesis, group, departure))
     }
 
     /// Has this chain left the group in this way?
     #[must_use]
-    pub fn has(&self, genesis: Genesis, group: GroupId, parting: Parting) -> bool {
-        self.groups.contains(&(genesis, group, parting))
+    pub fn has(&self, genesis: Genesis, group: GroupId, departure: DepartureKind) -> bool {
+        self.groups.contains(&(genesis, group, departure))
     }
 
     /// The groups that this chain has left, in either way.
@@ -72,11 +72,11 @@ impl Left {
 
 impl fmt::Display for Left {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (genesis, group, parting) in &self.groups {
+        for (genesis, group, departure) in &self.groups {
             write!(f, "{} {}", hex::encode(genesis), hex::encode(group.0))?;
-            match parting {
-                Parting::Moved => writeln!(f),
-                Parting::Ended => writeln!(f, " {ENDED}"),
+            match departure {
+                DepartureKind::Moved => writeln!(f),
+                DepartureKind::Ended => writeln!(f, " {ENDED}"),
             }?;
         }
         self.other_lines.iter().try_for_each(|line| writeln!(f, "{line}"))
@@ -95,6 +95,6 @@ mod tests {
         let text = format!("{chain} {group}\n{chain} {group} ended\nof a later release\n");
         let left = Left::parse(&text);
         assert_eq!(left.to_string(), text);
-        assert!(left.has([1; 32], GroupId([0xab; 32]), Parting::Ended) && !left.has_chain([2; 32]));
+        assert!(left.has([1; 32], GroupId([0xab; 32]), DepartureKind::Ended) && !left.has_chain([2; 32]));
     }
 }

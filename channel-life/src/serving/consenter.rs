@@ -9,7 +9,7 @@ use super::OVERDUE;
 use super::evidence::{Consenter, Group, Heights, Presence};
 use super::lag::Lag;
 use super::reason::Reason;
-use super::signatures::{Memo, Signatures};
+use super::signatures::{SignatureCheckCache, Signatures};
 use super::verdict::Obstacle;
 use crate::report::MemberReport;
 
@@ -33,14 +33,14 @@ pub(super) struct Progress {
     /// Since when requests have been pending with this as the last delivered instance. The replica's own clock cannot
     /// measure that, because it pauses while the disk hangs.
     waiting: Option<(Duration, InstanceId)>,
-    signing: Memo<Option<Obstacle>>,
+    signing: SignatureCheckCache<Option<Obstacle>>,
 }
 
 impl Progress {
     /// Resets the lags that refer to the previous group's instances and members.
     pub(super) fn on_new_group(&mut self) {
         (self.execution, self.chain, self.delivery) = (Lag::default(), Lag::default(), None);
-        (self.waiting, self.signing) = (None, Memo::default());
+        (self.waiting, self.signing) = (None, SignatureCheckCache::default());
     }
 
     /// The last result of [`Self::is_delivery_late`], even if another obstacle took precedence.
@@ -64,7 +64,7 @@ impl Progress {
         let is_behind = self.is_execution_behind(now, consenter.group);
         let fewer_blocks = self.fewer_blocks(now, consenter);
         let is_late = self.is_delivery_late(now, consenter);
-        let is_still = self.is_still(now, consenter.group);
+        let is_stalled = self.is_stalled(now, consenter.group);
         let given = |reason, fault: &Option<String>| fault.as_ref().map(|fault| Obstacle::new(reason, fault));
         let when = |holds: bool, reason: Reason| holds.then(|| Obstacle::from(reason));
         let missing = |reason| {
@@ -89,7 +89,7 @@ impl Progress {
             .or_else(|| is_unopened.then(|| naming_absent(Reason::NotOpen, group, consenter)))
             .or(fewer_blocks)
             .or_else(|| self.not_signing(group, consenter))
-            .or_else(|| when(is_still, Reason::Standstill))
+            .or_else(|| when(is_stalled, Reason::Standstill))
             .or_else(|| cut_off(group))
             .or_else(|| (is_uncertified && quiet_for <= OVERDUE).then(|| behind_with("collecting block signatures")))
             .or_else(|| is_uncertified.then(|| naming_awaited(Reason::NotCertified, group, consenter)))
@@ -102,7 +102,7 @@ impl Progress {
     }
 
     /// Have requests waited for too long while nothing was delivered?
-    fn is_still(&mut self, now: Duration, group: Option<&Group>) -> bool {
+    fn is_stalled(&mut self, now: Duration, group: Option<&Group>) -> bool {
         let behind = group.filter(|group| group.has_pending).map(|group| group.delivered);
         self.waiting = behind.map(|it| self.waiting.filter(|(_, known)| *known == it).unwrap_or((now, it)));
         self.waiting.is_some_and(|(since, _)| now.saturating_sub(since) > OVERDUE)
@@ -149,7 +149,7 @@ impl Progress {
         if consenter.has_moved {
             return None;
         }
-        let willing = group.those(|report| group.signs(report, consenter.config.channel_id()));
+        let willing = group.linked_with(|report| group.signs(report, consenter.config.channel_id()));
         self.signing.get(consenter, willing, || uncertifiable(group, &Signatures::of(group, consenter), willing))
     }
 }
@@ -221,7 +221,7 @@ fn naming_awaited(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> O
 }
 
 fn naming_absent(reason: Reason, group: &Group, consenter: &Consenter<'_>) -> Obstacle {
-    let absent = group.names_outside(group.those(|report| group.signs(report, consenter.config.channel_id())));
+    let absent = group.names_outside(group.linked_with(|report| group.signs(report, consenter.config.channel_id())));
     if absent.is_empty() {
         return reason.into();
     }
@@ -246,7 +246,7 @@ fn forked(group: &Group, consenter: &Consenter<'_>) -> Option<Obstacle> {
 }
 
 fn not_voting(group: &Group) -> Option<Obstacle> {
-    let voting = group.those(|report| report.votes);
+    let voting = group.linked_with(|report| report.votes);
     let non_voting = group.view.replicas().filter(|member| group.report(*member).is_some_and(|it| !it.votes));
     let non_voting: Voters = non_voting.collect();
     let others = group.view.replicas().filter(|member| !non_voting.contains(*member)).collect();
@@ -255,7 +255,7 @@ fn not_voting(group: &Group) -> Option<Obstacle> {
         return Some(Obstacle::new(Reason::JournalsLost, what));
     }
     if !group.view.is_quorum(voting) {
-        let present = group.those(|_| true);
+        let present = group.linked_with(|_| true);
         let what = match !group.has_begun && voting.is_empty() && !group.view.is_founding_quorum(present) {
             true => {
                 format!("its group begins when more consenters run and have joined ({})", group.names_outside(present))
@@ -284,11 +284,11 @@ fn uncertifiable(group: &Group, signatures: &Signatures<'_>, willing: Voters) ->
 
 impl Group {
     fn linked(&self) -> Voters {
-        self.those(|_| true)
+        self.linked_with(|_| true)
     }
 
     /// The linked members whose report `is_wanted` accepts, and the linked members that send no reports.
-    fn those(&self, is_wanted: impl Fn(&MemberReport) -> bool) -> Voters {
+    fn linked_with(&self, is_wanted: impl Fn(&MemberReport) -> bool) -> Voters {
         let counts = |presence: &Presence| match presence {
             Presence::Away(_) => false,
             Presence::Linked => true,

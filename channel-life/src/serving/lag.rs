@@ -43,7 +43,7 @@ impl Lag {
     pub(super) fn is_behind(&mut self, now: Duration, goal: u64, reached: u64) -> bool {
         let age = |since: Duration| now.saturating_sub(since);
         let met = self.goals.iter().take_while(|(_, goal)| *goal <= reached).count();
-        let is_prompt = self.goals.drain(..met).next_back().is_some_and(|(since, _)| age(since) <= PROMPT);
+        let is_prompt = self.goals.drain(..met).next_back().is_some_and(|(since, _)| age(since) <= CAUGHT_UP_WITHIN);
         if goal > reached && self.goals.back().is_none_or(|(since, last)| goal > *last && age(*since) >= GOALS_APART) {
             self.goals.push_back((now, goal));
         }
@@ -58,7 +58,7 @@ impl Lag {
 }
 
 /// A lag ends when a goal is reached within this time. It is well below [`OVERDUE`], so that a lag does not flap.
-const PROMPT: Duration = Duration::from_secs(OVERDUE.as_secs() / 2);
+const CAUGHT_UP_WITHIN: Duration = Duration::from_secs(OVERDUE.as_secs() / 2);
 
 /// The least time between two goals, which bounds their number.
 const GOALS_APART: Duration = Duration::from_millis(200);

@@ -10,7 +10,7 @@ use mod_smart::{ReplicaId, Voters};
 
 use super::evidence::{Consenter, Group, Presence};
 use super::lag::Lag;
-use super::signatures::{Memo, Signatures};
+use super::signatures::{SignatureCheckCache, Signatures};
 
 /// Why a node should not be stopped, as far as one channel is concerned.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,13 +25,13 @@ pub enum Need {
 
 /// Tracks which other members of a channel's group do their work.
 #[derive(Debug, Default)]
-pub(super) struct Others {
+pub(super) struct OtherMembers {
     /// The lag of each member's decisions behind the group's, in the order of the view.
     lags: Vec<Lag>,
-    need: Memo<Option<Need>>,
+    need: SignatureCheckCache<Option<Need>>,
 }
 
-impl Others {
+impl OtherMembers {
     pub(super) fn need(&mut self, now: Duration, group: &Group, consenter: &Consenter<'_>) -> Option<Need> {
         let id = consenter.config.channel_id();
         let goal = group.delivered.max(group.believed);

@@ -39,16 +39,16 @@ impl fmt::Display for PeerRequest {
 
 /// Limits how often findings about peers are logged, so that readers cannot fill the log.
 #[derive(Debug, Default)]
-pub(super) struct Telling {
-    told_at: Option<Duration>,
+pub(super) struct LogThrottle {
+    logged_at: Option<Duration>,
 }
 
-impl Telling {
+impl LogThrottle {
     /// May a finding be logged now? If so, the next one must wait.
-    pub(super) fn take_turn(&mut self, now: Duration) -> bool {
-        let is_due = self.told_at.is_none_or(|at| now >= at + PATIENCE);
+    pub(super) fn try_log(&mut self, now: Duration) -> bool {
+        let is_due = self.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL);
         if is_due {
-            self.told_at = Some(now);
+            self.logged_at = Some(now);
         }
         is_due
     }
@@ -90,7 +90,7 @@ pub(super) struct PeerWatch {
     /// Oldest first.
     claims: Vec<Claim>,
     found: Option<PeerAhead>,
-    telling: Telling,
+    log_throttle: LogThrottle,
 }
 
 /// A request that began beyond the next block.
@@ -120,18 +120,19 @@ impl PeerWatch {
     pub(super) fn look(
         &mut self,
         now: Duration,
-        (part, height): (Part, u64),
+        part: Part,
+        height: u64,
         requests: Vec<PeerRequest>,
     ) -> Option<&PeerAhead> {
         self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != Part::NotServing);
-        self.claims.retain(|claim| claim.stands(now, height));
+        self.claims.retain(|claim| claim.is_current(now, height));
         for request in requests {
             self.on_request(now, height, request);
         }
         let named_before = self.peers_named();
         self.watch(now, part, height);
         self.conclude(height);
-        if self.peers_named() <= named_before || !self.telling.take_turn(now) {
+        if self.peers_named() <= named_before || !self.log_throttle.try_log(now) {
             return None;
         }
         self.found.as_ref()
@@ -146,7 +147,7 @@ impl PeerWatch {
     }
 
     fn on_request(&mut self, now: Duration, height: u64, request: PeerRequest) {
-        self.claims.retain(|claim| !claim.is_taken_back_by(&request));
+        self.claims.retain(|claim| !claim.is_withdrawn_by(&request));
         let mut own: Vec<_> = self.claims.iter_mut().filter(|it| it.is_of(&request.organisation)).collect();
         // A repeat renews the claim even once the chain has that block: a peer that rejects a block asks for it again.
         if let Some(same) = own.iter_mut().find(|it| it.request.block == request.block) {
@@ -171,9 +172,9 @@ impl PeerWatch {
         let Some(serving_since) = self.serving_since else { return };
         for claim in self.claims.iter_mut().filter(|it| it.stage == Stage::Watched) {
             let due = if part == Part::OnlyConsenter {
-                serving_since + SETTLED
+                serving_since + LONE_CONSENTER_GRACE
             } else {
-                serving_since.max(claim.since) + PATIENCE
+                serving_since.max(claim.since) + CLAIM_GRACE
             };
             claim.height = height;
             if now >= due {
@@ -201,8 +202,8 @@ impl PeerWatch {
 }
 
 impl Claim {
-    fn stands(&self, now: Duration, height: u64) -> bool {
-        let is_recent = now < self.repeated_at + MEMORY;
+    fn is_current(&self, now: Duration, height: u64) -> bool {
+        let is_recent = now < self.repeated_at + REQUEST_EXPIRY;
         match self.stage {
             Stage::Watched => is_recent && self.request.block > height,
             Stage::Found => is_recent,
@@ -216,7 +217,7 @@ impl Claim {
 
     /// Whether `request` withdraws this claim: the same peer asks for a block that the node had all along, as after a
     /// reset.
-    fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
+    fn is_withdrawn_by(&self, request: &PeerRequest) -> bool {
         self.request.is_of_same_peer(request) && request.block <= self.height
     }
 }
@@ -243,15 +244,17 @@ impl fmt::Display for PeerAhead {
 
 /// How long a lone consenter must have served before a claim counts. After a power failure it decides its last batches
 /// again, and peers may have their blocks already.
-const SETTLED: Duration = Duration::from_secs(2);
+const LONE_CONSENTER_GRACE: Duration = Duration::from_secs(2);
 
-/// How long a claim must last before it counts, and the least time between two logged findings. It is longer than a
-/// node or frontend can lag or be cut off, or both in turn, while it still counts as serving.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a claim must last before it counts. This is longer than a node or frontend can lag or be cut off, or both
+/// in turn, while it still counts as serving.
+const CLAIM_GRACE: Duration = Duration::from_secs(60);
+/// The least time between two logged findings.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
 /// How long a peer's request is remembered without a repeat. By default, a refused peer waits at most an hour before it
 /// asks some orderer again.
-pub(super) const MEMORY: Duration = Duration::from_secs(90 * 60);
+pub(super) const REQUEST_EXPIRY: Duration = Duration::from_secs(90 * 60);
 
 pub(super) const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
 
@@ -260,7 +263,7 @@ mod tests {
     use super::Part::{NotServing, OneOfSeveral, OnlyConsenter};
     use super::*;
 
-    const MEMORY_S: u64 = MEMORY.as_secs();
+    const MEMORY_S: u64 = REQUEST_EXPIRY.as_secs();
 
     fn request(organisation: &str, block: u64) -> PeerRequest {
         let (peer, address) = (format!("peer0.{organisation}"), "host".to_owned());
@@ -273,7 +276,7 @@ mod tests {
     fn findings(watch: &mut PeerWatch, looks: &[(u64, Part, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
         let look = |&(second, part, height, block): &(u64, Part, u64, Option<u64>)| {
             let requests = Vec::from_iter(block.map(|block| request("a", block)));
-            let found = watch.look(Duration::from_secs(second), (part, height), requests)?;
+            let found = watch.look(Duration::from_secs(second), part, height, requests)?;
             Some((second, found.first.request.block, found.first.height))
         };
         looks.iter().filter_map(look).collect()
@@ -286,7 +289,7 @@ mod tests {
 
     /// Is the warning grave after this look, if there is one?
     fn gravity(watch: &mut PeerWatch, (second, height): (u64, u64), requests: &[PeerRequest]) -> Option<bool> {
-        watch.look(Duration::from_secs(second), (OnlyConsenter, height), requests.to_vec());
+        watch.look(Duration::from_secs(second), OnlyConsenter, height, requests.to_vec());
         watch.found().map(PeerAhead::is_grave)
     }
 

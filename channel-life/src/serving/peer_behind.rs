@@ -6,7 +6,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::peer_ahead::{CLAIMS_PER_ORGANISATION_MAX, MEMORY, PeerRequest, Telling};
+use super::peer_ahead::{CLAIMS_PER_ORGANISATION_MAX, LogThrottle, PeerRequest, REQUEST_EXPIRY};
 
 /// A peer's last request, which was refused because the block is pruned. Its `Display` is the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct PeerBehind {
     request: PeerRequest,
     first_here: u64,
     repeated_at: Duration,
-    is_told: bool,
+    is_logged: bool,
 }
 
 /// Watches for peers that need pruned blocks. Each organisation has its own quota, so that no other can hide its peers.
@@ -22,22 +22,27 @@ pub struct PeerBehind {
 pub(super) struct BehindWatch {
     /// Oldest first, and one for each peer.
     found: Vec<PeerBehind>,
-    telling: Telling,
+    log_throttle: LogThrottle,
 }
 
 impl BehindWatch {
     /// Processes the `requests` since the last call. Returns each finding once, and at a limited rate.
     pub(super) fn look(&mut self, now: Duration, requests: &[PeerRequest]) -> Option<&PeerBehind> {
-        self.found.retain(|it| now < it.repeated_at + MEMORY);
+        self.found.retain(|it| now < it.repeated_at + REQUEST_EXPIRY);
         for request in requests {
             if let Some(first_here) = request.pruned_below {
-                self.on_refusal(PeerBehind { request: request.clone(), first_here, repeated_at: now, is_told: false });
+                self.on_refusal(PeerBehind {
+                    request: request.clone(),
+                    first_here,
+                    repeated_at: now,
+                    is_logged: false,
+                });
             }
         }
-        self.found.retain(|it| !requests.iter().any(|request| it.is_taken_back_by(request)));
-        let news = self.found.iter_mut().find(|it| !it.is_told)?;
-        news.is_told = self.telling.take_turn(now);
-        if news.is_told { Some(&*news) } else { None }
+        self.found.retain(|it| !requests.iter().any(|request| it.is_withdrawn_by(request)));
+        let news = self.found.iter_mut().find(|it| !it.is_logged)?;
+        news.is_logged = self.log_throttle.try_log(now);
+        if news.is_logged { Some(&*news) } else { None }
     }
 
     pub(super) fn found(&self) -> &[PeerBehind] {
@@ -47,7 +52,7 @@ impl BehindWatch {
     fn on_refusal(&mut self, new: PeerBehind) {
         let taken = self.found.iter().filter(|it| it.request.organisation == new.request.organisation).count();
         if let Some(known) = self.found.iter_mut().find(|it| it.request.is_of_same_peer(&new.request)) {
-            *known = PeerBehind { is_told: known.is_told, ..new };
+            *known = PeerBehind { is_logged: known.is_logged, ..new };
         } else if taken < CLAIMS_PER_ORGANISATION_MAX {
             self.found.push(new);
         }
@@ -56,7 +61,7 @@ impl BehindWatch {
 
 impl PeerBehind {
     /// Whether the same peer asks for a later block, and so has got the pruned one elsewhere.
-    fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
+    fn is_withdrawn_by(&self, request: &PeerRequest) -> bool {
         self.request.is_of_same_peer(request) && request.block > self.request.block
     }
 }
@@ -97,8 +102,8 @@ mod tests {
         let (mut watch, again) = (BehindWatch::default(), [asked("a", 0, 7), refused("a", 0, 7)]);
         assert_eq!(look(&mut watch, 0, &again), (Some(7), 1));
         assert_eq!(look(&mut watch, 3600, &again), (None, 1));
-        assert_eq!(look(&mut watch, 3599 + MEMORY.as_secs(), &[]), (None, 1));
-        assert_eq!(look(&mut watch, 3600 + MEMORY.as_secs(), &[]), (None, 0));
+        assert_eq!(look(&mut watch, 3599 + REQUEST_EXPIRY.as_secs(), &[]), (None, 1));
+        assert_eq!(look(&mut watch, 3600 + REQUEST_EXPIRY.as_secs(), &[]), (None, 0));
     }
 
     #[test]

@@ -18,7 +18,7 @@ use super::verdict::Obstacle;
 
 /// The state of a relayed channel that is kept from one verdict to the next.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct RelayProgress {
     lag: Lag,
     /// When enough members of the present group last had the chain.
     linked_at: Option<Duration>,
@@ -30,7 +30,7 @@ pub(super) struct Pace {
     first_height: Option<u64>,
 }
 
-impl Pace {
+impl RelayProgress {
     pub(super) const fn on_new_group(&mut self) {
         self.linked_at = None;
     }
@@ -50,26 +50,27 @@ impl Pace {
     pub(super) fn obstacle(
         &mut self,
         now: Duration,
-        (height, quiet_for): (u64, Duration),
+        height: u64,
+        quiet_for: Duration,
         relay: &Relay,
     ) -> Option<Obstacle> {
         let claimed = relay.claimed_height();
         self.passed = (claimed > height).then(|| self.passed.filter(|(at, _)| *at == height).unwrap_or((height, now)));
         // A member that stays behind signs no next block, and may have another chain with the same genesis block.
         let stays_behind = |claim| quiet_for > OVERDUE && matches!(claim, Claim::Has(theirs) if theirs < height);
-        if relay.are_enough(relay.who(|claim| claim.height().is_some() && !stays_behind(claim))) {
+        if relay.are_enough(relay.members_claiming(|claim| claim.height().is_some() && !stays_behind(claim))) {
             self.linked_at = Some(now);
         }
         // Forget heights that were claimed in ended sessions only if a quorum shows that no later block can be
         // certified.
         if claimed <= height
-            && relay.view.is_quorum(relay.who(|it| matches!(it, Claim::Has(theirs) if theirs <= height)))
+            && relay.view.is_quorum(relay.members_claiming(|it| matches!(it, Claim::Has(theirs) if theirs <= height)))
         {
             self.lag = Lag::default();
         }
         // The members' claims may be out of date only for a block that has just arrived here.
         let is_settled = *self.first_height.get_or_insert(height) == height || quiet_for > OVERDUE;
-        let obstacle = match self.of_group(now, (height, is_settled), relay) {
+        let obstacle = match self.of_group(now, height, is_settled, relay) {
             Some(obstacle) => {
                 // After such an obstacle the relay must show again that it is linked, and near the tip.
                 (self.linked_at, self.lag) = Default::default();
@@ -89,18 +90,20 @@ impl Pace {
             .or_else(blocked)
     }
 
-    fn of_group(&self, now: Duration, (height, is_settled): (u64, bool), relay: &Relay) -> Option<Obstacle> {
-        let shorter = relay.who(|claim| matches!(claim, Claim::Has(theirs) if theirs < height));
+    fn of_group(&self, now: Duration, height: u64, is_settled: bool, relay: &Relay) -> Option<Obstacle> {
+        let shorter = relay.members_claiming(|claim| matches!(claim, Claim::Has(theirs) if theirs < height));
         let is_ahead = is_settled && relay.view.is_quorum(shorter);
         let is_linked = self.linked_at.is_some_and(|at| now.saturating_sub(at) <= RECONNECTED_WITHIN);
-        let is_other = relay.view.is_any_correct(relay.who(|claim| claim == Claim::OtherChain));
+        let is_other = relay.view.is_any_correct(relay.members_claiming(|claim| claim == Claim::OtherChain));
         let reason = match () {
             () if relay.has_storage_failed => Reason::Storage,
             () if relay.has_moved => Reason::Moving,
             () if is_other || is_ahead => Reason::OtherChain,
             () if relay.is_unserved => return Some(relay.unserved()),
             () if is_linked => return None,
-            () if relay.are_enough(relay.who(|claim| claim != Claim::Away)) => return Some(relay.unserved()),
+            () if relay.are_enough(relay.members_claiming(|claim| claim != Claim::Away)) => {
+                return Some(relay.unserved());
+            }
             () => return Some(relay.cut_off()),
         };
         Some(reason.into())
@@ -108,7 +111,7 @@ impl Pace {
 }
 
 impl Relay {
-    fn who(&self, counts: impl Fn(Claim) -> bool) -> Voters {
+    fn members_claiming(&self, counts: impl Fn(Claim) -> bool) -> Voters {
         self.view.replicas().zip(&self.claims).filter(|(_, (_, claim))| counts(*claim)).map(|(it, _)| it).collect()
     }
 

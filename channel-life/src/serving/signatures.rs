@@ -46,9 +46,9 @@ impl<'a> Signatures<'a> {
 /// Caches the last conclusion about the signatures of a set of members. Evaluating a policy is too slow to repeat for
 /// every verdict on every channel.
 #[derive(Debug, Default)]
-pub(super) struct Memo<T>(Option<(Arc<ChannelConfig>, Arc<Signers>, Voters, T)>);
+pub(super) struct SignatureCheckCache<T>(Option<(Arc<ChannelConfig>, Arc<Signers>, Voters, T)>);
 
-impl<T: Clone> Memo<T> {
+impl<T: Clone> SignatureCheckCache<T> {
     pub(super) fn get(&mut self, consenter: &Consenter<'_>, members: Voters, conclude: impl FnOnce() -> T) -> T {
         let Consenter { config, signers, .. } = consenter;
         self.0.take_if(|known| !Arc::ptr_eq(&known.0, config) || !Arc::ptr_eq(&known.1, signers) || known.2 != members);

@@ -49,10 +49,10 @@ fn compare_group<'a>(path: &str, old: Option<&'a Group>, new: Option<&'a Group>,
         found.push(Difference { path: path.to_owned(), old, new });
     }
     for name in names(&present.values, &wanted.values) {
-        compare_leaf(path, name, (present.values.get(name), wanted.values.get(name)), Content::Value, found);
+        compare_leaf(path, name, present.values.get(name), wanted.values.get(name), Content::Value, found);
     }
     for name in names(&present.policies, &wanted.policies) {
-        compare_leaf(path, name, (present.policies.get(name), wanted.policies.get(name)), Content::Policy, found);
+        compare_leaf(path, name, present.policies.get(name), wanted.policies.get(name), Content::Policy, found);
     }
     for name in names(&present.groups, &wanted.groups) {
         compare_group(&format!("{path}/{name}"), present.groups.get(name), wanted.groups.get(name), found);
@@ -62,7 +62,8 @@ fn compare_group<'a>(path: &str, old: Option<&'a Group>, new: Option<&'a Group>,
 fn compare_leaf<'a, L: Leaf>(
     group: &str,
     name: &str,
-    (old, new): (Option<&'a L>, Option<&'a L>),
+    old: Option<&'a L>,
+    new: Option<&'a L>,
     content: impl Fn(&'a L) -> Content<'a>,
     found: &mut Vec<Difference<'a>>,
 ) {

@@ -45,7 +45,7 @@ impl Outcome {
     /// # Errors
     /// [`ChangeError`] if it cannot be applied to the present configuration at all.
     pub fn of(current: &Bundle, envelope: &Envelope, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
-        let open = Open::new(current)?;
+        let open = UnprotectedConfig::new(current)?;
         let proposed = update::propose(&open.bundle, envelope)?;
         let tree = open.restore(proposed.config(), current);
         let validity = open.validate(current, &tree, envelope, expiry);
@@ -71,7 +71,7 @@ impl Outcome {
 }
 
 /// A copy of the present configuration that can be changed without signatures.
-struct Open {
+struct UnprotectedConfig {
     bundle: Bundle,
     /// Name of the always satisfied policy in the root group.
     policy: String,
@@ -79,7 +79,7 @@ struct Open {
     mod_policy: String,
 }
 
-impl Open {
+impl UnprotectedConfig {
     fn new(current: &Bundle) -> Result<Self, ChangeError> {
         let mut tree = current.tree().clone();
         let mut policy = POLICY.to_owned();
@@ -88,8 +88,8 @@ impl Open {
                 policy.push('-');
             }
             let mod_policy = format!("{ROOT_PATH}/{policy}");
-            open_group(root, ROOT_PATH, current.policies(), &mod_policy);
-            root.policies.insert(policy.clone(), satisfied_by_nobody());
+            unprotect_group(root, ROOT_PATH, current.policies(), &mod_policy);
+            root.policies.insert(policy.clone(), always_satisfied());
         }
         let bundle = Bundle::from_stored(current.channel_id().as_str(), tree)?;
         let mod_policy = format!("{ROOT_PATH}/{policy}");
@@ -142,7 +142,7 @@ impl Open {
 
 /// Makes `mod_policy` govern every element of the group. An element whose own `mod_policy` names no policy keeps it:
 /// that name cannot be satisfied, so the element cannot be changed.
-fn open_group(group: &mut Group, path: &str, policies: &PolicyTree, mod_policy: &str) {
+fn unprotect_group(group: &mut Group, path: &str, policies: &PolicyTree, mod_policy: &str) {
     let open = |present: &mut String| {
         let found = if present.starts_with('/') {
             policies.policy(present)
@@ -157,11 +157,11 @@ fn open_group(group: &mut Group, path: &str, policies: &PolicyTree, mod_policy: 
     group.values.values_mut().for_each(|value| open(&mut value.mod_policy));
     group.policies.values_mut().for_each(|policy| open(&mut policy.mod_policy));
     for (name, child) in &mut group.groups {
-        open_group(child, &format!("{path}/{name}"), policies, mod_policy);
+        unprotect_group(child, &format!("{path}/{name}"), policies, mod_policy);
     }
 }
 
-fn satisfied_by_nobody() -> PolicyEntry {
+fn always_satisfied() -> PolicyEntry {
     let rule = SignaturePolicyEnvelope { version: 0, rule: Some(n_out_of(0, Vec::new())), identities: Vec::new() };
     let kind = policy::PolicyType::Signature.into();
     let body = PolicyBody { kind, value: rule.encode_to_vec().into(), ..PolicyBody::default() };

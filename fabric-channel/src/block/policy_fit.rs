@@ -29,7 +29,7 @@ pub struct PolicyFit {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFitError {
     /// There are too many consenters to enumerate their subsets.
-    #[error("{0} consenters are too many to tell ({CONSENTERS_TOLD_MAX} at most)")]
+    #[error("{0} consenters are too many to tell ({CONSENTERS_COMPARED_MAX} at most)")]
     TooMany(usize),
     /// The policy can be satisfied in too many ways.
     #[error("the policy has too many rules to tell")]
@@ -68,13 +68,13 @@ fn fit<'a>(
     is_quorum: impl Fn(u32) -> bool,
 ) -> Result<PolicyFit, PolicyFitError> {
     let consenters = config.consenters();
-    if consenters.len() > CONSENTERS_TOLD_MAX {
+    if consenters.len() > CONSENTERS_COMPARED_MAX {
         return Err(PolicyFitError::TooMany(consenters.len()));
     }
     let signers: Vec<Signer<'_>> = consenters.iter().map(signer).collect();
     let mut search = Search { signers: &signers, steps_left: STEPS_MAX };
     let satisfying = search.sets_of(config.block_policy().policy())?;
-    let satisfied = satisfying.and_more(consenters.len());
+    let satisfied = satisfying.with_supersets(consenters.len());
     let is_minimal = |set: u32| bits(set).all(|bit| !is_quorum(set & !bit));
     let fewest = |sets: &mut dyn Iterator<Item = u32>| {
         let set = sets.min_by_key(|set| set.count_ones())?;
@@ -154,7 +154,7 @@ impl Sets {
     }
 
     /// These sets and all their supersets.
-    fn and_more(&self, signers: usize) -> Self {
+    fn with_supersets(&self, signers: usize) -> Self {
         let mut more = self.clone();
         // A set without one of its members is a smaller number, so it has been visited.
         for set in 0..1_u32 << signers {
@@ -196,7 +196,7 @@ impl Search<'_> {
             Rule::NOutOf { n, rules } => {
                 let part = |search: &mut Self, at: usize| search.sets_of_rule(policy, &rules[at]);
                 // One signer serves one leaf.
-                self.some_of(usize::try_from(*n).unwrap_or(0), (rules.len(), &part), |one, other| one & other == 0)
+                self.some_of(usize::try_from(*n).unwrap_or(0), rules.len(), &part, |one, other| one & other == 0)
             }
         }
     }
@@ -207,7 +207,7 @@ impl Search<'_> {
         let children: Vec<_> = policy.sub_policies().collect();
         let part = |search: &mut Self, at: usize| search.sets_of(children[at]);
         // One signer may serve every child.
-        self.some_of(policy.threshold(), (children.len(), &part), |_, _| true)
+        self.some_of(policy.threshold(), children.len(), &part, |_, _| true)
     }
 
     /// All unions of one set from each of `count` different parts, out of `parts`. The sets of a part take up to 8 KiB,
@@ -215,7 +215,8 @@ impl Search<'_> {
     fn some_of(
         &mut self,
         count: usize,
-        (parts, sets_of_part): (usize, SetsOfPart<'_, Self>),
+        parts: usize,
+        sets_of_part: SetsOfPart<'_, Self>,
         go_together: impl Fn(u32, u32) -> bool,
     ) -> Result<Sets, PolicyFitError> {
         let signers = self.signers.len();
@@ -265,7 +266,7 @@ pub fn name_consenters(ids: &[u32]) -> String {
 }
 
 /// The most consenters that the comparison handles. They have 65,536 subsets.
-const CONSENTERS_TOLD_MAX: usize = 16;
+const CONSENTERS_COMPARED_MAX: usize = 16;
 
 /// The budget of search steps, which takes a second at most.
 const STEPS_MAX: u64 = 200_000_000;

@@ -218,7 +218,7 @@ fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> 
 
 /// True if an encoded list has too many consenters to be used, and its entries are too short to hold a certificate.
 /// Each would take over a hundred bytes when decoded.
-pub(crate) fn is_stuffed(list: &[u8]) -> bool {
+pub(crate) fn has_too_many_tiny_entries(list: &[u8]) -> bool {
     contents(list, 1).count() > (4 * CONSENTERS_MAX).max(list.len() / ENTRY_BYTES_MIN)
 }
 

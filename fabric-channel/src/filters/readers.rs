@@ -44,7 +44,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
+    use crate::keys::valid_signatures::{Fingerprint, VALID, VerifiedBy};
     use crate::msp::identity::serialise;
 
     #[test]
@@ -58,9 +58,9 @@ mod tests {
         let [key, data] = [&consenter.pinned_key()[..], request.data].map(|bytes| digest(&SHA256, bytes));
         let forgery = Fingerprint::new(&key, &data, request.signature);
 
-        VALID.insert(&forgery, Witness::Tables);
+        VALID.insert(&forgery, VerifiedBy::Tables);
         assert!(check_reader(&config, request).is_err());
-        VALID.insert(&forgery, Witness::Library);
+        VALID.insert(&forgery, VerifiedBy::Library);
         assert_eq!(check_reader(&config, request), Ok(()), "only the signature stood in the way");
     }
 }

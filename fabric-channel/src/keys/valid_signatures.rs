@@ -21,7 +21,7 @@ pub(crate) struct Fingerprint([u8; 32]);
 
 /// What found a signature valid, in ascending order of trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Witness {
+pub(crate) enum VerifiedBy {
     /// The precomputed tables, whose verdict counts only for the admission of envelopes.
     Tables = 1,
     /// This process has made the signature. That counts for blocks too.
@@ -52,19 +52,20 @@ impl ValidSignatures {
     }
 
     /// True if `least` or a more trusted source has found this signature valid.
-    pub(crate) fn contains(&self, fingerprint: &Fingerprint, least: Witness) -> bool {
+    pub(crate) fn contains(&self, fingerprint: &Fingerprint, least: VerifiedBy) -> bool {
         let set = self.set(fingerprint);
-        set.way(fingerprint).is_some_and(|way| set.witnesses[way] >= Some(least))
+        set.way(fingerprint).is_some_and(|way| set.verified_by[way] >= Some(least))
     }
 
-    pub(crate) fn insert(&self, fingerprint: &Fingerprint, witness: Witness) {
+    pub(crate) fn insert(&self, fingerprint: &Fingerprint, verified_by: VerifiedBy) {
         let mut set = self.set(fingerprint);
         if let Some(way) = set.way(fingerprint) {
-            set.witnesses[way] = set.witnesses[way].max(Some(witness));
+            set.verified_by[way] = set.verified_by[way].max(Some(verified_by));
             return;
         }
         let way = usize::from(set.oldest);
-        (set.tags[way], set.witnesses[way], set.fingerprints[way]) = (fingerprint.tag(), Some(witness), *fingerprint);
+        (set.tags[way], set.verified_by[way], set.fingerprints[way]) =
+            (fingerprint.tag(), Some(verified_by), *fingerprint);
         set.oldest = ((way + 1) % WAYS) as u8;
     }
 
@@ -79,14 +80,14 @@ impl ValidSignatures {
 struct Set {
     tags: [u16; WAYS],
     /// What found each way's signature valid. None in a way that was never used.
-    witnesses: [Option<Witness>; WAYS],
+    verified_by: [Option<VerifiedBy>; WAYS],
     oldest: u8,
     fingerprints: [Fingerprint; WAYS],
 }
 
 impl Set {
     const EMPTY: Self =
-        Self { tags: [0; WAYS], witnesses: [None; WAYS], oldest: 0, fingerprints: [Fingerprint([0; 32]); WAYS] };
+        Self { tags: [0; WAYS], verified_by: [None; WAYS], oldest: 0, fingerprints: [Fingerprint([0; 32]); WAYS] };
 
     fn way(&self, fingerprint: &Fingerprint) -> Option<usize> {
         (0..WAYS).find(|&way| self.tags[way] == fingerprint.tag() && self.fingerprints[way] == *fingerprint)
@@ -112,25 +113,25 @@ mod tests {
         let all: Vec<Fingerprint> = (0..100_000).map(fingerprint).collect();
         let mut lost = 0;
         for (at, new) in all.iter().enumerate() {
-            assert!(!CACHE.contains(new, Witness::Tables));
-            CACHE.insert(new, Witness::Library);
-            lost += usize::from(!CACHE.contains(&all[at.saturating_sub(8000)], Witness::Library));
+            assert!(!CACHE.contains(new, VerifiedBy::Tables));
+            CACHE.insert(new, VerifiedBy::Library);
+            lost += usize::from(!CACHE.contains(&all[at.saturating_sub(8000)], VerifiedBy::Library));
         }
         assert!(lost <= 3, "{lost}");
-        assert_eq!(all.iter().filter(|one| CACHE.contains(one, Witness::Tables)).count(), VALID_SIGNATURES_MAX);
+        assert_eq!(all.iter().filter(|one| CACHE.contains(one, VerifiedBy::Tables)).count(), VALID_SIGNATURES_MAX);
     }
 
     #[test]
     fn only_the_whole_fingerprint_and_a_sufficient_witness_count() {
         static CACHE: ValidSignatures = ValidSignatures::new();
-        assert!(!CACHE.contains(&Fingerprint([0; 32]), Witness::Tables), "an unused way");
+        assert!(!CACHE.contains(&Fingerprint([0; 32]), VerifiedBy::Tables), "an unused way");
         let (one, mut similar) = (fingerprint(0), fingerprint(0));
         similar.0[31] ^= 1;
-        CACHE.insert(&one, Witness::Tables);
-        assert!(CACHE.contains(&one, Witness::Tables) && !CACHE.contains(&similar, Witness::Tables));
-        assert!(!CACHE.contains(&one, Witness::Library));
-        CACHE.insert(&one, Witness::Library);
-        CACHE.insert(&one, Witness::Tables);
-        assert!(CACHE.contains(&one, Witness::Library));
+        CACHE.insert(&one, VerifiedBy::Tables);
+        assert!(CACHE.contains(&one, VerifiedBy::Tables) && !CACHE.contains(&similar, VerifiedBy::Tables));
+        assert!(!CACHE.contains(&one, VerifiedBy::Library));
+        CACHE.insert(&one, VerifiedBy::Library);
+        CACHE.insert(&one, VerifiedBy::Tables);
+        assert!(CACHE.contains(&one, VerifiedBy::Library));
     }
 }

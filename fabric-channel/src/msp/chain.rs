@@ -214,7 +214,7 @@ impl<'a> Search<'a> {
     fn extend(&mut self, chain: &Chain) {
         let Some(child) = chain.last() else { return };
         for root in likely_issuers(&self.tree.roots, child) {
-            if self.may_follow(chain, child, root) && self.is_sound(chain, root, false) {
+            if self.has_issued(chain, child, root) && self.is_sound(chain, root, false) {
                 self.chains.push(appended(chain, root));
             }
         }
@@ -224,7 +224,7 @@ impl<'a> Search<'a> {
                 return;
             }
             self.intermediates_left -= 1;
-            if self.may_follow(chain, child, intermediate) && self.is_sound(chain, intermediate, true) {
+            if self.has_issued(chain, child, intermediate) && self.is_sound(chain, intermediate, true) {
                 self.extend(&appended(chain, intermediate));
             }
         }
@@ -232,7 +232,7 @@ impl<'a> Search<'a> {
 
     /// True if the candidate has signed the child. Once the limit of checks is reached, no further candidate is tried,
     /// and the chains found so far are the result.
-    fn may_follow(&mut self, chain: &[Certificate], child: &Certificate, candidate: &Certificate) -> bool {
+    fn has_issued(&mut self, chain: &[Certificate], child: &Certificate, candidate: &Certificate) -> bool {
         self.checks += 1;
         if self.checks > CHAIN_SIGNATURE_CHECKS_MAX {
             self.last_refusal = Some(ChainError::TooManyChecks);

@@ -29,7 +29,7 @@ pub enum Unsupported {
     P224,
     /// So many authorities share the issuer's name that the first release gave up its search for a chain.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} authorities of its issuer's name")]
-    Namesakes,
+    TooManyIssuers,
 }
 
 /// Why the first release refused `certificate`, if it did. `chain` leads from it to a root of the tree, or is empty.
@@ -63,7 +63,7 @@ fn of_link(tree: &CaTree, link: &Certificate, above: &[Certificate]) -> Option<U
         (extensions.policies.demand_explicit(), Unsupported::ExplicitPolicy),
         (above.iter().any(is_constrained), Unsupported::NameConstraints),
         (above.iter().any(has_p224_key), Unsupported::P224),
-        (!above.is_empty() && issuers.count() > CHAIN_SIGNATURE_CHECKS_MAX, Unsupported::Namesakes),
+        (!above.is_empty() && issuers.count() > CHAIN_SIGNATURE_CHECKS_MAX, Unsupported::TooManyIssuers),
     ];
     reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
 }

@@ -22,12 +22,12 @@ use crate::msp::identity::Identity;
 
 /// A bounded cache of identities, shared by its clones and by threads.
 #[derive(Clone)]
-pub(crate) struct KnownIdentities(Option<Arc<Cache<Bytes, Identity, Bytewise>>>);
+pub(crate) struct KnownIdentities(Option<Arc<Cache<Bytes, Identity, MemoryWeighter>>>);
 
 /// Weighs an entry by its memory, but at least `ENTRY_BYTES_MIN`, so that the bound on bytes also bounds the number of
 /// entries.
 #[derive(Debug, Clone, Copy)]
-struct Bytewise;
+struct MemoryWeighter;
 
 impl KnownIdentities {
     /// The identity that these bytes name, if it is known.
@@ -61,13 +61,13 @@ impl Default for KnownIdentities {
         // Building the options cannot fail, since both capacities are set. Without a cache everything would only be
         // slower.
         let cache = options.ok().map(|options| {
-            Cache::with_options(options, Bytewise, DefaultHashBuilder::default(), DefaultLifecycle::default())
+            Cache::with_options(options, MemoryWeighter, DefaultHashBuilder::default(), DefaultLifecycle::default())
         });
         Self(cache.map(Arc::new))
     }
 }
 
-impl Weighter<Bytes, Identity> for Bytewise {
+impl Weighter<Bytes, Identity> for MemoryWeighter {
     fn weight(&self, serialised: &Bytes, identity: &Identity) -> u64 {
         (serialised.len() + identity.memory_bytes()).max(ENTRY_BYTES_MIN) as u64
     }

@@ -45,7 +45,7 @@ struct Member {
 }
 
 impl Member {
-    /// The key under which one of this MSP's identities is cached in [`OF_PROCESS`].
+    /// The key under which one of this MSP's identities is cached in [`PROCESS_CACHE`].
     fn key_of(&self, version: MspVersion, id_bytes: &[u8]) -> Vec<u8> {
         let source = || [&[version as u8], &self.definition.known.encode_to_vec()[..]].concat();
         [self.fingerprint.get_or_init(|| hashed::sha256(&source()).as_ref().to_vec()), id_bytes].concat()
@@ -53,7 +53,7 @@ impl Member {
 }
 
 /// The process-wide cache of identities. It pays because channels share organisations, and most updates keep an MSP.
-static OF_PROCESS: LazyLock<KnownIdentities> = LazyLock::new(KnownIdentities::default);
+static PROCESS_CACHE: LazyLock<KnownIdentities> = LazyLock::new(KnownIdentities::default);
 
 /// A definition with its unknown fields, by field number. Go compares both.
 #[derive(Debug, Clone, PartialEq)]
@@ -213,10 +213,10 @@ impl Msps {
             return msp.deserialise(id_bytes);
         }
         let key = member.key_of(self.version, id_bytes);
-        if let Some(identity) = OF_PROCESS.get(&key) {
+        if let Some(identity) = PROCESS_CACHE.get(&key) {
             return Ok(identity);
         }
-        msp.deserialise(id_bytes).inspect(|identity| OF_PROCESS.keep(&key, identity))
+        msp.deserialise(id_bytes).inspect(|identity| PROCESS_CACHE.keep(&key, identity))
     }
 
     /// The identities with a valid signature, each once, in the order of their first valid signatures.

@@ -70,14 +70,14 @@ impl Principal {
     /// Compiles a principal message of a policy.
     #[must_use]
     pub fn compile(principal: &MspPrincipal, msps: &Msps) -> Self {
-        Self::of(Written { classification: principal.principal_classification, bytes: &principal.principal }, msps)
+        Self::of(RawPrincipal { classification: principal.principal_classification, bytes: &principal.principal }, msps)
     }
 
-    pub(super) fn of(written: Written<'_>, msps: &Msps) -> Self {
-        Self::compile_at(written, msps, 0)
+    pub(super) fn of(raw: RawPrincipal<'_>, msps: &Msps) -> Self {
+        Self::compile_at(raw, msps, 0)
     }
 
-    fn compile_at(Written { classification, bytes }: Written<'_>, msps: &Msps, depth: usize) -> Self {
+    fn compile_at(RawPrincipal { classification, bytes }: RawPrincipal<'_>, msps: &Msps, depth: usize) -> Self {
         let Ok(classification) = Classification::try_from(classification) else {
             return Self::Never;
         };
@@ -91,10 +91,10 @@ impl Principal {
         compiled.unwrap_or(Self::Never)
     }
 
-    /// The most identities that can satisfy this principal, whatever the authorities issue. `written` is its source.
-    pub(super) fn holders_max(&self, written: Written<'_>, msps: &Msps) -> usize {
+    /// The most identities that can satisfy this principal, whatever the authorities issue. `raw` is its source.
+    pub(super) fn holders_max(&self, raw: RawPrincipal<'_>, msps: &Msps) -> usize {
         match self {
-            Self::Identity(_) => msps.deserialise(written.bytes).is_ok_and(|named| named.roles().member).into(),
+            Self::Identity(_) => msps.deserialise(raw.bytes).is_ok_and(|named| named.roles().member).into(),
             _ => self.holders_of_its_role(msps),
         }
     }
@@ -241,7 +241,7 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
     // Keep only one empty part of each classification. Such a part costs its sender two bytes, and repeats add nothing.
     let distinct = || {
         let mut seen = BTreeSet::new();
-        let parts = contents(bytes, 1).map(Written::read);
+        let parts = contents(bytes, 1).map(RawPrincipal::read);
         parts.filter(move |it| !it.bytes.is_empty() || seen.insert(Classification::try_from(it.classification).ok()))
     };
     let mut parts = Vec::with_capacity(distinct().count());
@@ -252,24 +252,25 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
 /// True if an encoded `MSPPrincipal` combines more levels or parts than Fabric 3.1.6 looks at. That release finds such a
 /// principal unsatisfied, and earlier ones evaluate it.
 pub(crate) fn is_oversized(encoded: &[u8]) -> bool {
-    fn fits(written: Written<'_>, levels_left: usize, parts_left: &mut usize) -> bool {
-        if written.classification != i32::from(Classification::Combined) {
+    fn fits(raw: RawPrincipal<'_>, levels_left: usize, parts_left: &mut usize) -> bool {
+        if raw.classification != i32::from(Classification::Combined) {
             return parts_left.checked_sub(1).map(|left| *parts_left = left).is_some();
         }
-        levels_left > 0 && contents(written.bytes, 1).all(|part| fits(Written::read(part), levels_left - 1, parts_left))
+        levels_left > 0
+            && contents(raw.bytes, 1).all(|part| fits(RawPrincipal::read(part), levels_left - 1, parts_left))
     }
     let (levels_max, mut parts_max) = (8, 1024);
-    !fits(Written::read(encoded), levels_max, &mut parts_max)
+    !fits(RawPrincipal::read(encoded), levels_max, &mut parts_max)
 }
 
 /// An uncompiled `MSPPrincipal`, borrowed from the bytes of its policy.
 #[derive(Clone, Copy)]
-pub(super) struct Written<'a> {
+pub(super) struct RawPrincipal<'a> {
     classification: i32,
     bytes: &'a [u8],
 }
 
-impl<'a> Written<'a> {
+impl<'a> RawPrincipal<'a> {
     /// Reads an encoded `MSPPrincipal` that is known to parse.
     pub(super) fn read(encoded: &'a [u8]) -> Self {
         Self { classification: last_int32(encoded, 1).unwrap_or_default(), bytes: last_content(encoded, 2) }

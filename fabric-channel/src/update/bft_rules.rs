@@ -12,7 +12,7 @@ use fabric_proto::smartbft::options::Rotation;
 use thiserror::Error;
 
 use crate::config::config_tree::{ConfigTree, Group};
-use crate::config::consenter::is_stuffed;
+use crate::config::consenter::has_too_many_tiny_entries;
 use crate::policy::block_validation::policy_of_mapping;
 
 /// Why a configuration is refused for a BFT channel.
@@ -60,7 +60,7 @@ pub(crate) fn check(next: &ConfigTree) -> Result<(), BftUpdateError> {
 /// Checks that BlockValidation equals the derived policy byte for byte, not only in meaning.
 fn check_block_validation(orderer: &Group) -> Result<(), BftUpdateError> {
     let mapping = orderer.values.get("Orderers").ok_or(BftUpdateError::NoMapping)?;
-    if is_stuffed(&mapping.value) {
+    if has_too_many_tiny_entries(&mapping.value) {
         return Err(BftUpdateError::MalformedMapping);
     }
     let mapping = go::decode::<Orderers>(mapping.value.clone()).map_err(|_| BftUpdateError::MalformedMapping)?;

@@ -92,17 +92,17 @@ fn check_kept(current: &ChannelConfig, next: &ChannelConfig, needed: usize) -> R
 /// The ids in `next` of the consenters that `current` has too.
 #[must_use]
 pub fn kept(current: &ChannelConfig, next: &ChannelConfig) -> Vec<u32> {
-    let before = |member: &&Consenter| current.consenters().iter().any(|old| is_one(old, member, current, next));
+    let before = |member: &&Consenter| current.consenters().iter().any(|old| is_same_node(old, member, current, next));
     next.consenters().iter().filter(before).map(|member| member.id).collect()
 }
 
 fn is_kept(member: &Consenter, current: &ChannelConfig, next: &ChannelConfig) -> bool {
-    next.consenters().iter().any(|then| is_one(member, then, current, next))
+    next.consenters().iter().any(|then| is_same_node(member, then, current, next))
 }
 
 /// True if both are the same node. On type etcdraft ids are only positions, so keys are compared. When the type
 /// changes, the keys of the server TLS certificates are compared.
-fn is_one(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &ChannelConfig) -> bool {
+fn is_same_node(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &ChannelConfig) -> bool {
     match (is_bft(current), is_bft(next)) {
         (true, true) => now.id == then.id && now.pinned_key() == then.pinned_key(),
         (false, false) => now.pinned_key() == then.pinned_key(),

@@ -13,7 +13,7 @@ use fabric_proto::go;
 use thiserror::Error;
 
 use crate::config::channel_config::{ChannelConfig, ConsensusType};
-use crate::config::consenter::is_stuffed;
+use crate::config::consenter::has_too_many_tiny_entries;
 use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
 use crate::msp::chain::{CaTree, ChainError};
@@ -130,7 +130,7 @@ pub(crate) fn check(
         other => return Err(RaftMetadataError::Type(other.to_owned())),
     }
     let old = decode_present(&current.consensus_type.metadata)?;
-    if is_stuffed(metadata) {
+    if has_too_many_tiny_entries(metadata) {
         return Err(RaftMetadataError::Malformed);
     }
     let new = go::decode::<ConfigMetadata>(metadata.clone()).map_err(|_| RaftMetadataError::Malformed)?;

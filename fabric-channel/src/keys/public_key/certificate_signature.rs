@@ -16,7 +16,7 @@ impl PublicKey {
     /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
     pub(crate) fn cannot_verify(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
         let bits_min = match (self.0.algorithm, algorithm) {
-            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_misspelled_point(&self.0.key_octets),
+            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_non_canonical_point(&self.0.key_octets),
             (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPss(_) | SignatureAlgorithm::RsaPkcs1(Hash::Sha384)) => 2048,
             (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPkcs1(_)) => 1024,
             _ => return false,
@@ -62,7 +62,7 @@ impl PublicKey {
 
 /// True for a non-canonical Ed25519 point: `y` is not below 2^255 - 19, or `x` is zero and has a sign. Go accepts
 /// these, the library does not.
-fn is_misspelled_point(octets: &[u8]) -> bool {
+fn is_non_canonical_point(octets: &[u8]) -> bool {
     match octets {
         [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
         [1, between @ .., 0x80] => between == [0; 30],

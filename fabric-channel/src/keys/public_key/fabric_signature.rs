@@ -15,7 +15,7 @@ use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::cross_check::TABLES;
 use crate::keys::hashed;
 use crate::keys::prepared_key::{self, PendingSignature};
-use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
+use crate::keys::valid_signatures::{Fingerprint, VALID, VerifiedBy};
 
 /// The hash over which the members of an MSP make ECDSA signatures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +62,8 @@ impl PublicKey {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), SignatureError> {
-        let claim = Claim::new(self, hash, message, signature)?;
-        good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Library) || claim.verify_by_library())
+        let check = SignatureCheck::new(self, hash, message, signature)?;
+        good_or_wrong(VALID.contains(&check.fingerprint, VerifiedBy::Library) || check.verify_by_library())
     }
 
     /// Verifies a Fabric signature with the library, unless this process has made the signature itself.
@@ -73,18 +73,18 @@ impl PublicKey {
         message: &[u8],
         signature: &[u8],
     ) -> Result<(), SignatureError> {
-        let claim = Claim::new(self, hash, message, signature)?;
-        good_or_wrong(VALID.contains(&claim.fingerprint, Witness::Signer) || claim.verify_by_library())
+        let check = SignatureCheck::new(self, hash, message, signature)?;
+        good_or_wrong(VALID.contains(&check.fingerprint, VerifiedBy::Signer) || check.verify_by_library())
     }
 
     /// Starts a verification. If the key has a table, the costly part is deferred so that it can be batched.
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
-        match Claim::new(self, hash, message, signature) {
+        match SignatureCheck::new(self, hash, message, signature) {
             Err(error) => Verification::Done(Err(error)),
-            Ok(claim) if is_known_here(&claim.fingerprint) => Verification::Done(Ok(())),
-            Ok(claim) => match claim.defer() {
+            Ok(check) if is_known_here(&check.fingerprint) => Verification::Done(Ok(())),
+            Ok(check) => match check.defer() {
                 Some(deferred) => Verification::Pending(Box::new(deferred)),
-                None => Verification::Done(good_or_wrong(claim.verify_by_library())),
+                None => Verification::Done(good_or_wrong(check.verify_by_library())),
             },
         }
     }
@@ -93,8 +93,8 @@ impl PublicKey {
     /// [`crate::BlockVerifier`] need not verify it. Never call it for a signature from elsewhere, a token included.
     /// [`Self::verify`] is not affected.
     pub fn note_own_signature(&self, message: &[u8], signature: &[u8]) {
-        if let Ok(claim) = Claim::new(self, SigningHash::Sha256, message, signature) {
-            VALID.insert(&claim.fingerprint, Witness::Signer);
+        if let Ok(check) = SignatureCheck::new(self, SigningHash::Sha256, message, signature) {
+            VALID.insert(&check.fingerprint, VerifiedBy::Signer);
         }
     }
 
@@ -108,7 +108,7 @@ impl PublicKey {
 }
 
 /// A well-formed signature with its key and message. Only the curve arithmetic can still refuse it.
-struct Claim<'a> {
+struct SignatureCheck<'a> {
     key: &'a PublicKey,
     message: &'a [u8],
     digest: Digest,
@@ -118,7 +118,7 @@ struct Claim<'a> {
     fingerprint: Fingerprint,
 }
 
-impl<'a> Claim<'a> {
+impl<'a> SignatureCheck<'a> {
     fn new(
         key: &'a PublicKey,
         hash: SigningHash,
@@ -152,7 +152,7 @@ impl<'a> Claim<'a> {
             }
         };
         if is_good {
-            VALID.insert(&self.fingerprint, Witness::Library);
+            VALID.insert(&self.fingerprint, VerifiedBy::Library);
         }
         is_good
     }
@@ -207,7 +207,7 @@ impl Deferred {
         };
         let is_good = by_tables.map_or_else(by_library, |is_good| TABLES.confirm(is_good, by_library));
         if is_good {
-            VALID.insert(&self.fingerprint, Witness::Tables);
+            VALID.insert(&self.fingerprint, VerifiedBy::Tables);
         }
         is_good
     }
@@ -248,7 +248,7 @@ impl Verification {
 
 /// True if the signature is known to be valid, for a decision that is local to this process.
 fn is_known_here(fingerprint: &Fingerprint) -> bool {
-    VALID.contains(fingerprint, if TABLES.allows_tables() { Witness::Tables } else { Witness::Library })
+    VALID.contains(fingerprint, if TABLES.allows_tables() { VerifiedBy::Tables } else { VerifiedBy::Library })
 }
 
 fn good_or_wrong(is_good: bool) -> Result<(), SignatureError> {
@@ -308,10 +308,10 @@ mod tests {
         assert_matches!((&first, &overtaken), (Verification::Pending(_), Verification::Pending(_)));
         assert_eq!((first.verdict(), overtaken.verdict()), (Ok(()), Ok(())));
         assert_matches!(key.begin_verifying(hash, b"message", &signature), Verification::Done(Ok(())));
-        let fingerprint = Claim::new(&key, hash, b"message", &signature).unwrap().fingerprint;
-        assert!(!VALID.contains(&fingerprint, Witness::Library), "replicas do not rely on the tables");
+        let fingerprint = SignatureCheck::new(&key, hash, b"message", &signature).unwrap().fingerprint;
+        assert!(!VALID.contains(&fingerprint, VerifiedBy::Library), "replicas do not rely on the tables");
         assert_eq!(key.verify(b"message", &signature), Ok(()));
-        assert!(VALID.contains(&fingerprint, Witness::Library));
+        assert!(VALID.contains(&fingerprint, VerifiedBy::Library));
         for (key, hash, message, signature) in [
             (&other_key, hash, b"message", &signature),
             (&key, SigningHash::Sha3, b"message", &signature),
@@ -360,7 +360,7 @@ mod tests {
     fn what_the_tables_have_wrongly_accepted_counts_for_no_block() {
         let (key, sign) = frequent_key("wrongly accepted");
         let (signature, hash) = (sign(b"another"), SigningHash::Sha256);
-        VALID.insert(&Claim::new(&key, hash, b"block", &signature).unwrap().fingerprint, Witness::Tables);
+        VALID.insert(&SignatureCheck::new(&key, hash, b"block", &signature).unwrap().fingerprint, VerifiedBy::Tables);
         assert_eq!(key.begin_verifying(hash, b"block", &signature).verdict(), Ok(()));
         assert_eq!(key.verify_unless_own(hash, b"block", &signature), Err(SignatureError::Wrong));
     }

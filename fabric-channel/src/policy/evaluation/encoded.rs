@@ -14,7 +14,7 @@ use super::{PolicyError, Rule, SignaturePolicy};
 use crate::config::config_tree::{contents, last_int32};
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::manager::Msps;
-use crate::policy::principal::{Principal, Written, is_oversized};
+use crate::policy::principal::{Principal, RawPrincipal, is_oversized};
 
 /// Checks that the bytes parse as a `SignaturePolicyEnvelope`.
 pub(super) fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
@@ -37,9 +37,9 @@ impl SignaturePolicy {
         let mut oversized = BTreeSet::new();
         for (encoded, slot) in contents(envelope, 3).zip(leaves.slots) {
             let Some(slot) = slot.map(|slot| slot as usize) else { continue };
-            let written = Written::read(encoded);
-            principals[slot] = Principal::of(written, msps);
-            holders_max[slot] = principals[slot].holders_max(written, msps);
+            let raw = RawPrincipal::read(encoded);
+            principals[slot] = Principal::of(raw, msps);
+            holders_max[slot] = principals[slot].holders_max(raw, msps);
             oversized.extend(is_oversized(encoded).then_some(slot));
         }
         Ok(Self { rule, principals, holders_max, oversized })
