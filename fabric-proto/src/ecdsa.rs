@@ -66,7 +66,7 @@ impl<'a> EcdsaSignature<'a> {
         Self::read(der).map(|(signature, _)| signature)
     }
 
-    /// As [`Self::parse_lenient`], but nothing may follow `s` or the sequence.
+    /// Reads `SEQUENCE { r INTEGER, s INTEGER }` strictly: nothing may follow `s` or the sequence.
     pub fn parse_strict(der: &'a [u8]) -> Option<Self> {
         Self::read(der).and_then(|(signature, is_exact)| is_exact.then_some(signature))
     }

@@ -58,9 +58,9 @@ pub struct Span {
 /// What a node is in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Role {
-    /// It orders the channel in this group.
+    /// The node orders the channel in this group.
     Consenter(GroupId),
-    /// It pulls the channel's blocks.
+    /// The node pulls the channel's blocks.
     Follower(Why),
 }
 

@@ -1,6 +1,6 @@
 //! The options of a channel of type BFT, typed.
 //!
-//! They are written for Fabric's own BFT library; an ordering service may map the timeouts to its own, but has to
+//! The options are for Fabric's own BFT library; an ordering service may map the timeouts to its own, but has to
 //! understand and keep them. Durations that do not parse, or are not positive, are refused here because they halt a
 //! Fabric chain. See fabric-channel/CONTRACT.md#bft-options.
 

@@ -72,7 +72,7 @@ impl<'a> Elements<'a> {
         Some(raw)
     }
 
-    /// As [`Self::optional`], but the header of the next element must parse even if it has another tag.
+    /// Reads an optional element with this tag. The next header must parse even if it has another tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if !self.is_empty() {
