@@ -284,7 +284,7 @@ mod tests {
 
     use super::*;
 
-    /// Of so many consenters. An address without a port is a frontend's.
+    /// The address map for a group of `n` consenters. An address without a port is a frontend's.
     fn witnesses(n: usize) -> Option<Witnesses> {
         let hosts = ["a", "b", "c", "d", "e", "f", "g"].map(|host| (host.to_owned(), None));
         let addresses = ["a", "b", "c", "d", "a:7050", "a:7051", "b:7050"].map(|address| (address.to_owned(), None));

@@ -56,7 +56,7 @@ pub(crate) const SAMPLES_MAX: usize = 8;
 mod tests {
     use super::*;
 
-    /// One byte for each block's hash.
+    /// A chain for tests, in which each byte stands for one block's hash.
     impl Chain for &[u8] {
         fn tip(&self) -> Option<Tip> {
             Some(Tip { number: self.len().checked_sub(1)? as u64, header_hash: [*self.last()?; 32] })

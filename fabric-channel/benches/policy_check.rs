@@ -38,7 +38,7 @@ fn main() {
     block_validation("BlockValidation, 3 consenter ids", &config, &consenters, true);
 }
 
-/// One envelope of each creator against the policy of writers.
+/// Measures the check of one envelope of each creator against the Writers policy.
 fn writers(name: &str, config: &ChannelConfig, creators: &[&Member]) {
     let message = [7; MESSAGE_BYTES];
     let mut times = Times::default();
@@ -50,14 +50,14 @@ fn writers(name: &str, config: &ChannelConfig, creators: &[&Member]) {
             policy.is_satisfied_by(&config.msps().distinct_signers(&signed))
         };
         times.check(check);
-        // Now everybody is known: the key is parsed, and what is left is the verification.
+        // The identity is cached by now and its key parsed, so only the verification is measured.
         let identity = config.msps().deserialise(&creator.creator).unwrap();
         times.verification(|| identity.verify(&message, &another).is_ok());
     }
     times.print(name, 1);
 }
 
-/// A block with as many signatures as the policy needs.
+/// Measures the check of a block with as many signatures as the policy needs.
 fn block_validation(name: &str, config: &ChannelConfig, consenters: &[Member], by_identifier: bool) {
     let verifier = BlockVerifier::new(config);
     let one = &consenters[0];

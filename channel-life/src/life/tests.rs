@@ -40,7 +40,7 @@ fn new_chain() -> Survey {
     Survey { genesis: GENESIS.header_hash, height: 1, next: 1, spans: vec![span(0, FIRST)], ..Survey::default() }
 }
 
-/// Block 5 has moved the chain, and is its last.
+/// A ledger whose last block, number 5, has moved the chain to a second group.
 fn moved_chain(has_folder: bool) -> Survey {
     let spans = vec![Span { has_begun: true, has_folder, ..span(0, FIRST) }, span(5, SECOND)];
     Survey { height: 6, next: 6, spans, ..new_chain() }
@@ -260,7 +260,7 @@ fn a_restore_from_before_a_move_whose_group_is_gone() {
     node.sees(Event::Promoted, "Survey");
 }
 
-/// The same chain at a process that is a consenter of none of its spans.
+/// The survey as seen by a process that is a consenter of none of its spans.
 fn from_outside(mut survey: Survey) -> Survey {
     survey.spans.iter_mut().for_each(|span| span.is_member = false);
     survey

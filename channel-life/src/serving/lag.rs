@@ -67,7 +67,7 @@ const GOALS_APART: Duration = Duration::from_millis(200);
 mod tests {
     use super::*;
 
-    /// The quarters of a second in which the second counter is behind.
+    /// The times, in quarters of a second, at which the second counter counts as behind the first.
     fn behind(counters: impl Fn(u64) -> (u64, u64)) -> Vec<u64> {
         let mut lag = Lag::default();
         let is_behind = |at: &u64| {

@@ -271,8 +271,8 @@ mod tests {
         PeerRequest { block, peer, address, organisation, is_only_organisation: false, pruned_below: None }
     }
 
-    /// Each look has its second, the node's part and height, and the block that a peer has asked for. Gives the seconds
-    /// of the findings, with the block and the height that they name.
+    /// Runs checks, each given as: the second, the node's part, its height, and the block that a peer has asked for.
+    /// Returns the second of each finding, with the block and the height that it names.
     fn findings(watch: &mut PeerWatch, looks: &[(u64, Part, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
         let look = |&(second, part, height, block): &(u64, Part, u64, Option<u64>)| {
             let requests = Vec::from_iter(block.map(|block| request("a", block)));
@@ -282,12 +282,12 @@ mod tests {
         looks.iter().filter_map(look).collect()
     }
 
-    /// An only consenter that has served since second 0.
+    /// The watch of a lone consenter that has served since second 0.
     fn settled() -> PeerWatch {
         PeerWatch { serving_since: Some(Duration::ZERO), ..PeerWatch::default() }
     }
 
-    /// Is the warning grave after this look, if there is one?
+    /// Runs one check, and returns whether the warning after it is grave, if there is one.
     fn gravity(watch: &mut PeerWatch, (second, height): (u64, u64), requests: &[PeerRequest]) -> Option<bool> {
         watch.look(Duration::from_secs(second), OnlyConsenter, height, requests.to_vec());
         watch.found().map(PeerAhead::is_grave)

@@ -91,7 +91,7 @@ mod tests {
         PeerRequest { pruned_below: Some(50), ..asked(organisation, peer, block) }
     }
 
-    /// The block that the log gets at this look, and how many warnings stand after it.
+    /// Runs one check. Returns the block that it logs, and how many warnings remain after it.
     fn look(watch: &mut BehindWatch, second: u64, requests: &[PeerRequest]) -> (Option<u64>, usize) {
         let told = watch.look(Duration::from_secs(second), requests).map(|it| it.request.block);
         (told, watch.found().len())

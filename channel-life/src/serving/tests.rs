@@ -67,7 +67,7 @@ impl World {
         self.has_blocks(id, &[(9, hash)]);
     }
 
-    /// Numbers with hashes, the tip first.
+    /// Makes member `id` report these samples: block numbers with hashes, the tip first.
     fn has_blocks(&mut self, id: usize, blocks: &[(u64, u8)]) {
         let channel = self.config.channel_id().clone();
         let samples = blocks.iter().map(|&(number, hash)| Tip { number, header_hash: [hash; 32] }).collect();
@@ -200,7 +200,7 @@ fn a_node_that_is_always_some_seconds_below_the_others_serves() {
     }
 }
 
-/// The seconds of a minute under load in which the node is behind. It cuts, stores and certifies each block so many
+/// The seconds of a minute under load in which the node is behind. It cuts, stores and certifies each block `delays`
 /// seconds after the members `ahead` have reported it.
 fn seconds_behind(mut world: World, ahead: &[usize], delays: [u64; 3]) -> Vec<u64> {
     let is_behind = |second: &u64| {
@@ -571,7 +571,7 @@ fn a_follower_that_no_orderer_answers_is_told_that_it_may_have_been_removed() {
 
 #[test]
 fn a_follower_that_gains_blocks_more_slowly_than_its_sources_is_behind() {
-    // It asks them twice a minute, and they gain a hundred blocks a second.
+    // The follower asks its sources twice a minute, and they gain a hundred blocks a second.
     let seconds_behind = |height_at: fn(u64) -> u64| {
         let mut judge = Judge::resumed(Duration::ZERO);
         let is_behind = |second: &u64| {

@@ -62,7 +62,7 @@ fn block(name: &str) -> Block {
     Block::decode(&std::fs::read(path).unwrap()[..]).unwrap()
 }
 
-/// What the update from one tree to the other leads to.
+/// The outcome of the update that leads from `current` to `desired`.
 fn outcome(current: &ChannelConfig, desired: &ConfigTree) -> Outcome {
     let envelope = UpdateDraft::new(current.bundle(), desired).unwrap().envelope();
     Outcome::of(current.bundle(), &Envelope::decode(envelope).unwrap(), ExpiryCheck::Skip).unwrap()

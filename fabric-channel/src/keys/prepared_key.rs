@@ -219,7 +219,7 @@ mod tests {
         key.to_affine().to_sec1_point(false).as_bytes().try_into().ok()
     }
 
-    /// The verdict, which has to be the library's.
+    /// The verdict of all kinds of tables on a signature. Asserts that it equals the library's.
     fn verdict(key: &KeyOctets, [r, s, e]: [Scalar; 3]) -> bool {
         let integers = [r, s].map(|scalar| der::write_unsigned(der::strip_leading_zeros(&scalar.to_repr())));
         let encoded = der::write(der::SEQUENCE, &integers.concat());
@@ -271,7 +271,7 @@ mod tests {
     fn it_is_that_of_the_library_for_integers_at_the_ends() {
         let two_to = |bit: u64| (0..bit).fold(Scalar::ONE, |power, _| power.double());
         let mut ends: Vec<Scalar> = vec![Scalar::ZERO, Scalar::ONE, -Scalar::ONE, Scalar::from(2_u64)];
-        // Where digits carry: ones above and below.
+        // Scalars around the bit positions at which digits carry.
         ends.extend([4, 5, 6, 7, 8, 63, 64, 128, 192, 251, 252, 255].into_iter().flat_map(|bit| {
             let power = two_to(bit);
             [power, power - Scalar::ONE, -power, power.double() + power]
@@ -279,7 +279,7 @@ mod tests {
         let some = scalars().next().unwrap();
         let another = signer(ProjectivePoint::GENERATOR * some, [some, Scalar::ONE, Scalar::ONE]).unwrap();
         for end in ends {
-            // With these the factors of both points are `end` itself, digit for digit.
+            // With these values the factors of both points are `end` itself, digit for digit.
             let point = ProjectivePoint::GENERATOR * some;
             if let Some(inverse) = Option::<Scalar>::from(end.invert()) {
                 let s = x_of(point) * inverse;
@@ -361,7 +361,8 @@ mod tests {
         }
     }
 
-    /// x is compared modulo the order. Fewer than one signature in 2^128 has a larger one, so they are made here.
+    /// A point's x is compared modulo the order. Fewer than one signature in 2^128 has a larger x, so they are crafted
+    /// here.
     #[test]
     fn it_is_that_of_the_library_for_points_whose_x_is_above_the_order() {
         let mut found = 0;

@@ -136,7 +136,7 @@ mod tests {
         FrequentKey::new(pair.public_key().as_ref().try_into().unwrap())
     }
 
-    /// Signs until the key has a table of this tier. Gives its signatures so far.
+    /// Signs until the key has a table of this tier, and returns its number of signatures so far.
     fn signatures_until(key: &FrequentKey, tiers: &Tiers, tier: &Tier) -> u32 {
         while tier.tables.peek(&key.octets).is_none() {
             key.prepared_in(tiers);

@@ -1,5 +1,4 @@
-//! A certificate has one spelling: whoever writes otherwise what its signature does not cover is refused, or is nobody
-//! new.
+//! A certificate has one encoding. One that differs outside the signed part is refused, or is the same identity.
 
 use std::collections::BTreeSet;
 
@@ -36,7 +35,7 @@ fn length(element: &[u8]) -> usize {
     }
 }
 
-/// An element whose length has so many octets more than it needs.
+/// A DER element whose length has `spare` more octets than it needs.
 fn element(tag: u8, content: &[u8], spare: usize) -> Vec<u8> {
     let octets = content.len().to_be_bytes().into_iter().skip_while(|octet| *octet == 0);
     let octets: Vec<u8> = vec![0; spare].into_iter().chain(octets).collect();
@@ -135,7 +134,7 @@ fn changed_certificates_never_panic_and_sign_no_update_as_somebody_new() {
     assert!(others.len() > 2, "the generator finds the spellings that are known");
 }
 
-/// The element with one change somewhere within it. The lengths around the change are right, so that it is reached.
+/// The element with one random change inside. The enclosing lengths stay right, so that a parser reaches the change.
 fn changed(whole: &[u8], random: &mut Random) -> Vec<u8> {
     let (tag, mut inner) = (whole[0], content(whole).to_vec());
     if tag & 0x20 != 0 && !inner.is_empty() && random.below(5) > 0 {
@@ -166,7 +165,7 @@ fn shifted(content: &[u8], bits: u8) -> Vec<u8> {
     [bits].into_iter().chain(moved).collect()
 }
 
-/// Of an orderer of the real channel: the same in every run, as a seed demands.
+/// The certificate of an orderer of the real channel. It is the same in every run, as a seeded test needs.
 fn real_certificate() -> Vec<u8> {
     let real = config("bft/genesis");
     let orderers =

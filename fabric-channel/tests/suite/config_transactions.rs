@@ -29,7 +29,7 @@ use prost::Message;
 use crate::free_channel::{envelope, free_channel, orderer, root, signed_envelope};
 use crate::vectors::{block, config};
 
-/// Signs with letters, as nobody of any channel.
+/// A signer whose creator and signature are plain text, and so belong to no channel.
 struct Letters;
 
 impl EnvelopeSigner for Letters {
@@ -120,8 +120,8 @@ fn refusal(current: &ChannelConfig, bytes: impl Into<Bytes>) -> ConfigTransactio
     verify(current, &decode(bytes)).unwrap_err()
 }
 
-/// True if neither a frontend nor a voting replica takes an update with this signer. Once ordered, it counts in any
-/// case.
+/// True if neither a frontend nor a voting replica accepts an update with this signer. Once ordered, the update counts
+/// in any case.
 pub fn is_refused_for_its_spelling(current: &ChannelConfig, creator: Bytes) -> bool {
     let mut signed =
         ConfigUpdateEnvelope::decode(update(current, "BatchTimeout", &timeout("7s")).data().clone()).unwrap();
@@ -182,7 +182,7 @@ fn an_envelope_that_no_writer_signed_is_refused() {
     not_a_writer(canonical::encode(real.payload(), &broken));
     // A creator of no MSP, around the same authorised update.
     not_a_writer(wrap(&real_change(&before), &Letters, [7; 24], 0).unwrap());
-    // Without any signature it is no envelope of any block.
+    // An envelope without a signature may be in no block.
     let unsigned = refusal(&before, canonical::encode(real.payload(), b""));
     assert_matches!(unsigned, ConfigTransactionReject::Canonical(_), "{unsigned}");
 }
@@ -401,7 +401,7 @@ fn a_certificate_expires_only_where_somebody_says_what_time_it_is() {
     assert_eq!(filters::check(&current, &real, Some(1_800_000_000)), Ok(()));
     let reject = filters::check(&current, &real, Some(9_000_000_000)).unwrap_err();
     assert_eq!((reject.to_string().as_str(), reject.is_forbidden()), ("broadcast client identity expired", false));
-    // Orderers without any capability do not look at it.
+    // Without any orderer capability, expiry is not checked.
     let mut tree = current.bundle().tree().clone();
     group(&mut tree, "Orderer").values.get_mut("Capabilities").unwrap().value = Bytes::new();
     let old = ChannelConfig::from_bundle(Bundle::from_tree("bftch", tree).unwrap()).unwrap();

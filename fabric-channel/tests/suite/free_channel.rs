@@ -13,7 +13,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, encode_key, encode_va
 
 use crate::vectors::config;
 
-/// Sequence 0, all versions 0.
+/// The real BFT channel with policies that need no signature, at sequence 0 and with all versions 0.
 pub fn free_channel() -> Bundle {
     let mut tree: ConfigTree = config("bft/genesis").bundle().tree().clone();
     tree.root.iter_mut().for_each(free);

@@ -19,7 +19,7 @@ fn a_new_configuration_judges_anew() {
     assert_eq!(validity(&after, &client), Err(InvalidIdentity::Revoked));
     assert_eq!(validity(&after, &other), Ok(()));
 
-    // Neither has learnt from the other.
+    // Neither set of MSPs has taken a verdict from the other's cache.
     assert_eq!(validity(&before, &client), Ok(()));
     assert_eq!(validity(&after, &client), Err(InvalidIdentity::Revoked));
 }
@@ -91,7 +91,7 @@ fn one_certificate_in_endless_forms_stays_within_the_bound() {
     let client = organization.member("client", 2);
     let msps = msps(&[&organization]);
     for form in 0..FORMS {
-        // Text after a PEM block is nothing to Fabric.
+        // Fabric ignores text after a PEM block.
         let pem = [&client.pem[..], format!("{form}").as_bytes()].concat();
         let identity = msps.deserialise(&serialise("Org1MSP", &pem)).unwrap();
         assert_eq!(identity.validity(), Ok(()));
@@ -144,7 +144,7 @@ fn verdict(read: Result<Identity, IdentityError>) -> Verdict {
 }
 
 fn validity(msps: &Msps, member: &Member) -> Result<(), InvalidIdentity> {
-    // Twice, since the second time is another way.
+    // Deserialise twice, because the second time uses the cache.
     let first = msps.deserialise(&member.creator).unwrap();
     let second = msps.deserialise(&member.creator).unwrap();
     assert_eq!((first.validity(), &first), (second.validity(), &second));

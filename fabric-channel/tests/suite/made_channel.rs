@@ -74,7 +74,7 @@ impl Organization {
         Bytes::from(params.signed_by(&self.issuer).unwrap().pem().unwrap())
     }
 
-    /// The definition of its MSP.
+    /// The definition of the organization's MSP.
     pub fn material(&self) -> MspMaterial {
         MspMaterial {
             msp_id: self.msp_id.clone(),

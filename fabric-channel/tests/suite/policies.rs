@@ -34,7 +34,7 @@ fn leaves_are_greedy_and_never_give_back() {
     let [a, b, ..] = consenters();
     let rule = n_out_of(2, vec![signed_by(0), signed_by(1)]);
     let principals = vec![member(), exactly(&a)];
-    // The first leaf would be content with anybody, takes `a`, and leaves nothing for the second.
+    // The first leaf accepts any signer, takes `a`, and leaves nothing for the second.
     assert!(!is_satisfied(&rule, &principals, &[&a, &b]));
     assert!(is_satisfied(&rule, &principals, &[&b, &a]));
 }
@@ -78,7 +78,7 @@ fn the_fewest_signers_are_those_of_the_cheapest_rules() {
     assert_eq!(fewest(n_out_of(0, vec![signed_by(0)])), Some(0));
     assert_eq!(fewest(n_out_of(-1, Vec::new())), Some(0));
     assert_eq!(fewest(n_out_of(5, vec![signed_by(0); 4])), None);
-    // ANY Writers, and a quorum of four.
+    // The etcdraft channel has ANY Writers, and the BFT channel needs a quorum of its four consenters.
     let of = |name: &str| config(name).block_policy().policy().fewest_signers();
     assert_eq!((of("raft/genesis"), of("bft/genesis")), (Some(1), Some(3)));
 }
@@ -148,7 +148,7 @@ fn implicit_meta_policies_count_child_groups() {
     for rule in [any, all, majority] {
         assert!(verdict(rule, Vec::new()), "without children there is nothing to ask for");
     }
-    // A rule that Fabric does not know is met only by nobody.
+    // A rule that Fabric does not know is met only if no child is satisfied.
     assert!(!verdict(7, vec![Some(by_a())]));
     assert!(verdict(7, vec![None]));
 }
@@ -162,7 +162,7 @@ fn policies_are_found_by_name_and_by_path() {
     assert!(same(root.policy("/Channel/Orderer/BlockValidation"), orderer.policy("BlockValidation")));
     assert!(same(root.policy("Orderer/BlockValidation"), orderer.policy("BlockValidation")));
     assert!(same(root.policy("Orderer/OrdererOrg/Admins"), orderer.policy("OrdererOrg/Admins")));
-    // Fabric skips the character after its own path without a look.
+    // Fabric does not check the character after the group's own path.
     assert!(same(root.policy("/ChannelXReaders"), root.policy("Readers")));
     for nothing in ["", "/", "/Channel", "/Channel/", "/Chan/Readers", "Nobody", "Orderer//Admins"] {
         assert!(root.policy(nothing).is_none(), "{nothing}");

@@ -24,7 +24,7 @@ fn made(n: u64) -> Made {
     Made { config: channel(&orderer, &members, Vec::new()), members }
 }
 
-/// At least so many of them.
+/// A quorum rule: at least `count` consenters.
 fn heads(count: u32) -> impl Fn(u32) -> bool {
     move |set| set.count_ones() >= count
 }
@@ -87,7 +87,7 @@ fn so_many_orderers_of_one_organization_are_so_many_consenters() {
     assert_eq!(fit(&demanding(4), heads(2)).wanting, Some(vec![1, 2]), "nobody satisfies it");
     let five = made(5).config;
     let three = signature(n_out_of(3, vec![signed_by(0); 5]), vec![orderer()]);
-    // What a v2.5 network has that counts to three: the light ones are enough, so nothing may leave early.
+    // A v2.5 network with a policy of three signatures: light nodes can satisfy it, so no block may leave early.
     assert_eq!(
         fit(&with_policy(&five, &three), weighted(1, 1)),
         PolicyFit { lighter: Some(vec![1, 3, 4]), wanting: None }

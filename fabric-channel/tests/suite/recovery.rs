@@ -17,7 +17,7 @@ use prost::Message as _;
 use crate::config_transactions::{open_channel, wrapped};
 use crate::vectors::config;
 
-/// Block 4 is the newest.
+/// A certified chain whose newest block is number 4.
 fn certified() -> ChainEnd {
     ChainEnd { next: 5, previous_hash: [4; 32], last_config: 0, config: Arc::new(open_channel()) }
 }

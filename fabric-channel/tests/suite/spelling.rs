@@ -16,7 +16,7 @@ pub fn spelled_tree(random: &mut Random, tree: &ConfigTree) -> Bytes {
     shuffled(random, fields).into()
 }
 
-/// A marshalled `ConfigGroup`; with `salted`, now and then with a field that nobody knows.
+/// A marshalled `ConfigGroup`. With `salted`, unknown fields are added at random.
 pub fn spelled(random: &mut Random, group: &Group, salted: bool) -> Vec<u8> {
     let mut fields = vec![number(1, group.version), content(5, group.mod_policy.as_bytes())];
     for (name, child) in &group.groups {
@@ -50,7 +50,7 @@ fn spelled_policy(random: &mut Random, policy: &PolicyEntry, salted: bool) -> Ve
 }
 
 fn finish(random: &mut Random, mut fields: Vec<Vec<u8>>, unknown: &UnknownFields, salted: bool) -> Vec<u8> {
-    // In one piece: the order within a field number counts.
+    // Keep the unknown fields in one piece, because their order within a field number counts.
     fields.push(unknown.as_bytes().to_vec());
     if salted && random.below(4) == 0 {
         let octet = random.octet();

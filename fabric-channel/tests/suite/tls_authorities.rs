@@ -23,7 +23,7 @@ impl Authority {
         Self { issuer: Issuer::new(params, KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap()) }
     }
 
-    /// Its own certificate for these years.
+    /// The authority's own certificate, valid for these years.
     fn root(&self, from: i32, until: i32) -> Bytes {
         let mut params = CertificateParams::default();
         params.distinguished_name.push(DnType::CommonName, "tlsca");

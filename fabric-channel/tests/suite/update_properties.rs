@@ -42,14 +42,14 @@ fn random_updates_have_one_result() {
     assert!(accepted > UPDATES / 20, "only {accepted} of {UPDATES} updates were accepted");
 }
 
-/// The same configuration, read from bytes in which nothing stands where it usually does.
+/// The same configuration, decoded from another encoding with its fields in random order.
 fn another_machine(random: &mut Random, current: &Bundle) -> Bundle {
     let tree = ConfigTree::decode(&spelled_tree(random, current.tree())).unwrap();
     assert_eq!(&tree, current.tree());
     Bundle::from_tree("bftch", tree).unwrap()
 }
 
-/// Everything that has to hold of an accepted update; `twin` is another machine.
+/// Evaluates an update, and asserts all that must hold of an accepted one. `twin` is `current` from another encoding.
 fn outcome(current: &Bundle, twin: &Bundle, envelope: &Envelope) -> Result<ConfigTree, String> {
     let first = propose(current, envelope);
     let second = propose(twin, envelope);
@@ -96,7 +96,7 @@ fn unknown_fields_come_through_every_update() {
     let (mut accepted, mut kept) = (0, 0);
     for _ in 0..UPDATES / 2 {
         let (read_set, write_set) = random_sets(&mut random, current.tree().root.as_ref().unwrap());
-        // The sets once more, with fields of versions to come at random places.
+        // Encode the sets again, with unknown fields at random places.
         let read_set = read_set.map(|set| spelled(&mut random, &set, true));
         let write_set = spelled(&mut random, &write_set, true);
         let envelope = envelope_of(crate::free_channel::update_of_bytes(read_set.as_deref(), &write_set));

@@ -20,7 +20,7 @@ fn a_real_configuration_block_is_what_its_update_leads_to() {
     let before = config("bft/genesis");
     let content = real_content();
     assert_eq!(validate(before.bundle(), &content), Ok(()));
-    // A second time the sequence has moved on.
+    // Applying the transaction a second time fails, because the sequence has moved on.
     let after = config("bft/config_after");
     let again = ValidationError::Sequence { current: 1, found: 1 };
     assert_eq!(validate(after.bundle(), &content), Err(again));

@@ -80,7 +80,7 @@ fn check_value(key: &str, value: &Bytes) {
     }
 }
 
-/// An empty value of a map entry is left out here and written by Fabric's tools; both mean the same.
+/// Our encoder omits the empty value of a map entry, which Fabric's tools write. Both mean the same.
 fn check_capabilities(value: &Bytes) {
     let capabilities = common::Capabilities::decode(value.clone()).unwrap();
     let encoded = capabilities.encode_to_vec();
@@ -116,7 +116,7 @@ fn round_trip<M: Message + Default>(bytes: &Bytes) -> M {
     message
 }
 
-/// For messages with maps, whose entries Fabric's tools write in any order.
+/// Decodes and encodes a message with maps, whose entries Fabric's tools write in any order.
 fn round_trip_unordered<M: Message + Default + PartialEq + std::fmt::Debug>(bytes: &Bytes) -> M {
     let message = M::decode(bytes.clone()).unwrap();
     let encoded = message.encode_to_vec();

@@ -48,8 +48,8 @@ struct Case {
     well_formed: bool,
 }
 
-/// Go lets pass what its own re-encoding repeats: unknown fields at the end, to which it counts known
-/// fields of another wire type, and any spelling of a lone CONFIG_UPDATE. Ours knows one spelling.
+/// Go accepts whatever its own re-encoding reproduces: unknown fields at the end, which include known fields of another
+/// wire type, and any encoding of a lone CONFIG_UPDATE. Our check accepts only one encoding.
 fn is_refused_by_ours_only(id: &str) -> bool {
     const ENDINGS: [&str; 6] = [
         "unknown-field-end",

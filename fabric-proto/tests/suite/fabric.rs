@@ -30,7 +30,7 @@ impl Run {
         }
     }
 
-    /// Its blocks that carry orderers' signatures.
+    /// The names of the network's blocks that carry orderers' signatures.
     pub fn signed_block_names(self) -> &'static [&'static str] {
         &self.block_names()[1..]
     }

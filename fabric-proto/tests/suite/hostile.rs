@@ -94,7 +94,7 @@ fn visit_canonical(bytes: &Bytes) {
     }
 }
 
-/// One spoiled place. Positions are taken modulo the length.
+/// One corruption of a byte string. Positions are taken modulo the length.
 #[derive(Debug, Clone)]
 enum Mutation {
     Replace(usize, u8),

@@ -1,4 +1,4 @@
-//! The verdicts of a frontend before four nodes.
+//! The verdicts of a frontend that relays to four nodes.
 #![allow(clippy::unwrap_used)]
 
 use mod_smart::{GroupId, View};
@@ -34,7 +34,7 @@ impl Frontend {
         frontend
     }
 
-    /// What it does after so many seconds with this height and these claims.
+    /// The frontend's verdict after `seconds` with this height and these claims.
     fn after(&mut self, seconds: u32, height: u64, claims: [Claim; 4]) -> String {
         let role = Role::Relay(Relay {
             view: View::flat(GroupId([self.group; 32]), 4).unwrap(),

@@ -1,6 +1,6 @@
 //! Tests of the modular arithmetic against fiat-crypto.
 //!
-//! Its code is generated with a machine-checked proof of correctness, but takes twice as long.
+//! The code of fiat-crypto is generated with a machine-checked proof of correctness, but takes twice as long as ours.
 
 use fiat_crypto::{p256_64 as field, p256_scalar_64 as scalar};
 use p256::U256;
@@ -77,7 +77,7 @@ fn reduced(limbs: Limbs, modulus: Limbs) -> Limbs {
     if value < modulus { limbs } else { value.wrapping_sub(&modulus).to_words() }
 }
 
-/// Each result is an operand of the next step, in its internal representation.
+/// Compares a chain of operations with fiat-crypto. Each result, in its internal form, is an operand of the next step.
 macro_rules! compare {
     ($element:ident, $modulus:expr, $proven:expr) => {
         let integers = integers($modulus);

@@ -27,7 +27,7 @@ pub fn check(corpus: &UpdateCorpus, tally: &mut Tally) {
                 "validate" => check_validation(case, current)?,
                 kind => return Err(format!("cases of kind {kind} are not known")),
             };
-            // Go walks maps, so which of several faults it names is chance.
+            // Go iterates maps in random order, so which of several faults it names is chance.
             let is_known = case.classes.iter().any(|known| *known == class);
             let classes = case.classes.join(", ");
             Ok(if is_known { Outcome::Passed } else { Outcome::OtherClass(format!("{class} instead of {classes}")) })
@@ -68,7 +68,7 @@ fn check_update(case: &UpdateCase, current: &Bundle) -> Result<&'static str, Str
     match verdict {
         Ok(change) if case.is_accepted => {
             bounds::check_update(current, envelope.data()).map_err(|excess| format!("too costly: {excess}"))?;
-            // Once in a while is enough: the first half of it has just been compared.
+            // Recompute only a sample of the cases: the evaluation, which is its first half, has just been compared.
             if case.id.len().is_multiple_of(RECOMPUTED_ONE_OF) {
                 let content = Bytes::from(change.proposed().to_content().encode());
                 ConfigChange::recompute(current, &content).map_err(|error| format!("recomputed: {error}"))?;
@@ -84,7 +84,7 @@ fn check_update(case: &UpdateCase, current: &Bundle) -> Result<&'static str, Str
     }
 }
 
-/// The first stage accepted: so did Fabric, and its result is ours, and its peers' verdicts are.
+/// For an update that we authorise: checks that Fabric did too, with the same result and the same verdicts of peers.
 fn check_result(case: &UpdateCase, current: &Bundle, proposed: &ProposedConfig) -> Result<(), String> {
     if !case.is_authorised {
         return Err(format!("authorised instead of {}", case.classes.join(", ")));
@@ -119,6 +119,6 @@ fn check_validation(case: &UpdateCase, current: &Bundle) -> Result<&'static str,
     }
 }
 
-/// When the cases were judged, nearly: August 2026.
+/// About when Fabric's verdicts on the cases were recorded: August 2026.
 pub const NOW_UNIX_S: i64 = 1_786_000_000;
 const RECOMPUTED_ONE_OF: usize = 5;

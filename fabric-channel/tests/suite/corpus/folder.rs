@@ -17,8 +17,8 @@ pub fn folder() -> Option<PathBuf> {
     Some(found.unwrap_or_else(|| panic!("FABRIC_CORPUS: {} is no folder", named.display())))
 }
 
-/// The lines of all files of a corpus, each with where it stands. If the folder itself holds none of them, those of the
-/// folders in it.
+/// The lines of all files of a corpus, each with its location. If the folder itself holds no such file, the files in
+/// its subfolders are read.
 pub fn lines(folder: &Path, name: &str) -> Vec<(String, String)> {
     let mut files = files(folder, name);
     if files.is_empty() {
@@ -50,7 +50,7 @@ fn lines_of(file: &Path) -> Vec<(String, String)> {
 
 fn files(folder: &Path, name: &str) -> Vec<PathBuf> {
     let mut files: Vec<PathBuf> = entries(folder).into_iter().filter(|path| is_part(path, name)).collect();
-    // Somebody may have unpacked one and left it there.
+    // Skip a packed file if its unpacked copy lies beside it.
     let plain: Vec<PathBuf> = files.iter().filter(|path| !is_packed(path)).cloned().collect();
     files.retain(|path| !is_packed(path) || !plain.contains(&path.with_extension("")));
     files.sort_by_key(|path| (path.as_os_str().len(), path.clone()));

@@ -56,7 +56,7 @@ fn check_identity(case: &IdentityCase, msps: &Msps) -> Result<Outcome, String> {
     if case.stage == "deserialize" || validity.is_ok() != case.is_valid {
         return Err(format!("{validity:?} instead of {}", case.class));
     }
-    // Asked again it is known, and must be the same in all that follows.
+    // A second lookup comes from the cache, and must pass all the following checks alike.
     let again = msps.deserialise(&case.identity).map_err(|error| error.to_string())?;
     if again != identity || again.validity() != validity {
         return Err("another identity when asked again".to_owned());
@@ -73,7 +73,7 @@ fn check_identity(case: &IdentityCase, msps: &Msps) -> Result<Outcome, String> {
 }
 
 fn check_class(case: &IdentityCase, class: &str) -> Result<Outcome, String> {
-    // Go's text about a forbidden name also says "not authorized to sign", and then the corpus calls it the other name.
+    // Go's error for a forbidden name also says "not authorized to sign", so the corpus classes it as `issuer_not_ca`.
     let is_forbidden_name = class == "name_constraint" && case.class == "issuer_not_ca";
     if class == case.class || is_forbidden_name {
         return Ok(Outcome::Passed);
@@ -193,7 +193,7 @@ fn class_of_set_up(error: &MspsError) -> &'static str {
     }
 }
 
-/// The reason stands in the error as the text of another one.
+/// The class of an error about a listed certificate. The error holds its cause only as text.
 fn class_of_listed(what: &str, why: &str) -> &'static str {
     if why == CertificateError::NotPem.to_string() {
         return "pem_malformed";

@@ -60,7 +60,7 @@ pub fn read_updates(folder: &Path) -> Read<UpdateCorpus> {
         configs.iter().map(|config| (config.name.as_str(), &config.config[..])).collect();
     let mut cases = Vec::new();
     for line in &parsed {
-        // Without its configuration nothing can be put together; that it is not there is found out later.
+        // A missing base configuration is read as empty here, and reported later.
         let base = line["config"].as_str().and_then(|name| by_name.get(name)).copied().unwrap_or_default();
         match update_case(line, base) {
             Ok(case) => cases.push(case),
@@ -83,7 +83,7 @@ fn configs<'a>(folder: &Path, used: impl Iterator<Item = &'a str>, unreadable: &
     configs
 }
 
-/// Reads every line; what is wrong with the others is noted.
+/// Reads every line as a case, and adds the errors of those that fail to `unreadable`.
 fn read<T>(
     lines: Vec<(String, String)>,
     unreadable: &mut Vec<String>,

@@ -26,7 +26,7 @@ use tally::Tally;
 /// Checks a corpus case by case, with the published cases if there are any, and otherwise with the packed ones.
 pub fn run<C: Message + Default>(name: &str, read: impl Fn(&Path) -> Read<C>, check: impl Fn(&C, &mut Tally)) {
     let published = folder::folder().map(|folder| (folder.display().to_string(), read(&folder)));
-    // A folder may hold other corpora alone.
+    // The folder may hold only other corpora.
     let is_there = |read: &Read<C>| read.corpus.encoded_len() > 0 || !read.unreadable.is_empty();
     let (origin, Read { corpus, unreadable }) = published
         .filter(|(_, read)| is_there(read))

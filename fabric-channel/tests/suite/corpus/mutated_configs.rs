@@ -29,7 +29,7 @@ pub fn check_configs(cases: &[Value], tally: &mut Tally) {
         bases.insert(text(&base, "name").to_owned(), (text(&base, "channel").to_owned(), bytes(&base, "config")));
     }
     for case in cases {
-        // What one case of a chain leads to is the base of others.
+        // The result of one case in a chain is the base configuration of later cases.
         if text(case, "family") == "chain"
             && let Some((channel, config)) = bases.get(text(case, "base")).cloned()
             && let Ok(next) = bundle(&channel, &config).and_then(|bundle| change(&bundle, bytes(case, "input")))
@@ -38,7 +38,7 @@ pub fn check_configs(cases: &[Value], tally: &mut Tally) {
             bases.insert(format!("@chain/{number}"), (channel, next));
         }
     }
-    // Cutting is no rule of a channel: the crate of the cutter has a corpus of its own.
+    // Block cutting is tested elsewhere: `blockcutter` has a corpus of its own.
     for case in cases.iter().filter(|case| text(case, "family") != "cutter") {
         let id = format!("{} {}", text(case, "id"), case["kind"]);
         tally.case(&id, || check_config(case, &bases).or_else(|difference| explain(difference, text(case, "kind"))));
@@ -103,7 +103,7 @@ fn check_config(case: &Value, bases: &Bases) -> Result<Outcome, String> {
             let config = ChannelConfig::from_bundle(bundle(channel, config)?).map_err(|error| error.to_string())?;
             admitted(&config, channel, input).map(|()| None)
         }
-        // All others are updates.
+        // All other families are updates.
         _ => {
             let (channel, config) = named()?;
             bundle(channel, config).and_then(|bundle| change(&bundle, input)).map(Some)
@@ -119,7 +119,7 @@ fn check_config(case: &Value, bases: &Bases) -> Result<Outcome, String> {
     compare(&verdict.map(drop), is_accepted, text(fabric, "error"))
 }
 
-/// Those of the outermost `Config`. Go writes them again, and no update carries them into the next configuration.
+/// The unknown fields of the outermost `Config`. Go writes them again, and no update carries them into the next one.
 fn unknown_fields(config: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
     for field in wire::fields(config).flatten() {

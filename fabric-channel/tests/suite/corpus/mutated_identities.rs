@@ -49,7 +49,7 @@ fn what_waits_for_level_2_is_what_the_first_release_refused() {
     for (_, line) in packed("identities-2") {
         let case: Value = serde_json::from_str(&line).unwrap();
         let (Ok(msps), kinds) = (set_up(&case), case["kinds"].to_string()) else { continue };
-        // Where no signature is good, a case cannot show that none could be verified.
+        // An identity without any good signature cannot show whether the first release could verify one.
         let shows =
             |id: &&Value| elements(id, "sigs").next().is_none() || elements(id, "sigs").any(|it| it["ok"] == true);
         let mut identities =

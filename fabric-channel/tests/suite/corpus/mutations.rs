@@ -26,7 +26,7 @@ pub fn run(name: &str, check: impl Fn(&[Value], &mut Tally)) {
     tally.finish();
 }
 
-/// Where the lines come from, and the lines. A folder may hold other corpora alone.
+/// The origin of a corpus, and its lines. Falls back on the packed copy if the folder holds only other corpora.
 pub fn lines(published_as: &str, packed_as: &str) -> (String, Vec<(String, String)>) {
     let published = folder::folder().map(|folder| {
         let lines = folder::lines(&folder, published_as).into_iter().filter(|(_, line)| is_mutation(line));
@@ -62,8 +62,8 @@ pub fn elements<'a>(value: &'a Value, field: &str) -> impl Iterator<Item = &'a V
     value[field].as_array().into_iter().flatten()
 }
 
-/// The outcome of a case that differs. Only a refusal can be on purpose, and it is known by words in our error or in
-/// the kind of the case.
+/// The outcome of a case on which we differ from Fabric. Only a refusal can be deliberate, and it is recognised by
+/// words in our error or in the kind of the case.
 pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
     let known = STRICTER.iter().find(|(sign, _)| difference.contains(sign) || kind.contains(sign));
     known.filter(|_| difference.contains(REFUSED)).map(|(_, why)| Outcome::Stricter(why)).ok_or(difference)
@@ -72,7 +72,7 @@ pub fn explain(difference: String, kind: &str) -> Result<Outcome, String> {
 /// Marks a difference in which Fabric takes more than we do.
 pub const REFUSED: &str = "refused here alone";
 
-/// The crate's documentation has the reasons at length.
+/// Deliberate refusals: the words that identify each, and its reason. The crate's documentation has the details.
 const STRICTER: [(&str, &str); 10] = [
     ("nested deeper", "nesting is bounded"),
     ("recursion limit", "nesting is bounded"),

@@ -20,7 +20,7 @@ pub fn check(corpus: &PolicyCorpus, tally: &mut Tally) {
     }
 }
 
-/// The configuration of a case, taken apart.
+/// The parsed configuration of a case.
 pub fn bundle(case: &ConfigCase) -> Result<Bundle, String> {
     let failed = |error: &dyn std::fmt::Display| format!("configuration {}: {error}", case.name);
     let tree = ConfigTree::decode(&case.config.clone().into()).map_err(|error| failed(&error))?;

@@ -10,11 +10,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 /// What became of a case that did not fail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// All that it says holds here.
+    /// Everything that the case expects holds here.
     Passed,
     /// The verdict holds; the class of error, which is only a hint, is another one.
     OtherClass(String),
-    /// The verdict holds as far as it was looked at; a part was not, for this reason.
+    /// Part of the case was not checked, for this reason. The rest holds.
     Skipped(&'static str),
     /// Refused here and not by Fabric, on purpose, for this reason.
     Stricter(&'static str),
@@ -80,7 +80,7 @@ impl Tally {
             self.other_classes.iter().take(SHOWN_MAX).for_each(|other| report += &format!("        {other}\n"));
         }
         self.failures.iter().for_each(|failure| report += &format!("    FAILED {failure}\n"));
-        // To the stream itself: the test program hides what a passing test prints by the usual way.
+        // Write to the stream directly, because the test harness hides what a passing test prints with `println!`.
         let _ = std::io::stdout().write_all(format!("\n{report}").as_bytes());
         assert!(run > 0, "{}: there is no case", self.name);
         assert!(failed == 0, "{}: {failed} of {run} cases failed", self.name);
@@ -93,6 +93,6 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned())).unwrap_or_default()
 }
 
-/// At most one case of so many may be skipped: 0.5 %.
+/// At most one case in this many may be skipped: 0.5 %.
 const SKIPPED_ONE_OF: usize = 200;
 const SHOWN_MAX: usize = 12;

@@ -52,19 +52,19 @@ fn corpus_config_updates() {
     run("config-updates", json_lines::read_updates, config_updates::check);
 }
 
-/// They are part of every checkout, so they stay at a few MiB.
+/// The packed corpora are part of every checkout, so they must stay at a few MiB.
 #[test]
 fn corpus_copies_are_small() {
     let top = Path::new(env!("CARGO_MANIFEST_DIR"));
     let folders = [top.join("tests/data/corpus"), top.join("../blockcutter/tests/data/corpus")];
     let files = folders.iter().flat_map(|folder| std::fs::read_dir(folder).unwrap());
     let bytes: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
-    // To the stream itself, as the counts of the cases.
+    // Write to the stream directly, so that the line shows although the test passes.
     writeln!(std::io::stdout(), "corpus: the packed copies are {} KiB", bytes >> 10).unwrap();
     assert!(bytes > 0 && bytes < COPIES_BYTES_MAX, "{bytes} bytes");
 }
 
-/// Fabric accepts these and its orderers halt, or its peers of older versions stop.
+/// Fabric accepts these updates, and then its orderers halt or its peers of older versions stop.
 #[test]
 fn corpus_updates_that_halt_orderers_are_not_ordered() {
     let corpus = packed("config-updates");
@@ -131,7 +131,7 @@ fn corpus_expiry_decides_at_admission_only() {
 #[test]
 #[ignore = "not a test: changes files of this repository"]
 fn repack() {
-    // `--include-ignored corpus` selects it too.
+    // `--include-ignored corpus` selects this test too, so it writes only when asked to.
     if std::env::var_os("UPDATE_CORPUS").is_none() {
         return println!("nothing is written: set UPDATE_CORPUS=1");
     }
@@ -152,5 +152,4 @@ fn repack() {
     write("config-updates", read.corpus.encode_to_vec(), &read.unreadable);
 }
 
-/// A few MiB.
 const COPIES_BYTES_MAX: u64 = 4 << 20;

@@ -192,7 +192,7 @@ mod tests {
         fn compare(processor: Avx512) {
             let (integers, radix) = (integers(PRIME), TWO_TO_256.mul16());
             let load = |from: usize| Elements::load(|lane| &integers[(from + lane) % integers.len()]);
-            // The largest that the invariant allows, and others with digits at their ends.
+            // The largest element that the invariant allows, and others whose digits are all zeros or all ones.
             let extreme = |number: usize| {
                 let digit = |at: usize, ones: i64| splat(if number >> at & 1 == 0 { ones } else { 0 });
                 Elements(std::array::from_fn(|at| digit(at, if at == 4 { DIGIT_MASK >> 2 } else { DIGIT_MASK })))
