@@ -9,12 +9,12 @@ use fabric_proto::block::Tip;
 
 use crate::serving::Presence;
 
-/// What a consenter sees of the name of a channel that it has not taken up.
+/// What a consenter knows about the name of a channel that it has joined but not yet taken up.
 #[derive(Clone, Copy, Debug)]
-pub struct Sight {
+pub struct NameEvidence {
     /// The block after which the group is to order the chain that is joined here.
     pub opening: Tip,
-    /// Does the ledger end with that block?
+    /// Whether the ledger ends with the block `opening`.
     pub is_fresh: bool,
     /// Has the group's state turned this chain down since the name got its present base?
     pub is_refused: bool,
@@ -22,7 +22,7 @@ pub struct Sight {
     pub has_seen_other_leave: bool,
     /// The chain that the group's state has under the name.
     pub occupant: Option<Occupant>,
-    /// What the other members report.
+    /// Whether the other members report a chain of this name.
     pub holders: Holders,
     /// Has the group reached the level that closes chains, or does every member that is heard consent to it?
     pub may_close: bool,
@@ -33,38 +33,38 @@ pub struct Sight {
 pub struct Occupant {
     /// The block after which the group began to order it.
     pub opened_at: Tip,
-    /// Has the group ordered a block of it?
+    /// Whether the group has ordered a block of the chain.
     pub has_blocks: bool,
-    /// Has it moved to another group? Then nodes that this one does not hear may hold it.
+    /// Whether the chain has moved to another group. If so, nodes that this node does not hear may hold it.
     pub is_moved: bool,
 }
 
 /// Whether another member holds a chain of the name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Holders {
-    /// All report that they do not.
+    /// All other members report that they hold no such chain.
     Nobody,
-    /// None of those that report, but some are away.
+    /// No reporting member holds such a chain, but some members are away.
     Unknown,
-    /// One does, or is of a release that does not say.
+    /// A member holds such a chain, or runs a release that does not say.
     Somebody,
 }
 
 /// What the consenter does next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Next {
-    /// It takes the channel up. The group's state says then whether it is the same chain.
+    /// Take the channel up. The group's state then says whether it is the same chain.
     TakeUp,
-    /// It waits to hear of the other members.
+    /// Wait for the reports of the other members.
     Wait,
-    /// It votes to close the earlier chain, and waits for the others to do so.
+    /// Vote to close the earlier chain, and wait for the others to do so.
     Close,
-    /// It takes no part in the channel.
+    /// Take no part in the channel.
     Refuse,
 }
 
 impl Holders {
-    /// From what is heard of the other members.
+    /// Sums up what the other members report about `channel`.
     pub fn among(others: impl IntoIterator<Item = Presence>, channel: &fabric_proto::ChannelId) -> Self {
         let of = |presence| match presence {
             Presence::Linked => Self::Somebody,
@@ -77,8 +77,7 @@ impl Holders {
     }
 }
 
-impl Sight {
-    /// The decision.
+impl NameEvidence {
     #[must_use]
     pub fn next(&self) -> Next {
         let otherwise = if self.is_refused { Next::Refuse } else { Next::TakeUp };
@@ -98,7 +97,7 @@ impl Sight {
     }
 }
 
-/// For an administrator whose join is refused because of another chain.
+/// The advice to an administrator whose join is refused because the group has another chain of the name.
 pub(crate) const REMEDY: &str = "Join with a config block of the channel that exists. To use its name again, remove it from \
                                  all its consenters first, which must run and be at level 5 \
                                  (docs/channels.md#use-a-name-again)";
@@ -111,9 +110,9 @@ mod tests {
     const SAME: Occupant = Occupant { opened_at: OURS, has_blocks: true, is_moved: false };
     const OTHER: Occupant = Occupant { opened_at: Tip { number: 0, header_hash: [2; 32] }, ..SAME };
 
-    fn sight(occupant: Occupant) -> Sight {
+    fn sight(occupant: Occupant) -> NameEvidence {
         let (occupant, holders) = (Some(occupant), Holders::Nobody);
-        Sight {
+        NameEvidence {
             opening: OURS,
             is_fresh: true,
             is_refused: false,
@@ -127,10 +126,10 @@ mod tests {
     #[test]
     fn a_chain_is_closed_only_when_every_member_is_heard_to_lack_it() {
         for occupant in [SAME, OTHER] {
-            let next = |holders| Sight { holders, ..sight(occupant) }.next();
+            let next = |holders| NameEvidence { holders, ..sight(occupant) }.next();
             let all = [Holders::Nobody, Holders::Unknown, Holders::Somebody];
             assert_eq!(all.map(next), [Next::Close, Next::Wait, Next::TakeUp]);
-            assert_eq!(Sight { may_close: false, ..sight(occupant) }.next(), Next::TakeUp);
+            assert_eq!(NameEvidence { may_close: false, ..sight(occupant) }.next(), Next::TakeUp);
         }
     }
 
@@ -146,14 +145,14 @@ mod tests {
     #[test]
     fn the_name_of_a_chain_that_was_taken_over_and_has_moved_is_free_for_another_genesis_block() {
         let occupant = Occupant { opened_at: Tip { number: 9, header_hash: [3; 32] }, is_moved: true, ..SAME };
-        assert_eq!(Sight { has_seen_other_leave: true, ..sight(occupant) }.next(), Next::Close);
+        assert_eq!(NameEvidence { has_seen_other_leave: true, ..sight(occupant) }.next(), Next::Close);
     }
 
     #[test]
     fn a_node_whose_ledger_has_blocks_or_contradicts_the_same_chain_never_votes() {
-        assert_eq!(Sight { is_refused: true, ..sight(OTHER) }.next(), Next::Close);
-        assert_eq!(Sight { is_refused: true, is_fresh: false, ..sight(OTHER) }.next(), Next::Refuse);
-        assert_eq!(Sight { is_refused: true, ..sight(SAME) }.next(), Next::Refuse);
+        assert_eq!(NameEvidence { is_refused: true, ..sight(OTHER) }.next(), Next::Close);
+        assert_eq!(NameEvidence { is_refused: true, is_fresh: false, ..sight(OTHER) }.next(), Next::Refuse);
+        assert_eq!(NameEvidence { is_refused: true, ..sight(SAME) }.next(), Next::Refuse);
         assert_eq!(sight(Occupant { has_blocks: false, ..SAME }).next(), Next::TakeUp);
     }
 }

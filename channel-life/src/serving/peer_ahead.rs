@@ -1,25 +1,25 @@
 //! Notices a peer that has blocks which the channel's nodes have forgotten
 //! (docs/backup-and-recovery.md#a-peer-is-ahead).
 //!
-//! If all consenters begin from an old copy or an empty disk, none knows better, and they fork the chain. But a peer
-//! asks for the block after its last one, and so tells its height. That is one reader's word, without proof. So it
-//! gives a warning that ends when it is not repeated, and no verdict depends on it.
+//! If all consenters start from an old copy or an empty disk, none of them notices, and they fork the chain. But a peer
+//! asks for the block after its last one, and so reveals its height. Such a request proves nothing. It only causes a
+//! warning, which ends when the request is not repeated, and no verdict depends on it.
 
 use std::fmt;
 use std::time::Duration;
 
-/// A peer's request for all blocks from one on.
+/// A peer's Deliver request for all blocks from `block` on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerRequest {
-    /// The first block that it wants, which is the height that it claims.
+    /// The first block that the peer wants, which is the height that it claims.
     pub block: u64,
     /// Who asked, in one short line.
     pub peer: String,
-    /// From where.
+    /// The peer's network address.
     pub address: String,
     /// The peer's MSP ID.
     pub organisation: String,
-    /// Has the channel no other application organisation?
+    /// Whether the peer's organisation is the channel's only application organisation.
     pub is_only_organisation: bool,
     /// The node's first block, if it has refused `block` because that is pruned.
     pub pruned_below: Option<u64>,
@@ -37,24 +37,24 @@ impl fmt::Display for PeerRequest {
     }
 }
 
-/// Keeps readers from filling the log.
+/// Limits how often findings about peers are logged, so that readers cannot fill the log.
 #[derive(Debug, Default)]
-pub(super) struct Telling {
-    told_at: Option<Duration>,
+pub(super) struct LogThrottle {
+    logged_at: Option<Duration>,
 }
 
-impl Telling {
+impl LogThrottle {
     /// May a finding be logged now? If so, the next one must wait.
-    pub(super) fn take_turn(&mut self, now: Duration) -> bool {
-        let is_due = self.told_at.is_none_or(|at| now >= at + PATIENCE);
+    pub(super) fn try_log(&mut self, now: Duration) -> bool {
+        let is_due = self.logged_at.is_none_or(|at| now >= at + LOG_INTERVAL);
         if is_due {
-            self.told_at = Some(now);
+            self.logged_at = Some(now);
         }
         is_due
     }
 }
 
-/// Requests that no lag of this node explains. It is displayed as the warning.
+/// Requests for blocks beyond our chain that no lag of this node explains. Its `Display` is the warning.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerAhead {
     first: Claim,
@@ -63,39 +63,41 @@ pub struct PeerAhead {
 }
 
 impl PeerAhead {
-    /// Is it more than the word of one organisation among several, or would the next block be the chain's first?
+    /// Whether the claim comes from two organisations or from the channel's only one, or the chain has only its
+    /// genesis.
     #[must_use]
     pub const fn is_grave(&self) -> bool {
         self.is_grave
     }
 }
 
-/// What a node does for the channel, as far as that bounds its lag.
+/// The node's part in the channel, which bounds how far it can lag behind a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Part {
-    /// It may be any distance behind.
+    /// The node may be any distance behind.
     NotServing,
-    /// Others may have a block a little earlier.
+    /// Other consenters may have a block a little earlier.
     OneOfSeveral,
     /// Every block is cut here first.
     OnlyConsenter,
 }
 
-/// Each organisation has places of its own, so no other can put off, hide or take back what it claims.
+/// Watches for peers that claim more blocks than this node has. Each organisation has its own quota of claims, so that
+/// no other can delay, hide or withdraw them.
 #[derive(Debug, Default)]
 pub(super) struct PeerWatch {
     serving_since: Option<Duration>,
     /// Oldest first.
     claims: Vec<Claim>,
     found: Option<PeerAhead>,
-    telling: Telling,
+    log_throttle: LogThrottle,
 }
 
 /// A request that began beyond the next block.
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Claim {
     request: PeerRequest,
-    /// How many blocks the node had at the last look while it watched the claim.
+    /// The node's height at the last check while the claim was in `Stage::Watched`.
     height: u64,
     since: Duration,
     repeated_at: Duration,
@@ -104,32 +106,33 @@ struct Claim {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
-    /// The node may only lag.
+    /// A lag of this node may still explain the claim.
     Watched,
     Found,
-    /// It was confirmed, and the chain has outgrown it. A peer that gets a block of a second chain may stop for good,
-    /// so its silence means nothing.
+    /// The claim was confirmed, and the chain has since grown past it. It does not expire: a peer that gets a block of
+    /// a second chain may stop for good, so its silence means nothing.
     Outgrown,
 }
 
 impl PeerWatch {
-    /// Looks at the `requests` since the last look. `height` must have been read after they were made. Returns a
-    /// finding when it is new, and not more often than a log can bear.
+    /// Processes the `requests` since the last call. `height` must have been read after they were made. Returns a
+    /// finding only when it is new, and at a limited rate.
     pub(super) fn look(
         &mut self,
         now: Duration,
-        (part, height): (Part, u64),
+        part: Part,
+        height: u64,
         requests: Vec<PeerRequest>,
     ) -> Option<&PeerAhead> {
         self.serving_since = self.serving_since.or(Some(now)).filter(|_| part != Part::NotServing);
-        self.claims.retain(|claim| claim.stands(now, height));
+        self.claims.retain(|claim| claim.is_current(now, height));
         for request in requests {
             self.on_request(now, height, request);
         }
         let named_before = self.peers_named();
         self.watch(now, part, height);
         self.conclude(height);
-        if self.peers_named() <= named_before || !self.telling.take_turn(now) {
+        if self.peers_named() <= named_before || !self.log_throttle.try_log(now) {
             return None;
         }
         self.found.as_ref()
@@ -144,9 +147,9 @@ impl PeerWatch {
     }
 
     fn on_request(&mut self, now: Duration, height: u64, request: PeerRequest) {
-        self.claims.retain(|claim| !claim.is_taken_back_by(&request));
+        self.claims.retain(|claim| !claim.is_withdrawn_by(&request));
         let mut own: Vec<_> = self.claims.iter_mut().filter(|it| it.is_of(&request.organisation)).collect();
-        // Also once the chain has that block: a peer that cannot take it asks for it again.
+        // A repeat renews the claim even once the chain has that block: a peer that rejects a block asks for it again.
         if let Some(same) = own.iter_mut().find(|it| it.request.block == request.block) {
             same.repeated_at = now;
             return;
@@ -169,9 +172,9 @@ impl PeerWatch {
         let Some(serving_since) = self.serving_since else { return };
         for claim in self.claims.iter_mut().filter(|it| it.stage == Stage::Watched) {
             let due = if part == Part::OnlyConsenter {
-                serving_since + SETTLED
+                serving_since + LONE_CONSENTER_GRACE
             } else {
-                serving_since.max(claim.since) + PATIENCE
+                serving_since.max(claim.since) + CLAIM_GRACE
             };
             claim.height = height;
             if now >= due {
@@ -199,8 +202,8 @@ impl PeerWatch {
 }
 
 impl Claim {
-    fn stands(&self, now: Duration, height: u64) -> bool {
-        let is_recent = now < self.repeated_at + MEMORY;
+    fn is_current(&self, now: Duration, height: u64) -> bool {
+        let is_recent = now < self.repeated_at + REQUEST_EXPIRY;
         match self.stage {
             Stage::Watched => is_recent && self.request.block > height,
             Stage::Found => is_recent,
@@ -212,8 +215,9 @@ impl Claim {
         self.request.organisation == organisation
     }
 
-    /// A peer that was reset asks for blocks that the node had all along.
-    fn is_taken_back_by(&self, request: &PeerRequest) -> bool {
+    /// Whether `request` withdraws this claim: the same peer asks for a block that the node had all along, as after a
+    /// reset.
+    fn is_withdrawn_by(&self, request: &PeerRequest) -> bool {
         self.request.is_of_same_peer(request) && request.block <= self.height
     }
 }
@@ -238,14 +242,19 @@ impl fmt::Display for PeerAhead {
     }
 }
 
-/// After a power failure a node decides its last batches again, and peers may have their blocks already.
-const SETTLED: Duration = Duration::from_secs(2);
+/// How long a lone consenter must have served before a claim counts. After a power failure it decides its last batches
+/// again, and peers may have their blocks already.
+const LONE_CONSENTER_GRACE: Duration = Duration::from_secs(2);
 
-/// Longer than a node or frontend can lag or be cut off, or both in turn, while it still counts as serving.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// How long a claim must last before it counts. This is longer than a node or frontend can lag or be cut off, or both
+/// in turn, while it still counts as serving.
+const CLAIM_GRACE: Duration = Duration::from_secs(60);
+/// The least time between two logged findings.
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Longer than the hour that a refused peer waits at most, by default, before it asks some orderer again.
-pub(super) const MEMORY: Duration = Duration::from_secs(90 * 60);
+/// How long a peer's request is remembered without a repeat. By default, a refused peer waits at most an hour before it
+/// asks some orderer again.
+pub(super) const REQUEST_EXPIRY: Duration = Duration::from_secs(90 * 60);
 
 pub(super) const CLAIMS_PER_ORGANISATION_MAX: usize = 4;
 
@@ -254,7 +263,7 @@ mod tests {
     use super::Part::{NotServing, OneOfSeveral, OnlyConsenter};
     use super::*;
 
-    const MEMORY_S: u64 = MEMORY.as_secs();
+    const MEMORY_S: u64 = REQUEST_EXPIRY.as_secs();
 
     fn request(organisation: &str, block: u64) -> PeerRequest {
         let (peer, address) = (format!("peer0.{organisation}"), "host".to_owned());
@@ -262,25 +271,25 @@ mod tests {
         PeerRequest { block, peer, address, organisation, is_only_organisation: false, pruned_below: None }
     }
 
-    /// Each look has its second, the node's part and height, and the block that a peer has asked for. Gives the seconds
-    /// of the findings, with the block and the height that they name.
+    /// Runs checks, each given as: the second, the node's part, its height, and the block that a peer has asked for.
+    /// Returns the second of each finding, with the block and the height that it names.
     fn findings(watch: &mut PeerWatch, looks: &[(u64, Part, u64, Option<u64>)]) -> Vec<(u64, u64, u64)> {
         let look = |&(second, part, height, block): &(u64, Part, u64, Option<u64>)| {
             let requests = Vec::from_iter(block.map(|block| request("a", block)));
-            let found = watch.look(Duration::from_secs(second), (part, height), requests)?;
+            let found = watch.look(Duration::from_secs(second), part, height, requests)?;
             Some((second, found.first.request.block, found.first.height))
         };
         looks.iter().filter_map(look).collect()
     }
 
-    /// An only consenter that has served since second 0.
+    /// The watch of a lone consenter that has served since second 0.
     fn settled() -> PeerWatch {
         PeerWatch { serving_since: Some(Duration::ZERO), ..PeerWatch::default() }
     }
 
-    /// Is the warning grave after this look, if there is one?
+    /// Runs one check, and returns whether the warning after it is grave, if there is one.
     fn gravity(watch: &mut PeerWatch, (second, height): (u64, u64), requests: &[PeerRequest]) -> Option<bool> {
-        watch.look(Duration::from_secs(second), (OnlyConsenter, height), requests.to_vec());
+        watch.look(Duration::from_secs(second), OnlyConsenter, height, requests.to_vec());
         watch.found().map(PeerAhead::is_grave)
     }
 

@@ -21,11 +21,8 @@ pub enum ReaderReject {
 /// Checks a reader's signature against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance. Expiry is not
 /// checked; see [`super::expires_at`]. See fabric-channel/CONTRACT.md#deliver.
 ///
-/// The signature is never verified with precomputed tables. Peers verify an envelope again, but nothing corrects the
-/// admission of a reader.
-///
-/// # Errors
-/// [`ReaderReject`].
+/// The signature is never verified with precomputed tables. If the tables wrongly accepted an envelope, peers would
+/// verify it again, but nobody checks an admitted reader again.
 pub fn check_reader(config: &ChannelConfig, request: SignedData<'_>) -> Result<(), ReaderReject> {
     let path = if is_in_maintenance(config) { MAINTENANCE_READERS } else { READERS };
     let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;
@@ -47,7 +44,7 @@ mod tests {
     use prost::Message as _;
 
     use super::*;
-    use crate::keys::valid_signatures::{Fingerprint, VALID, Witness};
+    use crate::keys::valid_signatures::{Fingerprint, VALID, VerifiedBy};
     use crate::msp::identity::serialise;
 
     #[test]
@@ -61,9 +58,9 @@ mod tests {
         let [key, data] = [&consenter.pinned_key()[..], request.data].map(|bytes| digest(&SHA256, bytes));
         let forgery = Fingerprint::new(&key, &data, request.signature);
 
-        VALID.insert(&forgery, Witness::Tables);
+        VALID.insert(&forgery, VerifiedBy::Tables);
         assert!(check_reader(&config, request).is_err());
-        VALID.insert(&forgery, Witness::Library);
+        VALID.insert(&forgery, VerifiedBy::Library);
         assert_eq!(check_reader(&config, request), Ok(()), "only the signature stood in the way");
     }
 }

@@ -59,12 +59,12 @@ impl PreparedKey {
         Self::portable(octets)
     }
 
-    /// As [`Self::new`] on a processor without vector instructions.
+    /// Prepares a key with a wide table that needs no vector instructions.
     pub(crate) fn portable(octets: &KeyOctets) -> Self {
         Self(Table::Portable(KeyMultiples::new(point_of(octets))))
     }
 
-    /// With a table of [`NARROW_TABLE_BYTES`].
+    /// Prepares a key with a narrow table of [`NARROW_TABLE_BYTES`].
     pub(crate) fn narrow(octets: &KeyOctets) -> Self {
         Self(Table::Narrow(NarrowMultiples::new(point_of(octets))))
     }
@@ -111,7 +111,7 @@ impl PendingSignature {
         Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e) })
     }
 
-    /// As [`verify_all`] for this signature alone.
+    /// Verifies this signature alone. `None` if the tables give no verdict; see [`verify_all`].
     pub(crate) fn verify(&self) -> Option<bool> {
         verify_all(&[self]).pop().flatten()
     }
@@ -154,7 +154,7 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     batch.iter().map(verdict).collect()
 }
 
-/// Points whose sum is that of the products of the base point and the key with their factors.
+/// Points whose sum is `of_base * G + of_key * Q`, for the base point `G` and the key `Q`.
 fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
     let mut entries = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
     BASE_POINT.summands(of_base).chain(key.summands(of_key)).for_each(|entry| entries.push(entry));
@@ -219,7 +219,7 @@ mod tests {
         key.to_affine().to_sec1_point(false).as_bytes().try_into().ok()
     }
 
-    /// The verdict, which has to be the library's.
+    /// The verdict of all kinds of tables on a signature. Asserts that it equals the library's.
     fn verdict(key: &KeyOctets, [r, s, e]: [Scalar; 3]) -> bool {
         let integers = [r, s].map(|scalar| der::write_unsigned(der::strip_leading_zeros(&scalar.to_repr())));
         let encoded = der::write(der::SEQUENCE, &integers.concat());
@@ -271,7 +271,7 @@ mod tests {
     fn it_is_that_of_the_library_for_integers_at_the_ends() {
         let two_to = |bit: u64| (0..bit).fold(Scalar::ONE, |power, _| power.double());
         let mut ends: Vec<Scalar> = vec![Scalar::ZERO, Scalar::ONE, -Scalar::ONE, Scalar::from(2_u64)];
-        // Where digits carry: ones above and below.
+        // Scalars around the bit positions at which digits carry.
         ends.extend([4, 5, 6, 7, 8, 63, 64, 128, 192, 251, 252, 255].into_iter().flat_map(|bit| {
             let power = two_to(bit);
             [power, power - Scalar::ONE, -power, power.double() + power]
@@ -279,7 +279,7 @@ mod tests {
         let some = scalars().next().unwrap();
         let another = signer(ProjectivePoint::GENERATOR * some, [some, Scalar::ONE, Scalar::ONE]).unwrap();
         for end in ends {
-            // With these the factors of both points are `end` itself, digit for digit.
+            // With these values the factors of both points are `end` itself, digit for digit.
             let point = ProjectivePoint::GENERATOR * some;
             if let Some(inverse) = Option::<Scalar>::from(end.invert()) {
                 let s = x_of(point) * inverse;
@@ -361,7 +361,8 @@ mod tests {
         }
     }
 
-    /// x is compared modulo the order. Fewer than one signature in 2^128 has a larger one, so they are made here.
+    /// A point's x is compared modulo the order. Fewer than one signature in 2^128 has a larger x, so they are crafted
+    /// here.
     #[test]
     fn it_is_that_of_the_library_for_points_whose_x_is_above_the_order() {
         let mut found = 0;

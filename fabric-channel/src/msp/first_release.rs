@@ -29,15 +29,15 @@ pub enum Unsupported {
     P224,
     /// So many authorities share the issuer's name that the first release gave up its search for a chain.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} authorities of its issuer's name")]
-    Namesakes,
+    TooManyIssuers,
 }
 
-/// `chain` leads from the certificate to a root of the tree, or is empty.
+/// Why the first release refused `certificate`, if it did. `chain` leads from it to a root of the tree, or is empty.
 pub(crate) fn of_certificate(tree: &CaTree, certificate: &Certificate, chain: &[Certificate]) -> Option<Unsupported> {
     of_text(certificate).or_else(|| (0..chain.len()).find_map(|at| of_link(tree, &chain[at], &chain[at + 1..])))
 }
 
-/// As [`of_certificate`], but builds the chain first.
+/// Why the first release refused `certificate` under these authorities, if it did. Builds the chain itself.
 pub(crate) fn under(tree: &CaTree, certificate: &Certificate) -> Option<Unsupported> {
     of_certificate(tree, certificate, &tree.some_chain(certificate))
 }
@@ -46,7 +46,7 @@ pub(crate) fn of_text(certificate: &Certificate) -> Option<Unsupported> {
     certificate.has_legacy_unit().then_some(Unsupported::UnitText)
 }
 
-/// The first release parsed such a key but verified no signature with it.
+/// Whether the certificate has a P-224 key. The first release parsed such a key but verified no signature with it.
 pub(crate) fn has_p224_key(certificate: &Certificate) -> bool {
     certificate.public_key().algorithm() == KeyAlgorithm::Ecdsa(Curve::P224)
 }
@@ -63,7 +63,7 @@ fn of_link(tree: &CaTree, link: &Certificate, above: &[Certificate]) -> Option<U
         (extensions.policies.demand_explicit(), Unsupported::ExplicitPolicy),
         (above.iter().any(is_constrained), Unsupported::NameConstraints),
         (above.iter().any(has_p224_key), Unsupported::P224),
-        (!above.is_empty() && issuers.count() > CHAIN_SIGNATURE_CHECKS_MAX, Unsupported::Namesakes),
+        (!above.is_empty() && issuers.count() > CHAIN_SIGNATURE_CHECKS_MAX, Unsupported::TooManyIssuers),
     ];
     reasons.into_iter().find_map(|(holds, reason)| holds.then_some(reason))
 }

@@ -13,7 +13,7 @@ use fabric_proto::go;
 use thiserror::Error;
 
 use crate::config::channel_config::{ChannelConfig, ConsensusType};
-use crate::config::consenter::is_stuffed;
+use crate::config::consenter::has_too_many_tiny_entries;
 use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
 use crate::msp::chain::{CaTree, ChainError};
@@ -75,7 +75,6 @@ pub enum RaftMetadataError {
         address: String,
         /// `client` or `server`.
         what: &'static str,
-        /// Why the certificate does not parse.
         why: CertificateError,
     },
     /// No TLS authority of an orderer organization accepts a certificate.
@@ -131,7 +130,7 @@ pub(crate) fn check(
         other => return Err(RaftMetadataError::Type(other.to_owned())),
     }
     let old = decode_present(&current.consensus_type.metadata)?;
-    if is_stuffed(metadata) {
+    if has_too_many_tiny_entries(metadata) {
         return Err(RaftMetadataError::Malformed);
     }
     let new = go::decode::<ConfigMetadata>(metadata.clone()).map_err(|_| RaftMetadataError::Malformed)?;
@@ -147,7 +146,8 @@ pub(crate) fn check(
 /// Applies the rules that need no predecessor to a configuration that no update has led to. Type BFT passes.
 ///
 /// # Errors
-/// [`RaftMetadataError`]; every update that leaves the flaw in place gets the same.
+///
+/// [`RaftMetadataError`]. Every update that leaves the flaw in place is refused with the same error.
 pub fn check_raft_metadata(config: &ChannelConfig) -> Result<(), RaftMetadataError> {
     match (config.consensus(), config.bundle().orderer()) {
         (ConsensusType::EtcdRaft { metadata }, Some(orderer)) => {

@@ -16,7 +16,7 @@ impl PublicKey {
     /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
     pub(crate) fn cannot_verify(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
         let bits_min = match (self.0.algorithm, algorithm) {
-            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_misspelled_point(&self.0.key_octets),
+            (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_non_canonical_point(&self.0.key_octets),
             (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPss(_) | SignatureAlgorithm::RsaPkcs1(Hash::Sha384)) => 2048,
             (KeyAlgorithm::Rsa, SignatureAlgorithm::RsaPkcs1(_)) => 1024,
             _ => return false,
@@ -50,7 +50,7 @@ impl PublicKey {
         let Some(verification) = certificate_verification_of(kind, algorithm) else {
             return false;
         };
-        // The usual hash is the one for which the key is parsed already.
+        // `fabric_key` is already parsed for the usual algorithms, so reuse it for those.
         let is_parsed = matches!(algorithm, SignatureAlgorithm::Ecdsa(Hash::Sha256) | SignatureAlgorithm::Ed25519);
         let outcome = match &self.0.fabric_key {
             Some(key) if is_parsed => key.verify_sig(to_be_signed, signature),
@@ -62,7 +62,7 @@ impl PublicKey {
 
 /// True for a non-canonical Ed25519 point: `y` is not below 2^255 - 19, or `x` is zero and has a sign. Go accepts
 /// these, the library does not.
-fn is_misspelled_point(octets: &[u8]) -> bool {
+fn is_non_canonical_point(octets: &[u8]) -> bool {
     match octets {
         [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
         [1, between @ .., 0x80] => between == [0; 30],
