@@ -11,8 +11,7 @@ use fabric_proto::ChannelId;
 use frontend_client::message::{decode_channel, encode_channel};
 use mod_smart::codec::{CodecError, Reader, Writer};
 use replica_host::log::printable::{in_one_line, truncated};
-use replica_host::net::framing::REASON_BYTES_MAX;
-use replica_host::net::framing::{Frame, encode_frame, small_bytes};
+use replica_host::net::framing::{Frame, REASON_BYTES_MAX, encode_frame, small_bytes};
 
 use crate::ledger::Link;
 
@@ -47,14 +46,14 @@ pub enum Told {
     /// Headers from the requested one downwards. Fewer than requested if the node has no more or limits its answers.
     Links(Vec<Link>),
     /// The next of the requested blocks.
-    Block(GivenBlock),
+    Block(FetchedBlock),
     /// Ends an answer with blocks. Holds the number of the block that would have been next.
     End(u64),
 }
 
 /// A block with the signatures that the node has for it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct GivenBlock {
+pub struct FetchedBlock {
     pub number: u64,
     /// The content of the block's SIGNATURES slot: a certificate, or only the sending node's own signature.
     pub signatures: Bytes,
@@ -130,7 +129,7 @@ impl Told {
             kind::LINKS => Self::Links(reader.list(LINKS_MAX, LINK_BYTES, |reader| {
                 Ok(Link { previous_hash: reader.array()?, data_hash: reader.array()? })
             })?),
-            kind::BLOCK => Self::Block(GivenBlock::decode(&mut reader)?),
+            kind::BLOCK => Self::Block(FetchedBlock::decode(&mut reader)?),
             kind::END => Self::End(reader.u64()?),
             kind => return Err(CodecError::Tag(kind)),
         };
@@ -139,7 +138,7 @@ impl Told {
     }
 }
 
-impl GivenBlock {
+impl FetchedBlock {
     /// The body comes last in the frame, so that it is copied only once.
     fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(64 + self.signatures.len());
@@ -208,7 +207,7 @@ mod tests {
         }
         let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
         let given =
-            GivenBlock { number: 9, signatures: Bytes::from_static(b"slot"), body: Bytes::from_static(b"data") };
+            FetchedBlock { number: 9, signatures: Bytes::from_static(b"slot"), body: Bytes::from_static(b"data") };
         let told = [
             Told::Welcome,
             Told::Refused("no".to_owned()),
@@ -229,13 +228,13 @@ mod tests {
         let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
         assert!(Told::decode(frame(&Told::Links(vec![link; LINKS_MAX + 1]).encode())).is_err());
         let signatures = Bytes::from(vec![0; SIGNATURES_BYTES_MAX + 1]);
-        let given = GivenBlock { number: 9, signatures, body: Bytes::new() };
+        let given = FetchedBlock { number: 9, signatures, body: Bytes::new() };
         assert!(Told::decode(frame(&Told::Block(given).encode())).is_err());
     }
 
     #[test]
     fn signatures_do_not_keep_the_body_that_came_with_them() {
-        let given = GivenBlock { number: 9, signatures: vec![1; 5000].into(), body: vec![2; 1 << 20].into() };
+        let given = FetchedBlock { number: 9, signatures: vec![1; 5000].into(), body: vec![2; 1 << 20].into() };
         let Told::Block(given) = Told::decode(frame(&Told::Block(given).encode())).unwrap() else { panic!() };
         assert!(given.body.is_unique());
     }

@@ -68,7 +68,7 @@ pub use self::repair::scrub::Scrub;
 use self::segment::Kind;
 pub use self::weight::is_too_much_held;
 use crate::limits::{LEDGER_CACHE_BYTES_MAX, LEDGER_RECORD_BYTES_MAX, LEDGER_SEGMENT_BYTES};
-use crate::locking::lock_aside;
+use crate::locking::lock_without_stalling_runtime;
 
 /// The blocks of one channel. Shared between the tasks of one process; a second process cannot open it.
 #[derive(Debug)]
@@ -409,9 +409,9 @@ impl Ledger {
     // Nothing panics half-way through a change of the state, so the state behind a poisoned lock is consistent.
     fn state(&self) -> MutexGuard<'_, State> {
         // Only our own programs open a ledger for mending. Other programs may call from a `LocalSet`, where
-        // `lock_aside` cannot be used.
+        // `lock_without_stalling_runtime` cannot be used.
         if self.is_mending {
-            lock_aside(&self.state)
+            lock_without_stalling_runtime(&self.state)
         } else {
             self.state.lock().unwrap_or_else(PoisonError::into_inner)
         }

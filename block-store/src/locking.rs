@@ -10,7 +10,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// Locks `mutex`, and hands this worker's other tasks to another thread if the wait is long. Ignores poisoning. Must
 /// not be called within a `LocalSet`.
-pub fn lock_aside<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub fn lock_without_stalling_runtime<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     let wait = || mutex.lock().unwrap_or_else(PoisonError::into_inner);
     let has_workers = || Handle::try_current().is_ok_and(|it| it.runtime_flavor() == RuntimeFlavor::MultiThread);
     let mut since = None;

@@ -64,7 +64,7 @@ pub fn by_own_ledger(opened_at: u64, next: u64, moves: impl IntoIterator<Item = 
 
 /// Verifies the config blocks that one orderer sends, in order, to find a move.
 #[derive(Debug)]
-pub struct Showing {
+pub struct MoveVerifier {
     config: ChannelConfig,
     is_proof: bool,
 }
@@ -82,7 +82,7 @@ pub struct Shown {
 #[derive(Debug, Default)]
 pub struct Testimony(Vec<(ReplicaId, Tip)>);
 
-impl Showing {
+impl MoveVerifier {
     /// Starts from `config`, our newest configuration.
     #[must_use]
     pub const fn new(config: ChannelConfig) -> Self {

@@ -93,7 +93,7 @@ pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Ex
 /// A lenient check for a CONFIG envelope that may come from a correct frontend of an earlier release, which would
 /// resend it for ever if it were refused. Fails only if the update has too many signatures and more than a few of them
 /// count for nothing. So to cause much hashing, a sender needs as many valid identities.
-pub fn check_padding(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
+pub fn check_useless_signatures(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     let Ok(update) = update_in(envelope.data()) else { return Ok(()) };
     let count = check_signatures(present, update.data());
     count.or_else(|excess| if most_signatures_count(present, &update) { Ok(()) } else { Err(excess) })

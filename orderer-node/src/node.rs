@@ -310,7 +310,7 @@ impl Node {
         let Some(files) = config.tls.as_ref().filter(|tls| tls.client_auth_required) else { return Ok(None) };
         let authorities = services::authorities(&files.client_root_cas)?;
         let trusted = TrustedClients::following(self.channels.clone(), authorities)?.admitting(groups.clone());
-        Ok(Some(Arc::new(trusted.looking_back(files.time_shift).verifying_with(client_chains::as_fabric))))
+        Ok(Some(Arc::new(trusted.with_time_shift(files.time_shift).verifying_with(client_chains::as_fabric))))
     }
 
     fn security(&self, trusted: Option<Arc<TrustedClients>>) -> anyhow::Result<Security> {

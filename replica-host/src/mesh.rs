@@ -200,7 +200,7 @@ impl MeshHandle {
     /// Changes whenever a link with this peer comes up, in either direction. Other dialers of the peer can use it to
     /// retry at once. `None` if the group has no such peer.
     #[must_use]
-    pub fn signs_of_life(&self, peer: ReplicaId) -> Option<watch::Receiver<u64>> {
+    pub fn link_up_signal(&self, peer: ReplicaId) -> Option<watch::Receiver<u64>> {
         Some(self.shared.peers.get(&peer)?.up.subscribe())
     }
 
@@ -237,7 +237,7 @@ impl MeshHandle {
 
     /// Is there an inbound link from every other member?
     #[must_use]
-    pub fn hears_all(&self) -> bool {
+    pub fn has_all_inbound_links(&self) -> bool {
         self.shared.peers.values().all(|peer| peer.meter.is_heard())
     }
 
@@ -268,7 +268,7 @@ impl MeshHandle {
     }
 
     /// Records whether the group is out of work. Its members may be gone then, which is not worth a warning.
-    pub fn set_resting(&self, is_quiescent: bool) {
+    pub fn set_quiescent(&self, is_quiescent: bool) {
         self.shared.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 
@@ -280,7 +280,7 @@ impl MeshHandle {
 
     /// Has somebody asked for the group of this closed mesh since the last call?
     #[must_use]
-    pub fn take_knock(&self) -> bool {
+    pub fn take_wake_request(&self) -> bool {
         self.shared.is_wanted.swap(false, Ordering::Relaxed)
     }
 }

@@ -77,7 +77,7 @@ pub enum ClientAuth {
     /// Requests a certificate, and accepts any whose key the client holds, or none. The caller verifies it afterwards.
     Requested,
     /// A certificate that is presented must be one that [`TrustedClients`] accepts; a client need not present one.
-    JudgedIfPresented(Arc<TrustedClients>),
+    VerifiedIfPresented(Arc<TrustedClients>),
     /// A certificate that [`TrustedClients`] accepts must be presented.
     Required(Arc<TrustedClients>),
 }

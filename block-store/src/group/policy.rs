@@ -26,7 +26,7 @@ pub enum TentativeRefusal {
 
 /// Checks that only quorums satisfy the channel's BlockValidation policy. Tries every subset of the consenters, which
 /// are the members of `view`, so call it at start and for each configuration, not for each block.
-pub fn only_quorums_are_believed(view: &View, config: &ChannelConfig) -> Result<(), TentativeRefusal> {
+pub fn check_only_quorums_satisfy_policy(view: &View, config: &ChannelConfig) -> Result<(), TentativeRefusal> {
     match policy_fit(config, |set| is_quorum(view, set))?.lighter {
         Some(lighter) => Err(TentativeRefusal::SatisfiedByNonQuorum(lighter)),
         None => Ok(()),
@@ -40,7 +40,7 @@ fn is_quorum(view: &View, set: u32) -> bool {
 
 impl OrderingGroup {
     /// May the members sign blocks of a channel with this configuration before they are decided? As expensive as
-    /// [`only_quorums_are_believed`].
+    /// [`check_only_quorums_satisfy_policy`].
     pub fn may_sign_tentatively(&self, config: &ChannelConfig) -> Result<(), TentativeRefusal> {
         if !self.settings().is_tentative() {
             return Err(TentativeRefusal::NotSet);
@@ -48,7 +48,7 @@ impl OrderingGroup {
         if !self.is_of(config) {
             return Err(TentativeRefusal::OtherConsenters);
         }
-        only_quorums_are_believed(self.view(), config)
+        check_only_quorums_satisfy_policy(self.view(), config)
     }
 
     /// Warnings for operators about a policy that does not fit the group's settings. Empty under the settings that

@@ -70,7 +70,7 @@ impl Ledger {
     /// The block numbers of [`Self::missing`], possibly slightly stale. Never waits for the disk, so status reports can
     /// use it.
     #[must_use]
-    pub fn lately_missing(&self) -> Range<u64> {
+    pub fn missing_numbers(&self) -> Range<u64> {
         self.height()..self.missing_until.load(Ordering::Relaxed)
     }
 
@@ -80,7 +80,7 @@ impl Ledger {
 
     /// Waits until each block below `height` is stored, in the backlog, or known to be missing. [`Ledger::sync`] makes
     /// the backlog durable too. Only for a ledger that [expects](Ledger::expect) blocks.
-    pub async fn has_taken(&self, height: u64) {
+    pub async fn wait_until_taken(&self, height: u64) {
         // The ledger owns the sender, so the wait cannot fail.
         let _ = self.taken.subscribe().wait_for(|taken| *taken >= height).await;
     }

@@ -83,7 +83,7 @@ impl Ledger {
 
     /// Notes that joining the channel has created this ledger, so that any recorded former height belongs to an earlier
     /// ledger.
-    pub fn note_begun_anew(&self) {
+    pub fn note_created_by_join(&self) {
         self.flaws().is_begun_anew = true;
     }
 

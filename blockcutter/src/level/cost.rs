@@ -23,7 +23,7 @@ pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &E
         return Ok(());
     }
     let refuse = |excess| ConfigError::NotAConfigBlock(format!("its update is not taken, because {excess}"));
-    bounds::check_padding(current.bundle(), envelope).map_err(refuse)
+    bounds::check_useless_signatures(current.bundle(), envelope).map_err(refuse)
 }
 
 /// Checks the block with which a channel is to be opened or taken up.

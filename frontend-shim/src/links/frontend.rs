@@ -343,7 +343,7 @@ impl FrontendHandle {
     }
 
     /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
-    pub fn set_resting(&self, is_quiescent: bool) {
+    pub fn set_quiescent(&self, is_quiescent: bool) {
         self.0.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
 

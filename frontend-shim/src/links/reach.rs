@@ -81,7 +81,7 @@ impl Lookout<'_> {
 
     /// Dials this node too, which nobody may have had to reach so far.
     async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
-        let dial = async |it| self.dial(&self.directory.contact_to_come(contact_of(it)), None).await;
+        let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
     }
 
@@ -92,7 +92,7 @@ impl Lookout<'_> {
         coming: &OrderingGroup,
         next: &ChannelConfig,
     ) -> (Reply, Option<Line>) {
-        let contact = self.directory.contact_to_come(contact_of(consenter));
+        let contact = self.directory.rewrite_contact(contact_of(consenter));
         let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
         let route = match self.own_node {
             Some(own_node) if is_own => Route::Own(own_node),
@@ -113,7 +113,7 @@ impl Lookout<'_> {
     }
 
     async fn look_for(&self, consenter: &Consenter) -> Sighting {
-        let contact = self.directory.contact_to_come(contact_of(consenter));
+        let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
             // A change to type BFT pins other keys of the same nodes, and has a check of its own.
             let in_its_place = |member: &Consenter, replica| {

@@ -37,7 +37,7 @@ mod tool;
 use std::time::{Duration, UNIX_EPOCH};
 
 use block_store::body::read_body;
-use block_store::fetch::{GivenBlock, Told};
+use block_store::fetch::{FetchedBlock, Told};
 use blockcutter::config_block::ConfigBlock;
 use bytes::Bytes;
 use fabric_channel::{BlockVerifier, ChannelConfig, bounds, policy_fit};
@@ -247,7 +247,7 @@ fn creator(input: &[u8]) -> Outcome {
 }
 
 fn block_signatures(input: &[u8]) -> Outcome {
-    let given = GivenBlock { number: 1, signatures: Bytes::copy_from_slice(input), body: Bytes::new() };
+    let given = FetchedBlock { number: 1, signatures: Bytes::copy_from_slice(input), body: Bytes::new() };
     let sent = Told::Block(given).encode();
     match Told::decode(Frame { kind: sent[4], payload: sent.slice(5..) }) {
         Ok(Told::Block(given)) => {

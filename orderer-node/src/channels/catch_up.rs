@@ -230,7 +230,7 @@ impl BlockCatchUp {
     pub fn report(&self) -> CatchUpReport {
         let load = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
         let channel = |(id, running): (&ChannelId, &Running)| {
-            let missing = running.ledger.lately_missing();
+            let missing = running.ledger.missing_numbers();
             (!missing.is_empty()).then(|| ChannelReport {
                 channel: id.to_string(),
                 from: missing.start,

@@ -101,7 +101,7 @@ impl Prepared {
         let counters = mesh.weak_counters();
         frontend.follow_links(move || linked_among(me, counters()));
         for replica in replicas {
-            if let Some(signs) = mesh.signs_of_life(replica) {
+            if let Some(signs) = mesh.link_up_signal(replica) {
                 spawn(mesh.until_closed(pass_on(signs, replica, frontend.clone())));
             }
         }
@@ -157,9 +157,9 @@ impl EmbeddedFrontend {
         Arc::new(self.0.clone())
     }
 
-    /// See [`FrontendHandle::set_resting`].
-    pub(crate) fn set_resting(&self, is_quiescent: bool) {
-        self.0.set_resting(is_quiescent);
+    /// See [`FrontendHandle::set_quiescent`].
+    pub(crate) fn set_quiescent(&self, is_quiescent: bool) {
+        self.0.set_quiescent(is_quiescent);
     }
 
     /// See [`FrontendHandle::sessions`].

@@ -38,7 +38,7 @@ impl OrderingService {
     /// The vote for the next level, if all members consent. A member that is away may be going back to an earlier release.
     fn raise(&self) -> Option<Command> {
         let level = Some(self.application.level()).filter(|level| *level < Level::HIGHEST)?;
-        self.keyring.levels().raise(level).filter(|_| self.mesh.hears_all())
+        self.keyring.levels().raise(level).filter(|_| self.mesh.has_all_inbound_links())
     }
 }
 
@@ -131,7 +131,7 @@ impl replica_host::Application for OrderingService {
                     if !channel.ledger.has_shortfall() {
                         channel.lacks_blocks_for_good().await;
                     }
-                    channel.ledger.has_taken(*height).await;
+                    channel.ledger.wait_until_taken(*height).await;
                 };
                 let is_kept = tokio::select! {
                     is_stored = channel.is_stored(*height) => is_stored,

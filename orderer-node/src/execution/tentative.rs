@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use block_store::group::policy::only_quorums_are_believed;
+use block_store::group::policy::check_only_quorums_satisfy_policy;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::View;
@@ -19,7 +19,7 @@ impl Permissions {
         match self.0.get(config.channel_id()) {
             Some((looked_at, may_sign)) if *looked_at == sequence => *may_sign,
             _ => {
-                let may_sign = only_quorums_are_believed(view, config).is_ok();
+                let may_sign = check_only_quorums_satisfy_policy(view, config).is_ok();
                 self.0.insert(config.channel_id().clone(), (sequence, may_sign));
                 may_sign
             }

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, GivenBlock, LINKS_MAX, Told};
+use block_store::fetch::{ANSWER_BYTES_MAX, Ask, BLOCKS_MAX, FetchedBlock, LINKS_MAX, Told};
 use block_store::ledger::{Ledger, LedgerError};
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockMetadata;
@@ -154,7 +154,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
 }
 
 /// The first of these blocks that exist, up to the size of one read.
-fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<GivenBlock>, LedgerError> {
+fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<FetchedBlock>, LedgerError> {
     let (mut blocks, mut bytes) = (Vec::new(), 0);
     for number in numbers {
         let Some(block) = given(ledger, number)? else { break };
@@ -168,11 +168,11 @@ fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<GivenBlock>, Le
 }
 
 /// Block 0 is never served: every reader has it.
-fn given(ledger: &Ledger, number: u64) -> Result<Option<GivenBlock>, LedgerError> {
+fn given(ledger: &Ledger, number: u64) -> Result<Option<FetchedBlock>, LedgerError> {
     let Some(block) = ledger.read(number)?.filter(|_| number > 0) else { return Ok(None) };
     let metadata = BlockMetadata::decode(block.metadata()).unwrap_or_default();
     let signatures = metadata.metadata.into_iter().next().unwrap_or_default();
-    Ok(Some(GivenBlock { number, signatures, body: block.data() }))
+    Ok(Some(FetchedBlock { number, signatures, body: block.data() }))
 }
 
 /// Refuses, with the reason, a caller that is not a consenter of the channel.

@@ -110,7 +110,7 @@ fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerCo
         None => (ClientAuth::Requested, CertificateBinding::NotRequired),
         Some(more) => {
             let trusted = TrustedClients::following(channels.clone(), more)?
-                .looking_back(tls.time_shift)
+                .with_time_shift(tls.time_shift)
                 .verifying_with(client_chains::as_fabric);
             (ClientAuth::Required(Arc::new(trusted)), CertificateBinding::Required)
         }

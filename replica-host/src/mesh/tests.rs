@@ -10,15 +10,13 @@ use std::assert_matches;
 use std::time::Duration;
 
 use mod_smart::{Keyring as _, Signer as _};
-use tokio::time::advance;
-use tokio::time::timeout;
+use tokio::time::{advance, timeout};
 
 use self::world::{GROUP, World, pause, until};
 use super::frame::{MeshFrame, consensus};
 use super::*;
 use crate::keys::VoteKey;
-use crate::keys::frontend::Credential;
-use crate::keys::frontend::FrontendKey;
+use crate::keys::frontend::{Credential, FrontendKey};
 use crate::net::framing::{FIRST_NOTICE, encode_frame};
 use crate::net::test_clock::HeldClock;
 use crate::test_keys::certificate;
@@ -119,7 +117,7 @@ async fn a_peer_that_comes_to_us_is_dialled_at_once_however_long_the_wait_was_to
     world.limits = MeshLimits { redial_min: long, redial_max: long, redial_heard_max: long, ..world.limits.clone() };
     let mut node = world.start(0).await;
     until(|| node.counters(1).dials_failed == 1).await;
-    let mut signs = node.mesh.signs_of_life(ReplicaId(1)).unwrap();
+    let mut signs = node.mesh.link_up_signal(ReplicaId(1)).unwrap();
     for life in 1..=3 {
         let mut peer = world.start(1).await;
         peer.connected([0]).await;
@@ -131,7 +129,7 @@ async fn a_peer_that_comes_to_us_is_dialled_at_once_however_long_the_wait_was_to
         until(|| !node.counters(1).heard).await;
         signs.mark_unchanged();
     }
-    assert!(node.mesh.signs_of_life(ReplicaId(0)).is_none());
+    assert!(node.mesh.link_up_signal(ReplicaId(0)).is_none());
 }
 
 #[tokio::test]

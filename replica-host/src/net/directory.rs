@@ -141,7 +141,7 @@ impl Directory {
 
     /// Applies the address rewriting to a contact from a configuration that is not in force yet.
     #[must_use]
-    pub fn contact_to_come(&self, contact: Contact) -> Contact {
+    pub fn rewrite_contact(&self, contact: Contact) -> Contact {
         contact.rewritten(&self.rewritten)
     }
 

@@ -146,7 +146,7 @@ async fn a_client_whose_certificate_has_ended_is_served_if_the_time_is_shifted_f
     let trust = ServerTrust::Pinned(server.identity.spki().unwrap());
     let is_served = async |shift: Duration, client: &Made| {
         let trusted =
-            TrustedClients::new(std::slice::from_ref(&client.authority), Vec::new()).unwrap().looking_back(shift);
+            TrustedClients::new(std::slice::from_ref(&client.authority), Vec::new()).unwrap().with_time_shift(shift);
         let listening = server_config(&server.identity, &ALL, ClientAuth::Required(Arc::new(trusted))).unwrap();
         let dialling = client_config(Some(&client.identity), ALPN_GRPC, trust.clone()).unwrap();
         handshake(listening, dialling).await.0.is_ok()

@@ -159,7 +159,7 @@ impl TrustedClients {
     /// Also accepts certificates that were valid this long ago, so that clients with expired ones can still connect to
     /// have them replaced (as with Fabric's `TLSHandshakeTimeShift`). Certificates that are valid now stay accepted.
     #[must_use]
-    pub const fn looking_back(mut self, time_shift: Duration) -> Self {
+    pub const fn with_time_shift(mut self, time_shift: Duration) -> Self {
         self.time_shift = time_shift;
         self
     }

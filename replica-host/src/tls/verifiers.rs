@@ -79,7 +79,7 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, rustls::Error> {
         match &self.client_auth {
             ClientAuth::Requested => Ok(ClientCertVerified::assertion()),
-            ClientAuth::JudgedIfPresented(trusted) | ClientAuth::Required(trusted) => {
+            ClientAuth::VerifiedIfPresented(trusted) | ClientAuth::Required(trusted) => {
                 trusted.verify(end_entity, intermediates, now)
             }
         }

@@ -32,7 +32,7 @@ pub(in crate::ledger) struct Flaws {
     /// Why the ledger may never reach the height that it once had.
     pub shortfall: Option<String>,
     pub repairs: u64,
-    /// Whether joining the channel has created this ledger. See [`super::Ledger::note_begun_anew`].
+    /// Whether joining the channel has created this ledger. See [`super::Ledger::note_created_by_join`].
     pub is_begun_anew: bool,
     /// The intact blocks of each `damaged-*` file that has been read.
     pub set_aside: BTreeMap<String, Vec<Range<u64>>>,

@@ -453,7 +453,7 @@ fn a_repair_discards_no_record_whose_damage_it_is_the_first_to_see() {
 #[test]
 fn a_ledger_that_a_join_has_begun_has_lost_nothing_of_an_earlier_one() {
     let [resumed, joined] = [(); 2].map(|()| mending(&MemDisk::default()));
-    joined.note_begun_anew();
+    joined.note_created_by_join();
     for (ledger, repairs) in [(resumed, 1), (joined, 0)] {
         ledger.note_former_height(5);
         assert_eq!(ledger.damage_report().repairs, repairs);

@@ -1,6 +1,6 @@
 //! Fuzzes the frames with which a node fetches blocks from another.
 
-use block_store::fetch::{Ask, GivenBlock, LINKS_MAX, Told};
+use block_store::fetch::{Ask, FetchedBlock, LINKS_MAX, Told};
 use block_store::ledger::Link;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
@@ -64,7 +64,7 @@ fn reading_seeds() -> Vec<Seed> {
         ("ask-blocks", Ask::Blocks { channel: channel(), from: 5, count: 4 }),
     ];
     let link = Link { previous_hash: [1; 32], data_hash: [2; 32] };
-    let given = GivenBlock {
+    let given = FetchedBlock {
         number: 5,
         signatures: Bytes::from_static(&[10, 0]),
         body: Bytes::from_static(&CHAIN[1][80..400]),

@@ -43,7 +43,7 @@ impl Tactic for IdleLeader {
     }
 
     fn is_prepared(&self, member: &Member) -> bool {
-        member.has_caught_up() && member.links.mesh.hears_all()
+        member.has_caught_up() && member.links.mesh.has_all_inbound_links()
     }
 
     fn on_load(&mut self) {

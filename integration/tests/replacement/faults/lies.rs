@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use block_store::fetch::{GivenBlock, Told};
+use block_store::fetch::{FetchedBlock, Told};
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockMetadata, MetadataSignature};
@@ -138,7 +138,7 @@ impl Lies {
         }
     }
 
-    fn bend_given(&mut self, mut block: GivenBlock) -> Option<GivenBlock> {
+    fn bend_given(&mut self, mut block: FetchedBlock) -> Option<FetchedBlock> {
         match self.kind {
             Lie::Transaction | Lie::TransactionWithHeader => {
                 let mut data = BlockData::decode(block.body.clone()).unwrap_or_default();

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use block_store::body::read_body;
 use block_store::certificate::{CertificateVerifier, Verdict, VerifierError};
 use block_store::consenter_history::HistoryError;
-use block_store::fetch::GivenBlock;
+use block_store::fetch::FetchedBlock;
 use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use block_store::verified_chain::{VerifiedChain, good_signatures};
@@ -50,7 +50,7 @@ pub(super) struct Rules {
 /// A block that is the expected one, ready to be stored.
 pub(super) struct Verified {
     expected: Expected,
-    given: GivenBlock,
+    given: FetchedBlock,
     source: ReplicaId,
     /// The rules that its signatures were verified under. An earlier config block may replace them.
     rules: Arc<Rules>,
@@ -104,7 +104,7 @@ impl BlockStore {
         &self,
         rules: Arc<Rules>,
         expected: Expected,
-        given: GivenBlock,
+        given: FetchedBlock,
         source: ReplicaId,
     ) -> Result<Verified, Failure> {
         let Expected { number, previous_hash, .. } = expected;

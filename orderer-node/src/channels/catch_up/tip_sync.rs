@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use block_store::body::read_body;
 use block_store::certificate::{CertificateVerifier, Verdict};
-use block_store::fetch::{Ask, BLOCKS_MAX, GivenBlock, Told};
+use block_store::fetch::{Ask, BLOCKS_MAX, FetchedBlock, Told};
 use block_store::ledger::Ledger;
 use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
 use fabric_channel::ChannelConfig;
@@ -135,7 +135,7 @@ impl BlockCatchUp {
         &self,
         channel: &ChannelId,
         chain: &VerifiedChain,
-        given: &GivenBlock,
+        given: &FetchedBlock,
     ) -> Result<Option<VerifiedBlock>, String> {
         let block = whole_block(chain, given)?;
         let verdict = || {
@@ -156,7 +156,7 @@ impl BlockSource {
 }
 
 /// The block with the header that the chain demands of it.
-fn whole_block(chain: &VerifiedChain, given: &GivenBlock) -> Result<Block, String> {
+fn whole_block(chain: &VerifiedChain, given: &FetchedBlock) -> Result<Block, String> {
     let data = read_body(&given.body)?;
     let previous_hash = chain.previous_hash().ok_or("nothing is known before it")?;
     let header = BlockHeader {

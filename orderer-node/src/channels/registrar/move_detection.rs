@@ -19,7 +19,7 @@ use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
-use channel_life::missed_move::{self, Searches, Showing, Shown, Testimony};
+use channel_life::missed_move::{self, MoveVerifier, Searches, Shown, Testimony};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
@@ -179,7 +179,7 @@ async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<O
         blocks.seek(Seek::range(before, before).with_content(Content::HeadersWithSignatures)).await?;
         at = last_config_index(&the_one(&mut blocks).await?)?;
     }
-    let mut showing = Showing::new(known_config.clone());
+    let mut showing = MoveVerifier::new(known_config.clone());
     for number in numbers.into_iter().rev() {
         blocks.seek(Seek::range(number, number)).await?;
         let block = the_one(&mut blocks).await?;

@@ -159,7 +159,7 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::EndTakeover => inner.end_asking(id)?,
             ChannelStep::SpendTakeover => inner.spend_mark(id)?,
-            ChannelStep::OpenLedger => inner.open_ledger(id)?.note_begun_anew(),
+            ChannelStep::OpenLedger => inner.open_ledger(id)?.note_created_by_join(),
             ChannelStep::CloseLedger => inner.close_ledger(id),
             ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
                 self.materials.remove(id);

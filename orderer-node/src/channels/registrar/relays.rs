@@ -79,7 +79,7 @@ impl Relays {
             }
         };
         running.frontend.add_channel(Arc::clone(&channel))?;
-        running.frontend.set_resting(false);
+        running.frontend.set_quiescent(false);
         running.channels.push(channel.id().clone());
         Ok(Relayed { channel, group: Arc::new(group), frontend: running.frontend.clone() })
     }
@@ -98,7 +98,7 @@ impl Relays {
             running.channels.retain(|other| other != id);
             running.left_at = Instant::now();
             running.frontend.remove_channel(id);
-            running.frontend.set_resting(running.channels.is_empty());
+            running.frontend.set_quiescent(running.channels.is_empty());
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 
 use block_store::consenter_history::{HistoryError, config_of};
 use block_store::ledger::{Ledger, StoredBlock};
-use block_store::locking::lock_aside;
+use block_store::locking::lock_without_stalling_runtime;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::metadata::last_config_index;
@@ -34,7 +34,7 @@ impl JoinedChannel {
     /// The newest configuration of the channel that is known here, in force or not. May read files.
     #[must_use]
     pub fn newest_config(&self) -> Arc<ChannelConfig> {
-        let mut looked = lock_aside(&self.newest.0);
+        let mut looked = lock_without_stalling_runtime(&self.newest.0);
         looked.look(&self.ledger);
         let in_force = self.served.config();
         match &looked.config {

@@ -21,7 +21,7 @@ pub struct HttpTls {
     pub client_auth_required: bool,
     /// Authorities of clients.
     pub client_root_cas: Vec<CertificateDer<'static>>,
-    /// See [`TrustedClients::looking_back`].
+    /// See [`TrustedClients::with_time_shift`].
     pub time_shift: Duration,
 }
 
@@ -48,22 +48,22 @@ impl HttpTls {
     pub(crate) fn of(files: &TlsFiles) -> Result<Self, TlsError> {
         let CertificateFiles { certificate, key } = &files.server;
         let tls = Self::load(certificate, key, files.client_auth_required, &files.client_root_cas)?;
-        Ok(tls.looking_back(files.time_shift))
+        Ok(tls.with_time_shift(files.time_shift))
     }
 
     /// Also accepts client certificates that were valid this long ago.
     #[must_use]
-    pub const fn looking_back(mut self, time_shift: Duration) -> Self {
+    pub const fn with_time_shift(mut self, time_shift: Duration) -> Self {
         self.time_shift = time_shift;
         self
     }
 
     pub(super) fn server_config(&self) -> Result<Arc<rustls::ServerConfig>, TlsError> {
-        let trusted = TrustedClients::new(&self.client_root_cas, Vec::new())?.looking_back(self.time_shift);
+        let trusted = TrustedClients::new(&self.client_root_cas, Vec::new())?.with_time_shift(self.time_shift);
         let trusted = Arc::new(trusted.verifying_with(client_chains::as_fabric).advising(ADVICE));
         let client_auth = match self.client_auth_required {
             true => ClientAuth::Required(trusted),
-            false => ClientAuth::JudgedIfPresented(trusted),
+            false => ClientAuth::VerifiedIfPresented(trusted),
         };
         server_config(&self.identity, &[b"http/1.1"], client_auth)
     }

@@ -111,5 +111,5 @@ async fn an_acceptor_that_has_panicked_takes_links_again() {
     let _refused = world.dial_as(&certificate("stranger"), 0).await;
     until(|| node.mesh_acceptor.counters().strangers == 1).await;
     let _member = world.start(1).await;
-    until(|| node.mesh.hears_all()).await;
+    until(|| node.mesh.has_all_inbound_links()).await;
 }

@@ -87,7 +87,7 @@ impl Acceptor {
 
 impl std::fmt::Debug for Acceptor {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Door").field("places", &self.places).finish_non_exhaustive()
+        f.debug_struct("Acceptor").field("places", &self.places).finish_non_exhaustive()
     }
 }
 

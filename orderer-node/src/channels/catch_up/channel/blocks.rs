@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use block_store::fetch::{Ask, GivenBlock, Told};
+use block_store::fetch::{Ask, FetchedBlock, Told};
 use futures::FutureExt as _;
 use mod_smart::ReplicaId;
 use replica_host::work_pool::WorkPool;
@@ -96,7 +96,7 @@ impl ChannelCatchUp {
         }
     }
 
-    fn on_block(&mut self, section: &Section, flow: &mut Flow, given: GivenBlock) -> Result<(), Failure> {
+    fn on_block(&mut self, section: &Section, flow: &mut Flow, given: FetchedBlock) -> Result<(), Failure> {
         let expected = section.expected(given.number).filter(|expected| flow.awaits(expected.number));
         let expected = expected.ok_or_else(out_of_place)?;
         let bytes = given.body.len();
@@ -161,7 +161,7 @@ async fn verify_block(
     store: Arc<BlockStore>,
     rules: Arc<Rules>,
     expected: Expected,
-    (given, source): (GivenBlock, ReplicaId),
+    (given, source): (FetchedBlock, ReplicaId),
 ) -> VerifyResult {
     let _permit = verify.room().await.ok_or_else(ended)?;
     verify.run(move || store.verify_block(rules, expected, given, source)).await.unwrap_or_else(|| Err(ended()))

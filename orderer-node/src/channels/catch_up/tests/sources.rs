@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use block_store::fetch::{Ask, GivenBlock, Told};
+use block_store::fetch::{Ask, FetchedBlock, Told};
 use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_proto::common::BlockData;
@@ -174,7 +174,7 @@ async fn tell_lies(io: DuplexStream, ledger: &Ledger, manners: Manners) -> Optio
 fn twisted(ledger: &Ledger, number: u64, manners: &Manners) -> Told {
     let stored = ledger.read(number).unwrap().unwrap();
     let metadata = fabric_proto::common::BlockMetadata::decode(stored.metadata()).unwrap();
-    let mut given = GivenBlock { number, signatures: metadata.metadata[0].clone(), body: stored.data() };
+    let mut given = FetchedBlock { number, signatures: metadata.metadata[0].clone(), body: stored.data() };
     match manners {
         Manners::OtherBody => {
             let data = BlockData { data: vec![entry(number + 1_000_000, ENTRY_BYTES)] };

@@ -153,7 +153,7 @@ impl Hosting {
     pub(in crate::channels::registrar) async fn start_wanted(&self, restart_delay: Duration) {
         let wanted = |on_call: &mut OnCall| {
             let was_listening = std::mem::replace(&mut on_call.is_listening, on_call.since.elapsed() >= restart_delay);
-            (on_call.mesh.take_knock() && was_listening).then(|| {
+            (on_call.mesh.take_wake_request() && was_listening).then(|| {
                 (on_call.since, on_call.is_listening) = (Instant::now(), false);
                 on_call.mesh.group()
             })

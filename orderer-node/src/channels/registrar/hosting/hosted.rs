@@ -117,9 +117,9 @@ impl HostedGroup {
     /// Lets a quiescent group stop warning of members that are gone, such as one that has a new key now.
     pub(in crate::channels::registrar) fn update_quiescence(&self) {
         let is_quiescent = self.is_resting();
-        self.mesh.set_resting(is_quiescent);
+        self.mesh.set_quiescent(is_quiescent);
         if let Some(frontend) = &self.frontend {
-            frontend.set_resting(is_quiescent);
+            frontend.set_quiescent(is_quiescent);
         }
     }
 
