@@ -38,7 +38,7 @@ pub enum Action {
     SendDecisions {
         /// The lagging replica.
         to: ReplicaId,
-        /// The first instance it lacks.
+        /// The first instance that the lagging replica lacks.
         from: InstanceId,
     },
     /// Store the state after this instance: the application's snapshot and these session windows. The host makes it
@@ -50,8 +50,8 @@ pub enum Action {
         /// The replicated part of the core, for [`crate::Recovered`].
         sessions: bytes::Bytes,
     },
-    /// This checkpoint is stable: keep the certificate beside the state, and both until a newer state has its
-    /// certificate.
+    /// This checkpoint is stable. Store its certificate beside the state, and keep both until a newer state is
+    /// certified.
     KeepStable(StableCheckpoint),
     /// Nothing in the journal before the [`Record::Mark`] of this instance is needed any more. Recovery starts from a
     /// later checkpoint that is durable.
@@ -75,8 +75,8 @@ pub enum Action {
         /// The application's snapshot.
         application: bytes::Bytes,
     },
-    /// Look for chunks with these digests in the states that are kept here, and send [`crate::Event::ChunksFound`],
-    /// also if there are none. The state transfer waits for it. Occurs only after
+    /// Look for chunks with these digests in the locally stored states, and send [`crate::Event::ChunksFound`] even if
+    /// none is found. The state transfer waits for that event. Occurs only after
     /// [`crate::Replica::enable_chunk_reuse`].
     FindChunks {
         /// The instance of the checkpoint that is being transferred.
@@ -84,13 +84,14 @@ pub enum Action {
         /// The digests of the chunks that are missing.
         digests: BTreeSet<Digest>,
     },
-    /// Takes the place of [`Action::InstallState`] after [`crate::Replica::enable_chunk_reuse`].
+    /// Complete a state transfer whose snapshot comes in pieces. Replaces [`Action::InstallState`] after
+    /// [`crate::Replica::enable_chunk_reuse`].
     InstallPieces {
         /// The certificate of the state.
         checkpoint: StableCheckpoint,
         /// The session windows, for [`crate::Recovered`].
         sessions: bytes::Bytes,
-        /// The application's snapshot, cut where its chunks end. The pieces are the memory of those chunks.
+        /// The application's snapshot, split at the chunk boundaries. The pieces share memory with the received chunks.
         pieces: Vec<bytes::Bytes>,
     },
     /// Report that a replica did something that no correct replica does.
@@ -113,7 +114,7 @@ pub enum Recipients {
 pub enum Statement {
     /// WRITE or ACCEPT: a quorum of them is a certificate.
     Vote(Vote),
-    /// STOPDATA: those of a quorum are a SYNC.
+    /// STOPDATA, a replica's state at a leader change. The STOPDATA messages of a quorum form a SYNC.
     StopData(StopData),
     /// A checkpoint vote: a quorum of them is a stable checkpoint.
     Checkpoint(CheckpointVote),
@@ -134,51 +135,47 @@ impl Statement {
 /// A replica's answer to a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// Its body is durable here, or it has been ordered.
+    /// The request is durable on this replica, or has been ordered.
     Held,
     /// The pool is full; the client should resend later.
     Overloaded,
-    /// Its number is at or beyond the end of its session's window; the client should resend later.
+    /// The request's sequence number is at or beyond the end of its session's window; the client should resend later.
     Window,
-    /// Its session has ended; it will never be ordered.
+    /// The request's session has ended, so the request will never be ordered.
     Stale,
 }
 
-/// A batch that a quorum has written: it will be decided, unless the regency ends too early.
+/// A batch with a quorum of WRITE votes. The batch will be decided unless the regency ends too early.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tentative {
     /// The instance that is about to decide it.
     pub instance: InstanceId,
-    /// The regency in which the quorum wrote.
+    /// The regency in which the WRITE quorum was reached.
     pub regency: Regency,
     /// The requests to execute, in order, as in [`Decision::requests`].
     pub requests: Vec<Sealed<Request>>,
-    /// How many requests of the batch were left out.
+    /// How many requests of the batch were left out as duplicates or as outside their session's window.
     pub skipped: usize,
 }
 
 /// A decided batch, ready for the application.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decision {
-    /// The instance that decided the batch.
     pub instance: InstanceId,
-    /// The epoch in which it was decided.
+    /// The epoch in which the batch was decided.
     pub epoch: Epoch,
     /// The quorum of ACCEPTs that proves the decision.
     pub proof: Proof,
     /// The requests to execute, in order. Duplicates and requests outside their session's window are left out, by a
     /// rule that is the same on every replica.
     pub requests: Vec<Sealed<Request>>,
-    /// How many requests of the batch were left out.
     pub skipped: usize,
 }
 
 /// A report of misbehaviour, for logs and counters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Misbehaviour {
-    /// The faulty replica.
     pub replica: ReplicaId,
-    /// What the replica did.
     pub kind: MisbehaviourKind,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::id::Time;
 
-/// The start of the current interval and the amount used in it.
+/// A rate limiter. Holds the start of the current interval and the amount used in that interval.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Allowance(Option<(Time, usize)>);
 
@@ -29,8 +29,8 @@ impl Allowance {
         self.reserve(now, interval, most, 1).is_some()
     }
 
-    /// Reserves up to `answer` bytes for the next reply and returns how many. They count as used until [`Self::settle`]
-    /// gives the real size.
+    /// Reserves up to `answer` bytes for the next reply and returns how many were reserved. The reservation counts as
+    /// used until [`Self::settle`] gives the reply's real size.
     pub fn reserve(&mut self, now: Time, interval: Duration, most: usize, answer: usize) -> Option<usize> {
         let reserved = self.left(now, interval, most).min(answer);
         self.add(reserved);

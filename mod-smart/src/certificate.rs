@@ -18,24 +18,17 @@ pub enum VoteKind {
 /// The signed content of a vote.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Vote {
-    /// Whether it is a WRITE or an ACCEPT.
     pub kind: VoteKind,
-    /// The consensus instance voted in.
     pub instance: InstanceId,
-    /// The epoch of that instance.
     pub epoch: Epoch,
-    /// The digest of the batch voted for.
     pub digest: Digest,
 }
 
 /// A vote signed with the voter's vote key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedVote {
-    /// The content that the signature covers.
     pub vote: Vote,
-    /// The replica that signed.
     pub voter: ReplicaId,
-    /// The voter's signature.
     pub signature: Signature,
 }
 
@@ -80,7 +73,7 @@ pub struct WriteCertificate(pub(crate) Votes);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proof(pub(crate) Votes);
 
-/// Equal votes of distinct replicas.
+/// Votes of distinct replicas for one instance, epoch and digest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Votes {
     pub(crate) instance: InstanceId,
@@ -121,25 +114,22 @@ macro_rules! certificate {
                 Self(Votes::collect(instance, epoch, digest, votes))
             }
 
-            /// The instance that the votes are for.
             #[must_use]
             pub const fn instance(&self) -> InstanceId {
                 self.0.instance
             }
 
-            /// The epoch it was reached in.
             #[must_use]
             pub const fn epoch(&self) -> Epoch {
                 self.0.epoch
             }
 
-            /// The digest of the batch voted for.
             #[must_use]
             pub const fn digest(&self) -> Digest {
                 self.0.digest
             }
 
-            /// The replicas whose votes it holds.
+            /// The replicas whose votes are included.
             #[must_use]
             pub fn voters(&self) -> Voters {
                 self.0.signatures.iter().map(|(voter, _)| *voter).collect()

@@ -30,11 +30,8 @@ pub struct CheckpointVote {
 /// A checkpoint vote signed with the sender's vote key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SignedCheckpoint {
-    /// The content that the signature covers.
     pub vote: CheckpointVote,
-    /// The replica that signed.
     pub voter: ReplicaId,
-    /// The voter's signature.
     pub signature: Signature,
 }
 
@@ -111,9 +108,6 @@ impl StableCheckpoint {
     }
 
     /// Decodes a certificate without verifying it.
-    ///
-    /// # Errors
-    /// The bytes are not a certificate.
     pub fn decode(reader: &mut Reader) -> Result<Self, CodecError> {
         Self::read(reader)
     }
@@ -164,13 +158,11 @@ impl Manifest {
         self.bytes_total
     }
 
-    /// How many chunks there are.
     #[must_use]
     pub fn chunks(&self) -> usize {
         self.chunks.len()
     }
 
-    /// The digests of the chunks, in order.
     #[must_use]
     pub fn digests(&self) -> &[Digest] {
         &self.chunks
@@ -189,7 +181,7 @@ impl Manifest {
     }
 }
 
-/// The chunk with this number of a state that is cut as [`Chunking::Fixed`].
+/// The chunk at `index` of a state that is cut as [`Chunking::Fixed`].
 #[must_use]
 pub fn chunk(state: &Bytes, index: u32) -> Option<Bytes> {
     let start = (index as usize).checked_mul(STATE_CHUNK_BYTES)?;
@@ -206,9 +198,6 @@ pub fn join_state(sessions: &Bytes, application: &Bytes) -> Bytes {
 }
 
 /// Splits a state into the core's session windows and the application's snapshot.
-///
-/// # Errors
-/// The bytes are not a state.
 pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
     let mut reader = Reader::new(state);
     let (sessions, application) = (reader.bytes()?, reader.bytes()?);
@@ -216,10 +205,8 @@ pub fn split_state(state: Bytes) -> Result<(Bytes, Bytes), CodecError> {
     Ok((sessions, application))
 }
 
-/// Like [`split_state`], for the concatenation of these chunks. The snapshot stays in their memory, as pieces.
-///
-/// # Errors
-/// The bytes are not a state.
+/// Splits a state, given as chunks, into the session windows and the application's snapshot. The snapshot is returned
+/// as pieces that share the chunks' memory.
 pub fn split_chunks(chunks: Vec<Bytes>) -> Result<(Bytes, Vec<Bytes>), CodecError> {
     let mut rest = VecDeque::from(chunks);
     let sessions_bytes = Reader::new(take_front(&mut rest, 4)?).u32()?;
@@ -243,7 +230,7 @@ pub fn join_pieces(mut pieces: Vec<Bytes>) -> Bytes {
     whole.into()
 }
 
-/// Removes so many bytes from the front. They are copied, so that they keep no chunk alive.
+/// Removes the first `bytes` bytes from `chunks`. The result is a copy, so that it keeps no chunk alive.
 fn take_front(chunks: &mut VecDeque<Bytes>, bytes: usize) -> Result<Bytes, CodecError> {
     let mut taken = Vec::new();
     while taken.len() < bytes {

@@ -13,19 +13,17 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 pub(crate) use self::wire::Wire;
 
-/// Why bytes are not a value.
+/// Why decoding failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// The input ends before the value does.
     #[error("truncated")]
     Truncated,
     /// The input goes on after the value.
     #[error("{0} bytes after the end of the value")]
     Trailing(usize),
-    /// An unknown tag.
     #[error("unknown tag {0}")]
     Tag(u8),
-    /// A count above its bound.
+    /// A list or a byte string is longer than its bound allows.
     #[error("count {0} is above its bound")]
     Count(u64),
     /// The members of a set are not in ascending order, each once.
@@ -33,14 +31,14 @@ pub enum CodecError {
     Order,
 }
 
-/// The bytes of a value, of which `capacity` are preallocated.
+/// Encodes a value into a buffer with `capacity` bytes preallocated.
 pub(crate) fn encode(value: &impl Wire, capacity: usize) -> Bytes {
     let mut writer = Writer::with_capacity(capacity);
     value.write(&mut writer);
     writer.finish()
 }
 
-/// The value that takes all these bytes.
+/// Decodes a value that must consume the whole input.
 pub(crate) fn decode<T: Wire>(bytes: Bytes) -> Result<T, CodecError> {
     let mut reader = Reader::new(bytes);
     let value = T::read(&mut reader)?;
@@ -55,7 +53,6 @@ pub struct Reader {
 }
 
 impl Reader {
-    /// Reads from these bytes.
     #[must_use]
     pub const fn new(bytes: Bytes) -> Self {
         Self { rest: bytes }
@@ -81,18 +78,11 @@ impl Reader {
         self.rest.clone()
     }
 
-    /// Reads one byte.
-    ///
-    /// # Errors
-    /// The input is too short, as for every method below.
     pub fn u8(&mut self) -> Result<u8, CodecError> {
         self.rest.try_get_u8().map_err(|_| CodecError::Truncated)
     }
 
-    /// One byte that is 0 or 1.
-    ///
-    /// # Errors
-    /// The input is too short, or the byte is another one.
+    /// Reads one byte, which must be 0 or 1.
     pub fn bool(&mut self) -> Result<bool, CodecError> {
         match self.u8()? {
             0 => Ok(false),
@@ -101,34 +91,19 @@ impl Reader {
         }
     }
 
-    /// Reads a big-endian `u16`.
-    ///
-    /// # Errors
-    /// See [`Reader::u8`].
     pub fn u16(&mut self) -> Result<u16, CodecError> {
         self.rest.try_get_u16().map_err(|_| CodecError::Truncated)
     }
 
-    /// Reads a big-endian `u32`.
-    ///
-    /// # Errors
-    /// See [`Reader::u8`].
     pub fn u32(&mut self) -> Result<u32, CodecError> {
         self.rest.try_get_u32().map_err(|_| CodecError::Truncated)
     }
 
-    /// Reads a big-endian `u64`.
-    ///
-    /// # Errors
-    /// See [`Reader::u8`].
     pub fn u64(&mut self) -> Result<u64, CodecError> {
         self.rest.try_get_u64().map_err(|_| CodecError::Truncated)
     }
 
-    /// A byte string: its length in four bytes, then itself. Shares the input's memory.
-    ///
-    /// # Errors
-    /// See [`Reader::u8`].
+    /// Reads a byte string with a four-byte length prefix. The result shares the input's memory.
     pub fn bytes(&mut self) -> Result<Bytes, CodecError> {
         let length = self.u32()? as usize;
         if length > self.rest.len() {
@@ -138,9 +113,6 @@ impl Reader {
     }
 
     /// Exactly `N` bytes.
-    ///
-    /// # Errors
-    /// See [`Reader::u8`].
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
         let mut array = [0; N];
         self.rest.try_copy_to_slice(&mut array).map_err(|_| CodecError::Truncated)?;
@@ -192,7 +164,6 @@ impl Writer {
         &mut self.bytes
     }
 
-    /// Appends one byte.
     pub fn u8(&mut self, value: u8) {
         self.bytes.put_u8(value);
     }
@@ -202,22 +173,19 @@ impl Writer {
         self.u8(value.into());
     }
 
-    /// Appends a big-endian `u16`.
     pub fn u16(&mut self, value: u16) {
         self.bytes.put_u16(value);
     }
 
-    /// Appends a big-endian `u32`.
     pub fn u32(&mut self, value: u32) {
         self.bytes.put_u32(value);
     }
 
-    /// Appends a big-endian `u64`.
     pub fn u64(&mut self, value: u64) {
         self.bytes.put_u64(value);
     }
 
-    /// A byte string with its length.
+    /// Appends a byte string with a four-byte length prefix.
     ///
     /// # Panics
     /// The string is longer than 4 GiB, which every limit of the protocol excludes.
@@ -232,7 +200,7 @@ impl Writer {
         self.bytes.put_slice(value);
     }
 
-    /// The count of a list, before its members.
+    /// Appends the length of a list. The caller appends the members next.
     pub fn count(&mut self, count: usize) {
         assert!(u32::try_from(count).is_ok(), "a list above 2^32 members");
         self.u32(count as u32);

@@ -13,11 +13,12 @@ use crate::seal::Sealed;
 /// An input of [`crate::Replica::handle`].
 #[derive(Clone, Debug)]
 pub enum Event {
-    /// A client's request, sealed by it.
+    /// A request, signed by its client.
     Request(Sealed<Request>),
     /// A message of a replica of the group, this one included.
     Message(Sealed<Message>),
-    /// The link to this replica is up, perhaps again. Any earlier message to it may have been lost.
+    /// The link to the named peer is up, perhaps after a reconnection. Any earlier message to that peer may have been
+    /// lost.
     Connected(ReplicaId),
     /// The checkpoint that [`crate::Action::TakeCheckpoint`] asked for is durable, and this is its manifest.
     CheckpointTaken {
@@ -28,7 +29,7 @@ pub enum Event {
     },
     /// The answer to [`crate::Action::FindChunks`].
     ChunksFound {
-        /// The instance that the action named.
+        /// The instance that [`crate::Action::FindChunks`] named.
         instance: InstanceId,
         /// The chunks by their digests. The host has verified them, and the replica does not hash them again.
         chunks: BTreeMap<Digest, Bytes>,
@@ -36,9 +37,9 @@ pub enum Event {
     /// The state that [`crate::Action::InstallState`] or [`crate::Action::InstallPieces`] gave is durable, and the
     /// application continues from it.
     StateInstalled(InstanceId),
-    /// A hand-over by the leader of this regency was delivered. A repeated or late event does nothing.
+    /// The leader's command to hand over leadership was delivered. A repeated or late event does nothing.
     HandOver {
-        /// The regency whose leader asked.
+        /// The regency whose leader asked for the hand-over.
         regency: Regency,
         /// The replica that is to lead next.
         to: ReplicaId,

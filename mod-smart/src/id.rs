@@ -40,7 +40,7 @@ number! {
     Epoch
 }
 number! {
-    /// One run of a client: a client that restarts takes a greater number. The host uses the start time in
+    /// One lifetime of a client: a client that restarts takes a greater number. The host uses the start time in
     /// microseconds.
     SessionId
 }
@@ -110,8 +110,8 @@ bytes32! {
     FrontendId
 }
 
-/// Who answers for the clients that submit through it: a member, an organisation or a key. Unlike the name of a client, it
-/// cannot be had for nothing. It means something only within one node.
+/// The party that is charged for the clients that submit through it: a member, an organisation or a key. Anybody can
+/// create client ids for free, but not sponsors. A sponsor has a meaning only within one node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Sponsor {
     name: [u8; 15],
@@ -119,14 +119,15 @@ pub struct Sponsor {
 }
 
 impl Sponsor {
-    /// The sponsor that the host knows by these parts.
+    /// The sponsor whose name is the hash of these parts. The host chooses the parts.
     pub fn named<P: AsRef<[u8]>>(parts: impl IntoIterator<Item = P>) -> Self {
         let hash =
             parts.into_iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part))).finalize();
         Self { name: std::array::from_fn(|at| hash[at]), is_key: false }
     }
 
-    /// A key that many correct clients may share. It bounds only their bytes, and each keeps its turn in a batch.
+    /// The sponsor for a key that many correct clients may share. Only their total bytes are bounded, and each client
+    /// keeps its own turn in a batch.
     #[must_use]
     pub fn of_key(key: [u8; 32]) -> Self {
         Self { is_key: true, ..Self::named([key]) }
@@ -165,10 +166,9 @@ impl fmt::Display for Client {
     }
 }
 
-/// Identifies a request: at most one body is ever ordered under it.
+/// Identifies a request. At most one body is ever ordered under one id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct RequestId {
-    /// The client that sent the request.
     pub client: Client,
     /// The client's session, which changes with each restart.
     pub session: SessionId,

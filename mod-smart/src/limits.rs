@@ -43,17 +43,19 @@ pub const CHECKPOINT_VOTES_MAX: usize = 4;
 /// How many of its newest states a replica keeps for state transfer, besides the newest stable one.
 pub const CHECKPOINTS_KEPT_MAX: usize = 2;
 
-/// Most open sessions of one client. Another one ends the oldest.
+/// Most open sessions of one client. Opening a further session ends the oldest.
 pub const SESSIONS_MAX: usize = 16;
 
-/// The greatest session number that is accepted regardless of the floor, in microseconds since 1970: the year 2112.
+/// The greatest session number that is accepted regardless of the session floor (the highest session of an evicted
+/// client), in microseconds since 1970: the year 2112.
 pub const SESSION_LEAP_MAX: u64 = 1 << 52;
 
-/// How far a session number may exceed [`SESSION_LEAP_MAX`], or the floor if that is higher: a minute.
+/// How far a session number may exceed [`SESSION_LEAP_MAX`], or the session floor if that is higher: a minute, in
+/// microseconds.
 pub const SESSION_STEP_MAX: u64 = 60_000_000;
 
-/// Most clients in the replicated state, unless the [view](crate::View::with_clients_max) says otherwise. Another one
-/// evicts the client that has been inactive for the most instances.
+/// Most clients in the replicated state, unless the [view](crate::View::with_clients_max) says otherwise. A further
+/// client evicts the client that has been inactive for the most instances.
 pub const CLIENTS_MAX: usize = 1024;
 
 /// The configurable limits of a replica. The defaults are those of `docs/internals/protocol.md#defaults`.
@@ -70,7 +72,8 @@ pub struct Limits {
     /// Bytes reserved for proposed bodies that this replica must fetch. Must exceed the largest batch and the largest
     /// single request.
     pub fetched_bytes_reserve: usize,
-    /// Width of a session's window: nothing at or beyond the lowest unordered number plus this is admitted.
+    /// Width of a session's window. A request is admitted only if its sequence number is below the session's lowest
+    /// unordered number plus this width.
     pub session_window: u64,
     /// Instances that may be open at once (alpha).
     pub instances_open_max: u64,
@@ -83,10 +86,10 @@ pub struct Limits {
     /// How long a request waits before it is offered to every replica, including the leader. After twice as long the
     /// replica sends STOP. This is the floor of a timeout that adapts to measured decision times.
     pub request_timeout: Duration,
-    /// The cap of that timeout.
+    /// The upper limit of the adaptive request timeout.
     pub request_timeout_max: Duration,
-    /// The average decision time that never counts as slow, if that is more than two of the round trips that the host
-    /// measures.
+    /// An average decision time up to this never counts as slow. Twice the round trip that the host measures applies
+    /// instead, if that is longer.
     pub decision_time: Duration,
     /// A leader is never too slow while an instance takes less than this on average.
     pub pace_floor: Duration,

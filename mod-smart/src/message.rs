@@ -25,7 +25,7 @@ pub enum Message {
     Status(Status),
     /// Asks for the bodies of these requests.
     FetchBodies(Vec<Digest>),
-    /// Bodies that were asked for, each under its client's seal.
+    /// The request bodies that the receiver asked for, each with its client's signature.
     Bodies(Vec<Sealed<Request>>),
     /// Announces requests that have waited too long at the sender: the first expiry of a request's timer (Alg. 1 line
     /// 21). The receiver fetches those that it lacks.
@@ -52,8 +52,8 @@ pub enum Message {
     FetchChunk(InstanceId, u32),
     /// A chunk that was asked for.
     Chunk(InstanceId, u32, Bytes),
-    /// A replica with an empty disk asks for the receiver's progress. The nonce distinguishes replies from those to
-    /// older probes.
+    /// A replica with an empty disk asks for the receiver's progress. The nonce tells the replies to this probe from
+    /// replies to older probes.
     Probe(u64),
     /// The answer to a probe.
     ProbeReply(ProbeReply),
@@ -66,8 +66,8 @@ pub struct ProbeReply {
     pub nonce: u64,
     /// Whether the sender never voted and never saw a vote, which indicates that the group has not begun.
     pub is_pristine: bool,
-    /// Whether the sender never received a message that the prober would have to remember. Only a sender that has
-    /// forgotten nothing itself sets this.
+    /// Whether the sender has never received a message from the prober that the prober would have to remember, such as
+    /// a vote. Only a sender that has forgotten nothing itself sets this flag.
     pub is_stranger: bool,
     /// The last instance the sender delivered.
     pub delivered: Evidence,
@@ -75,10 +75,9 @@ pub struct ProbeReply {
     pub wants: Regency,
 }
 
-/// PROPOSE (Alg. 5 line 3): digests, because frontends sent the bodies to everyone.
+/// PROPOSE (Alg. 5 line 3). Carries only digests, because frontends send the request bodies to every replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Propose {
-    /// The instance the batch is for.
     pub instance: InstanceId,
     /// The epoch, equal to the regency of the leader.
     pub epoch: Epoch,
@@ -99,31 +98,32 @@ impl Propose {
 pub struct Status {
     /// The regency the sender is in.
     pub regency: Regency,
-    /// The last instance it has delivered.
+    /// The last instance that the sender has delivered.
     pub delivered: InstanceId,
     /// Whether the sender holds the PROPOSE of the next instance.
     pub is_proposed: bool,
-    /// Whether the sender has the SYNC of its regency. A leader that has resigned says no.
+    /// Whether the sender has the SYNC of its regency. A leader that has resigned sends `false`.
     pub is_synced: bool,
-    /// The highest regency it asks the others to enter. Below `regency`, it reports that regency's leader as absent.
+    /// The highest regency that the sender asks the others to enter. A value below `regency` means that the sender
+    /// reports the leader of `regency` as absent.
     pub wants: Regency,
     /// Whether the sender is non-voting after a disk loss, waiting for readmission.
     pub is_silent: bool,
-    /// How long a decision takes from its WRITE certificate on, as the sender sees it, in nanoseconds.
+    /// The time from a WRITE certificate to the decision, as the sender measures it, in nanoseconds.
     pub accept_time: u64,
-    /// The newest checkpoint that it knows to be stable.
+    /// The newest checkpoint that the sender knows to be stable.
     pub stable: InstanceId,
 }
 
 impl Status {
-    /// Whether the sender reports the leader of its regency as absent. Release 0.1.0 never sends such a wish, and reads
-    /// it as one for the sender's regency.
+    /// Whether the sender reports the leader of its regency as absent. Release 0.1.0 never sends `wants` below
+    /// `regency`, and reads such a value as a wish for the sender's current regency.
     #[must_use]
     pub fn reports_absence(&self) -> bool {
         self.wants < self.regency && !self.is_synced
     }
 
-    /// Takes apart what the released format packs into `wants`, `is_synced` and `is_silent`.
+    /// Unpacks the facts about leadership that the wire format packs into `wants`, `is_synced` and `is_silent`.
     pub(crate) fn stance(&self) -> Stance {
         let is_leaving = self.wants > self.regency;
         Stance {
@@ -136,25 +136,25 @@ impl Status {
     }
 }
 
-/// What a STATUS says about who should lead, each thing in a field of its own.
+/// What a STATUS says about who should lead, with one field for each fact.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stance {
-    /// The regency that the sender asks for. A report names none, because the STOP that follows it may overtake it.
+    /// The regency that the sender asks for. `None` in a report of an absent leader, because the STOP that follows the
+    /// report may overtake it.
     pub(crate) wish: Option<Regency>,
-    /// The regency whose leader it reports as absent.
+    /// The regency whose leader the sender reports as absent.
     pub(crate) absent_leader: Option<Regency>,
-    /// If it leads, it proposes nothing more in its regency.
+    /// If the sender is the leader: it will propose nothing more in its regency.
     pub(crate) resigns: bool,
-    /// It is non-voting, and needs at least this regency to vote again.
+    /// Set if the sender is non-voting: the lowest regency in which it may vote again.
     pub(crate) readmission: Option<Regency>,
-    /// It is non-voting, and a new regency would not change that.
+    /// The sender is non-voting, and a new regency would not change that.
     pub(crate) abstains: bool,
 }
 
 /// A decided batch as it is sent during catch-up.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DecidedBatch {
-    /// The quorum of ACCEPTs that decided the batch.
     pub proof: Proof,
     /// The requests, in order.
     pub requests: Vec<Sealed<Request>>,
@@ -188,7 +188,6 @@ impl Message {
         }
     }
 
-    /// The bytes of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         codec::encode(self, 160)
@@ -214,7 +213,7 @@ impl Sealed<Message> {
         }
         let mut message = codec::decode(bytes.clone())?;
         if let Message::Bodies(requests) = &mut message {
-            // The other bodies are still used: the sender may know a client that this replica does not.
+            // Only bodies with an invalid seal are dropped: the sender may know a client that this replica does not.
             requests.retain(|request| request.has_valid_seal(view.group(), keyring));
         }
         check(&message, sender, view, keyring)?;

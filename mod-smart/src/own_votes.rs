@@ -16,13 +16,13 @@ use crate::certificate::VoteKind;
 use crate::id::{InstanceId, ReplicaId};
 use crate::record::Record;
 
-/// The ACCEPTs of a replica in instances that it has not seen decided.
+/// Tracks a replica's own ACCEPTs in undecided instances, to detect votes that its journal has lost.
 #[derive(Clone, Debug)]
 pub struct OwnVotes {
     me: ReplicaId,
     accepted: BTreeSet<InstanceId>,
-    /// Whether the replica is non-voting after a known disk loss. It votes again once it has delivered every instance
-    /// that the lost votes were for.
+    /// Whether the replica is non-voting after a known disk loss. The replica votes again once it has delivered every
+    /// instance that the lost votes were for.
     is_silent: bool,
 }
 
@@ -33,7 +33,8 @@ impl OwnVotes {
         Self { me, accepted: BTreeSet::new(), is_silent: false }
     }
 
-    /// Passes every record to be persisted to [`OwnVotes::note`], in order. Returns the first instance that it reports.
+    /// Passes every record to be persisted to [`OwnVotes::note`], in order. Returns the first instance with a lost
+    /// vote.
     pub fn note_all(&mut self, actions: &[Action]) -> Option<InstanceId> {
         let records = actions.iter().filter_map(|action| match action {
             Action::Persist(record) => Some(record),

@@ -1,4 +1,4 @@
-//! The only file that compares numbers with thresholds.
+//! Views and quorums. No other file compares numbers of votes with thresholds.
 //!
 //! Flat views give every replica weight 1, `f = floor((n-1)/3)` and `Q = ceil((n+f+1)/2)` (thesis 3.5.6). WHEAT views
 //! (thesis 5.3, appendix C) need `n = 3f + 1 + delta` exactly and scale its weights by `f` to stay in integers:
@@ -72,7 +72,7 @@ pub enum ViewError {
 }
 
 impl View {
-    /// A view in which every replica weighs the same. With `n < 4` no fault is tolerated.
+    /// A Byzantine view in which all replicas have equal weight. With `n < 4` no fault is tolerated.
     ///
     /// # Errors
     /// The number of replicas is out of range.
@@ -90,7 +90,7 @@ impl View {
         Self::of_two_weights(group, FaultModel::Byzantine, 3 * f + 1 + delta, (f, delta), heavy, 2 * f, quorum)
     }
 
-    /// A view of replicas that only crash, each weighing the same: `f = floor((n-1)/2)`, and a majority is a quorum.
+    /// A crash-only view in which all replicas have equal weight: `f = floor((n-1)/2)`, and a majority is a quorum.
     ///
     /// # Errors
     /// The number of replicas is out of range.
@@ -148,10 +148,10 @@ impl View {
         }
     }
 
-    /// The same view with another order of leaders: these first, and then the others in the order of the view.
+    /// Sets the order of leaders: the replicas in `first`, and then the others in the order of the view.
     ///
     /// # Errors
-    /// One of them is named twice, or is no member.
+    /// A replica in `first` is named twice, or is no member.
     pub fn with_leaders(mut self, first: &[ReplicaId]) -> Result<Self, ViewError> {
         let mut named = Voters::NONE;
         for &leader in first {
@@ -164,8 +164,8 @@ impl View {
         Ok(self)
     }
 
-    /// The same view for a group that keeps the sessions of so many clients, and never of fewer than
-    /// [`CLIENTS_MAX`](crate::limits::CLIENTS_MAX). The number shapes the replicated state, so it never changes.
+    /// Sets how many clients the group keeps sessions for, at least [`CLIENTS_MAX`](crate::limits::CLIENTS_MAX). The
+    /// number shapes the replicated state, so it must never change for a group.
     #[must_use]
     pub fn with_clients_max(mut self, clients_max: usize) -> Self {
         self.clients_max = clients_max.max(crate::limits::CLIENTS_MAX);
@@ -176,13 +176,11 @@ impl View {
         self.clients_max
     }
 
-    /// The id of the ordering group.
     #[must_use]
     pub const fn group(&self) -> GroupId {
         self.group
     }
 
-    /// The number of replicas in the group.
     #[must_use]
     pub fn n(&self) -> usize {
         self.weights.len()
@@ -217,7 +215,6 @@ impl View {
         (0..self.weights.len() as u16).map(ReplicaId)
     }
 
-    /// Whether the replica is a member.
     #[must_use]
     pub fn has(&self, replica: ReplicaId) -> bool {
         replica.index() < self.weights.len()
@@ -229,7 +226,7 @@ impl View {
         self.leaders[(regency.0 % self.leaders.len() as u64) as usize]
     }
 
-    /// The lowest regency after this one that `leader` leads. `None` if it is no member, or on overflow.
+    /// The lowest regency above `after` that `leader` leads. `None` if `leader` is no member, or on overflow.
     #[must_use]
     pub fn next_led_by(&self, leader: ReplicaId, after: Regency) -> Option<Regency> {
         let mut later = (1..=self.n() as u64).map_while(|more| after.0.checked_add(more)).map(Regency);
@@ -279,23 +276,23 @@ impl View {
         }
     }
 
-    /// Whether these members, who come from one group, may found this one while the others are away. Only a view that
-    /// would otherwise need everybody allows it (docs/internals/recovery.md#a-new-group).
+    /// Whether `founders`, who all come from one earlier group, may found this group while the other members are away.
+    /// Only a view that would otherwise need every member allows that (docs/internals/recovery.md#a-new-group).
     #[must_use]
     pub fn may_be_founded_by(&self, founders: Voters) -> bool {
         self.model == FaultModel::Byzantine && self.faults == 0 && self.is_quorum(founders)
     }
 
-    /// Whether these are all members.
+    /// Whether `voters` contains every member of the view.
     #[must_use]
     pub fn is_everybody(&self, voters: Voters) -> bool {
         self.heads(voters) == self.n()
     }
 
-    /// Whether every quorum shares a replica with an intact journal with these voters, if one of them lost its disk.
-    /// That replica counts towards `f`, so a quorum is enough in a Byzantine view. In crash-only mode two quorums may
-    /// share only that replica, so the non-voters together with it must not be a quorum. With `f = 0` all replicas are
-    /// needed.
+    /// Whether `voters` overlap every quorum in a replica with an intact journal, given that one of the voters lost its
+    /// disk. That voter counts towards `f`, so a quorum is enough in a Byzantine view. In crash-only mode two quorums
+    /// may share only that voter, so it must not form a quorum with the replicas outside `voters`. With `f = 0` all
+    /// replicas are needed.
     #[must_use]
     pub fn is_quorum_of_witnesses(&self, voters: Voters) -> bool {
         if self.faults == 0 {
@@ -319,9 +316,9 @@ impl View {
         self.heads(voters) > self.faults
     }
 
-    /// How many replicas must have a request on their disks before its client is answered with SUCCESS. Of `f + 1` one
-    /// is correct. A group of two or three has `f = 0`, but orders nothing without two members. So it can wait for a
-    /// second disk at no cost in availability.
+    /// How many replicas must have a request on their disks before its client is answered with SUCCESS: `f + 1`, so
+    /// that one holder is correct. A group of two or three has `f = 0`, but orders nothing without two members, so it
+    /// can wait for a second disk at no cost in availability.
     #[must_use]
     pub fn holders_needed(&self) -> usize {
         (self.faults + 1).max(self.n().min(2))
@@ -333,7 +330,7 @@ impl View {
         self.heads(holders) >= self.holders_needed()
     }
 
-    /// Whether something that these replicas all say must be true: `f + 1` say it, or one where replicas only crash.
+    /// Whether a claim that all of `voters` make must be true. That takes `f + 1` replicas, or one in crash-only mode.
     #[must_use]
     pub fn is_believable(&self, voters: Voters) -> bool {
         match self.model {
@@ -359,8 +356,9 @@ impl View {
         if self.faults == 0 { self.is_quorum(voters) } else { self.heads(voters) >= self.n() - self.faults }
     }
 
-    /// Whether a decision shows that `n - f` replicas vote, which can then also change the leader. A Byzantine
-    /// replica's vote shows nothing, and with weights a quorum can be fewer.
+    /// Whether any decision proves that `n - f` replicas are voting, enough to change the leader too. True only for
+    /// crash-only views with equal weights: a Byzantine replica's vote proves nothing, and a weighted quorum can be
+    /// smaller.
     pub(crate) fn is_decided_by_all_correct(&self) -> bool {
         self.model == FaultModel::Crash && self.weights.iter().all(|weight| *weight == self.weights[0])
     }

@@ -16,8 +16,8 @@ use crate::synchronization::Sync;
 pub enum Record {
     /// A request whose body this replica has promised to hold.
     Body(Sealed<Request>),
-    /// A proposal that this replica made as leader, or voted for. After a restart it makes or votes for no other in
-    /// that instance and epoch, and can send the batch to others.
+    /// A proposal that this replica made as leader, or voted for. After a restart the replica makes or votes for no
+    /// other proposal in that instance and epoch, and can send the batch to others.
     Proposed(Propose),
     /// A vote this replica casts. After a restart it casts no other of that kind for that instance and epoch.
     Voted(Vote),
@@ -25,8 +25,8 @@ pub enum Record {
     Certified(WriteCertificate),
     /// A decision: its proof and the digests of its requests, whose bodies are earlier in the journal.
     Decided(Decided),
-    /// The regency that this replica asks the others to enter; the last record counts. A leader also writes it as its
-    /// resignation, without asking.
+    /// The regency that this replica asks the others to enter; the last such record counts. A leader also writes this
+    /// record as its resignation, without sending STOP.
     Stopped(Regency),
     /// The regency that this replica entered, before its SYNC. The replica no longer votes in earlier ones.
     Entered(Regency),
@@ -36,54 +36,52 @@ pub enum Record {
     Checkpointed(CheckpointVote),
     /// A checkpoint that a quorum signed.
     Stable(StableCheckpoint),
-    /// A checkpoint was requested here, or a transferred one installed. All records that recovery from it needs follow
-    /// the previous mark.
+    /// A checkpoint was requested here, or a transferred one was installed. All records that recovery from this
+    /// checkpoint needs follow the previous mark.
     Mark(InstanceId),
     /// The disk was lost before this record. The replica is non-voting until it is readmitted.
     Silent(Silence),
     /// The votes lost with the disk can do no more harm: this replica votes again.
     Readmitted,
-    /// Crash-only mode: this member's probe with this nonce was answered. A record that names the replica itself means
-    /// that the journal holds every probe that it answered.
+    /// Crash-only mode: this replica answered the named member's probe with this nonce. A record that names this
+    /// replica itself means that the journal holds every probe that the replica answered.
     Answered(ReplicaId, u64),
 }
 
 /// The readmission progress of a replica that lost its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Silence {
-    /// The nonce of its probe.
+    /// The nonce of the probe with which the replica asks the others for their progress.
     pub nonce: u64,
-    /// The point that it must pass, once a quorum has replied.
+    /// The point that the replica must pass before it votes again. `None` until a quorum has replied to the probe.
     pub until: Option<Until>,
 }
 
 /// A point beyond anything a replica can have signed before it lost its disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Until {
-    /// It must have delivered this instance, and hold a stable checkpoint of it or a later one.
+    /// Before it votes again, the replica must deliver this instance and hold a stable checkpoint at or after it.
     pub delivered: InstanceId,
-    /// It must be in a regency above this one.
+    /// Before it votes again, the replica must be in a regency above this one.
     pub regency: Regency,
 }
 
 /// The digests of a decided batch, with the proof.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Decided {
-    /// The quorum of ACCEPTs that decided the batch.
     pub proof: Proof,
     /// The requests of the batch, in order.
     pub requests: Vec<Digest>,
 }
 
 impl Record {
-    /// The bytes of this record.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let capacity = if let Self::Body(request) = self { request.bytes().len() + 1 } else { 256 };
         codec::encode(self, capacity)
     }
 
-    /// The same encoding in two consecutive parts, so that a request body is not copied.
+    /// Encodes the record as two consecutive parts, so that a request body is not copied.
     #[must_use]
     pub fn encode_in_parts(&self) -> [Bytes; 2] {
         match self {
@@ -92,10 +90,6 @@ impl Record {
         }
     }
 
-    /// Reads a record back.
-    ///
-    /// # Errors
-    /// The bytes are not a record.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         codec::decode(bytes)
     }

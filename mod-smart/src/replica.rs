@@ -1,9 +1,10 @@
 //! One member of an ordering group: Mod-SMaRt (thesis, algorithms 1 to 4) over VP-Consensus.
 //!
-//! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is
-//! total: no event fails, blocks or panics. This file holds event dispatch and delivery. `replica/` holds the parts,
-//! and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout, synchronization,
-//! retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
+//! A replica owns its parts, which are plain values with no reference back to the replica. No event fails, blocks or
+//! panics. This file dispatches events, moves data between the parts and delivers decisions. `replica/` holds the
+//! parts, and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout,
+//! synchronization, retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after
+//! a disk loss.
 
 mod catch_up;
 mod checkpoints;
@@ -78,7 +79,7 @@ pub struct Replica {
     promises: promises::Promises,
     hand_overs: hand_over::HandOvers,
     status_due: Time,
-    /// When a session ended whose requests were not yet removed from the pool.
+    /// When a client session ended whose requests have not been removed from the pool yet.
     ended_at: Option<Time>,
     /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
     /// either changes.
@@ -167,8 +168,8 @@ impl Replica {
         self.pending.take_orphans(count_max)
     }
 
-    /// Drops the requests of ended sessions. This scans the whole pool, and a client with many identities can end a
-    /// session in every instance, so it is rate-limited.
+    /// Drops the requests of ended sessions. The removal scans the whole pool, and a client with many identities can
+    /// end a session in every instance, so the removal is rate-limited.
     fn remove_ended_when_due(&mut self, now: Time) {
         if self.ended_deadline().is_some_and(|due| now >= due) {
             self.ended_at = None;
@@ -199,19 +200,17 @@ impl Replica {
             .fold(self.status_due, Time::min)
     }
 
-    /// The last delivered instance.
     #[must_use]
     pub const fn delivered(&self) -> InstanceId {
         self.delivered
     }
 
-    /// The regency this replica is in.
     #[must_use]
     pub const fn regency(&self) -> Regency {
         self.regencies.current
     }
 
-    /// Whether that regency has begun here, that is, its SYNC has arrived.
+    /// Whether the current regency has begun on this replica, that is, its SYNC has arrived.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.regencies.is_synced()
@@ -223,13 +222,12 @@ impl Replica {
         self.regencies.reason
     }
 
-    /// The leader of the current regency.
     #[must_use]
     pub fn leader(&self) -> ReplicaId {
         self.view.leader(self.regencies.current)
     }
 
-    /// How many requests wait, and how many bytes they are.
+    /// The number of pending requests, and their total size in bytes.
     #[must_use]
     pub fn pending(&self) -> (usize, usize) {
         self.pending.size()
@@ -247,7 +245,8 @@ impl Replica {
         self.sessions.lowest_session(client)
     }
 
-    /// The session number that the host tells a client whose session has ended. The next evictions do not end it.
+    /// The session number that the host recommends to a client whose session has ended. The number is high enough to
+    /// survive the next evictions of clients.
     #[must_use]
     pub fn next_session(&self, client: Client) -> SessionId {
         self.sessions.next_session(client)
@@ -265,14 +264,14 @@ impl Replica {
         self.peers.values().map(|peer| peer.delivered).max().unwrap_or_default().max(self.delivered)
     }
 
-    /// The highest instance that a correct replica has delivered, as far as this one has been told.
+    /// The highest instance that a correct replica has delivered, according to the peers' reports.
     #[must_use]
     pub fn highest_believed(&self) -> InstanceId {
         let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered);
         self.view.highest_believable(ahead.map(|(id, peer)| (*id, peer.delivered))).unwrap_or(self.delivered)
     }
 
-    /// Checks the relations between the parts. Run after each event in tests and simulation.
+    /// Checks the invariants between the replica's parts. Runs after each event in tests and simulation.
     ///
     /// # Errors
     /// Names the relation that does not hold.
@@ -458,8 +457,8 @@ impl Replica {
         }
     }
 
-    /// Whether this replica may vote and propose: its regency has begun, and it is neither silent nor installing a
-    /// state.
+    /// Whether this replica may vote and propose: its regency has begun, and it is neither awaiting readmission nor
+    /// installing a state.
     pub(crate) fn is_voting(&self) -> bool {
         self.regencies.is_synced() && !self.is_silent() && !self.is_installing()
     }
@@ -478,9 +477,9 @@ impl Replica {
         Some(self.instances.entry(id).or_default())
     }
 
-    /// Whether a message about this instance shows that its sender is far ahead. The distance is large enough to be
-    /// sure, and small enough that the others' logs, which hold at least a checkpoint interval, still have the missing
-    /// decisions.
+    /// Whether a message about instance `id` shows that its sender is far ahead. The threshold is large enough to rule
+    /// out a brief lag. It is small enough that the peers' logs, which hold at least a checkpoint interval, still have
+    /// the missing decisions.
     pub(crate) fn is_far_ahead(&self, id: InstanceId) -> bool {
         let early = (self.limits.instances_early_max / 2).min(self.limits.checkpoint_interval / 2);
         id.0 > self.delivered.0 + self.limits.instances_open_max + early

@@ -18,7 +18,7 @@ pub struct Request {
     pub body: Bytes,
 }
 
-/// Is any of so many sealed requests, of this size together, more than an empty request of a replica?
+/// Whether `requests` sealed requests with a total size of `bytes` hold anything more than empty requests of replicas.
 #[must_use]
 pub fn have_content(requests: usize, bytes: usize) -> bool {
     let id = RequestId { client: Client::Replica(ReplicaId(0)), session: SessionId(0), sequence: NO_REQUEST };
@@ -46,8 +46,8 @@ impl Request {
         Sealed::assemble(self, Seal::Request { digest }, writer.finish())
     }
 
-    /// Builds and seals a request in one buffer, which begins with the `head` for a sealed request of that length.
-    /// Returns the buffer too.
+    /// Builds and seals a request in one buffer. The buffer begins with the frame header that `head` returns for the
+    /// sealed request's length. Returns the whole buffer and the request.
     ///
     /// # Panics
     /// `write` does not write `body_bytes`.
@@ -102,7 +102,8 @@ impl Sealed<Request> {
         Ok(Self::assemble(request, Seal::Request { digest }, bytes))
     }
 
-    /// Tells the replica through whom the request was submitted. Without a sponsor, every name has a share of its own.
+    /// Tells the replica through whom the request was submitted. Without a sponsor, every client has its own share of
+    /// the pool.
     #[must_use]
     pub const fn sponsored_by(mut self, sponsor: Sponsor) -> Self {
         self.sponsor = Some(sponsor);
@@ -134,7 +135,7 @@ fn digest_of(id: RequestId, body: &[u8]) -> Digest {
     Digest(hash.finalize().into())
 }
 
-/// The bytes of bodies that this process has hashed, for measurements. No decision depends on it.
+/// How many bytes of request bodies this process has hashed. For measurements only: no decision depends on the count.
 #[must_use]
 pub fn hashed_bytes() -> u64 {
     HASHED.load(Ordering::Relaxed)
@@ -154,7 +155,8 @@ fn preimage(group: GroupId, digest: Digest) -> Vec<u8> {
     Domain::Request.preimage(group, &[&digest.0])
 }
 
-/// No request has this number. What answers it says which sessions are open: from the one on that it names.
+/// A sequence number that no request has. An answer with this number tells the client that sessions are open from the
+/// session in that answer on.
 pub const NO_REQUEST: crate::id::Sequence = crate::id::Sequence(0);
 
 #[cfg(test)]

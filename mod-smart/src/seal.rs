@@ -27,10 +27,7 @@ pub enum Seal {
         sender: ReplicaId,
     },
     /// A client's signature over this digest.
-    Request {
-        /// Digest of the request.
-        digest: Digest,
-    },
+    Request { digest: Digest },
 }
 
 impl<M> Sealed<M> {
@@ -38,19 +35,18 @@ impl<M> Sealed<M> {
         Self { value, seal, bytes, sponsor: None }
     }
 
-    /// The authenticated value.
     #[must_use]
     pub const fn value(&self) -> &M {
         &self.value
     }
 
-    /// The bytes it was decoded from, or that encode it.
+    /// The bytes that the value was decoded from, or that encode it.
     #[must_use]
     pub const fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// How its origin is known.
+    /// How the value's origin was authenticated.
     #[must_use]
     pub const fn seal(&self) -> &Seal {
         &self.seal
@@ -82,11 +78,11 @@ pub trait Keyring {
 
 /// A private key.
 pub trait Signer {
-    /// Signs these bytes.
     fn sign(&self, message: &[u8]) -> Signature;
 }
 
-/// Why an input does not enter the core. It is never this replica's fault, so it is counted and never fatal.
+/// Why an input is rejected before it enters the core. A rejection is never this replica's fault, so it is counted and
+/// never fatal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum Reject {
     /// The bytes do not decode.

@@ -1,4 +1,4 @@
-//! The one selection rule of the synchronization phase, as pure functions over the collects of a SYNC.
+//! The selection rule of a leader change, as pure functions over the *collects*: the STOPDATA messages in a SYNC.
 //!
 //! *The valid WRITE certificate of the highest epoch among the collects binds the instance; if none of them has one,
 //! the instance is unbound.* A decision implies a quorum that held the certificate durably, and the collects of any
@@ -17,15 +17,15 @@ use crate::id::{Digest, InstanceId};
 use crate::quorum::Voters;
 use crate::synchronization::{Claim, Evidence, SignedStopData};
 
-/// What the collects say about one instance.
+/// What the STOPDATA messages of a SYNC say about one instance.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binding<'a> {
     /// The instance is decided, with this proof.
     Decided(&'a Proof),
     /// A quorum wrote this batch; no other may be proposed.
     Written(&'a WriteCertificate),
-    /// No replica can have decided, so any valid batch may be proposed. Up to the [`base`] it only means that no
-    /// collect has the proof of the decision, and nothing may be proposed.
+    /// No replica can have decided the instance, so any valid batch may be proposed. For an instance up to the
+    /// [`base`], this only means that no STOPDATA has the proof of the decision, and nothing may be proposed.
     Unbound,
 }
 
@@ -41,14 +41,15 @@ impl Binding<'_> {
     }
 }
 
-/// The evidence that names the highest instance.
+/// The evidence for the highest delivery that any of the STOPDATA messages reports.
 #[must_use]
 pub fn last_delivered(collects: &[SignedStopData]) -> &Evidence {
     const START: &Evidence = &Evidence::Start;
     collects.iter().map(|collect| &collect.data.delivered).max_by_key(|evidence| evidence.instance()).unwrap_or(START)
 }
 
-/// The last instance that the collects prove decided together with all earlier ones. The new regency begins after it.
+/// The last instance that the STOPDATA messages prove decided together with all earlier ones. The new regency begins
+/// after that instance.
 #[must_use]
 pub fn base(collects: &[SignedStopData]) -> InstanceId {
     collects.iter().map(|collect| collect.data.delivered_through()).max().unwrap_or_default()

@@ -9,17 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-// The old name. A deprecated type alias would break `use Standing::Fresh`.
+// An alias for compatibility. A deprecated type alias would break `use Standing::Fresh`.
 pub use self::RequestState as Standing;
 use crate::codec::{CodecError, Reader, Wire, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};
 
-/// The windows of all clients.
+/// The sequence number windows of all client sessions, which tell whether a request was ordered before.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Sessions {
     clients: BTreeMap<Client, ClientSessions>,
-    /// The same clients, by the last instance that ordered a request of each.
+    /// The keys of `clients`, sorted by the last instance that ordered a request of each.
     activity: BTreeSet<(InstanceId, Client)>,
     /// The greatest session of any evicted client.
     floor: SessionId,
@@ -51,14 +51,14 @@ pub enum RequestState {
     Fresh,
     /// A body was ordered under this id.
     Ordered,
-    /// At or beyond the end of its window.
+    /// The sequence number is at or beyond the end of the session's window.
     Beyond,
-    /// Its session has ended.
+    /// The request's session has ended.
     Ended,
 }
 
 impl Sessions {
-    /// No client yet; windows of this width.
+    /// An empty table of sessions, whose windows span `width` sequence numbers.
     #[must_use]
     pub const fn new(width: u64) -> Self {
         Self::with_capacity(width, CLIENTS_MAX)
@@ -104,7 +104,7 @@ impl Sessions {
         SessionId(self.floor.0.max(SESSION_LEAP_MAX).saturating_add(SESSION_STEP_MAX))
     }
 
-    /// Whether a further client evicts one.
+    /// Whether the table of clients is full, so that a new client evicts another.
     pub(crate) fn is_full(&self) -> bool {
         self.clients.len() >= self.clients_max
     }
@@ -130,9 +130,10 @@ impl Sessions {
         SessionId(ended.0.saturating_add(1))
     }
 
-    /// The number under which this client should begin a session. The next eviction may end one that is just above the
-    /// floor. One above all others lasts until a client that comes later is evicted. But a faulty client can take
-    /// the highest number in reach, and a client that followed it there could never begin another session.
+    /// The number under which this client should begin a session. A number just above the floor may be ended by the
+    /// next eviction. A number above all others lasts until a client that comes later is evicted. But the result stays
+    /// below the highest plausible number: a faulty client can take that number, and a client that followed it there
+    /// could never begin another session.
     pub(crate) fn next_session(&self, client: Client) -> SessionId {
         let may_be_evicted = self.floor.0 > 0 && !self.clients.contains_key(&client);
         let ceiling = SessionId(self.reach().0 - SESSIONS_SPARE);
@@ -258,7 +259,8 @@ fn ascending<T: Ord>(members: impl Iterator<Item = T>) -> Result<(), CodecError>
     if members.is_sorted_by(|before, after| before < after) { Ok(()) } else { Err(CodecError::Order) }
 }
 
-/// The numbers in reach above the one that an evicted client is told. At a session a second they last almost a year.
+/// How many plausible session numbers remain above the number that is recommended to an evicted client. At one session
+/// a second they last almost a year.
 const SESSIONS_SPARE: u64 = SESSION_STEP_MAX / 2;
 
 #[cfg(test)]

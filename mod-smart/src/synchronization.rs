@@ -20,7 +20,7 @@ pub enum Evidence {
     Start,
     /// The proof of the decision.
     Decision(Proof),
-    /// A quorum signed the state after it.
+    /// A quorum signed the state after the instance.
     Checkpoint(StableCheckpoint),
 }
 
@@ -50,17 +50,16 @@ impl Evidence {
 }
 
 /// A replica's evidence about an instance before or after its last delivered one. An instance without evidence has no
-/// claim. It is not encoded as a certificate of epoch 0, because 0 is a valid epoch.
+/// claim. The lack of evidence is not encoded as a certificate of epoch 0, because 0 is a valid epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Claim {
-    /// The WRITE certificate of the highest epoch it holds.
+    /// The WRITE certificate of the highest epoch that the replica holds for the instance.
     Written(WriteCertificate),
     /// The proof of a decision.
     Decided(Proof),
 }
 
 impl Claim {
-    /// The instance it is about.
     #[must_use]
     pub const fn instance(&self) -> InstanceId {
         match self {
@@ -85,7 +84,7 @@ pub struct StopData {
     /// The regency being entered.
     pub regency: Regency,
     /// The evidence for the last delivered instance. While too few decisions have followed a state transfer or the
-    /// start of the group, it is the evidence for that state instead.
+    /// start of the group, this is the evidence for that transferred or initial state instead.
     pub delivered: Evidence,
     /// The proofs of the other deliveries in the last one's window, and the evidence about the open instances after it.
     /// At most one claim for each instance, in order.
@@ -95,16 +94,13 @@ pub struct StopData {
 /// A STOPDATA signed with the sender's vote key.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SignedStopData {
-    /// The content that the signature covers.
     pub data: StopData,
-    /// The replica that signed.
     pub sender: ReplicaId,
-    /// The sender's signature.
     pub signature: Signature,
 }
 
 impl StopData {
-    /// The last instance that this proves to be decided with all before it.
+    /// The last instance that this STOPDATA proves to be decided together with all earlier instances.
     pub(crate) fn delivered_through(&self) -> InstanceId {
         self.claims.iter().fold(self.delivered.instance(), |through, claim| match claim {
             Claim::Decided(proof) if proof.instance() == through.next() => proof.instance(),
@@ -112,9 +108,9 @@ impl StopData {
         })
     }
 
-    /// Whether the proof of the last delivery comes with the proofs of the earlier instances in its window. It proves
-    /// nothing about them, and another replica's certificate must not override their decisions. With a window of one
-    /// there are none, and replicas of the first release accept no claim about earlier instances.
+    /// Whether the proof of the last delivery comes with the proofs of the earlier instances in its window. One proof
+    /// says nothing about those instances, and another replica's certificate must not override their decisions. With a
+    /// window of one there are no such instances, and replicas of the first release accept no claim about earlier ones.
     #[must_use]
     pub fn is_grounded(&self, window: u64) -> bool {
         if window == 1 {
@@ -130,7 +126,6 @@ impl StopData {
         proven.filter(|instance| (first..last).contains(instance)).count() as u64 == last - first
     }
 
-    /// Signs it as `sender`.
     #[must_use]
     pub fn sign(self, group: GroupId, sender: ReplicaId, signer: &dyn Signer) -> SignedStopData {
         let signature = signer.sign(&self.preimage(group));
@@ -166,7 +161,7 @@ impl StopData {
 }
 
 impl SignedStopData {
-    /// Checks the signature and everything inside.
+    /// Verifies the sender's signature, and every proof and certificate in the STOPDATA.
     ///
     /// # Errors
     /// The sender is no member or did not sign this, or a claim is invalid.
@@ -197,10 +192,7 @@ impl Sync {
         self.collects.iter().all(|collect| collect.data.is_grounded(window))
     }
 
-    /// Verifies every STOPDATA, that all are of this regency, and that they come from a quorum.
-    ///
-    /// # Errors
-    /// One of these checks fails.
+    /// Verifies every STOPDATA, that all of them are for this SYNC's regency, and that their senders form a quorum.
     pub fn verify(&self, view: &View, keyring: &dyn Keyring) -> Result<(), Reject> {
         let mut heard = Voters::NONE;
         for collect in &self.collects {

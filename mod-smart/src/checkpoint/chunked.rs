@@ -18,13 +18,13 @@ pub struct Snapshot {
     pub chunking: Chunking,
 }
 
-/// How a state is cut into chunks. That decides its digest, so it must be equal for equal states on every replica.
+/// How a state is cut into chunks. The cuts determine the state's digest, so all replicas must cut equal states alike.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Chunking {
-    /// Every [`STATE_CHUNK_BYTES`], whatever the pieces are.
+    /// A new chunk begins every [`STATE_CHUNK_BYTES`], regardless of the snapshot's pieces.
     Fixed,
-    /// Each piece begins a chunk, so a piece that did not change has the same chunks wherever it stands. A state that
-    /// fits into one chunk, or that would have more than [`STATE_CHUNKS_MAX`], is cut as [`Self::Fixed`].
+    /// Each piece of the snapshot begins a chunk, so an unchanged piece keeps its chunks even if its offset changes. A
+    /// state that fits into one chunk, or that would have more than [`STATE_CHUNKS_MAX`], is cut as [`Self::Fixed`].
     ByPiece,
 }
 
@@ -60,7 +60,8 @@ pub struct ChunkedState {
 }
 
 impl ChunkedState {
-    /// Cuts a state. A chunk that is the same memory as one of the `earlier` state is not hashed again.
+    /// Cuts a state into chunks. A chunk that shares its memory with a chunk of the `earlier` state is not hashed
+    /// again.
     ///
     /// # Errors
     /// The state is larger than [`STATE_CHUNKS_MAX`] chunks.
@@ -96,26 +97,24 @@ impl ChunkedState {
         Self { chunks, manifest, chunking: Chunking::ByPiece }
     }
 
-    /// The chunks that have one of these digests. Those of a state that is cut by piece are not copied.
+    /// The chunks that have one of these digests. If the state is cut by piece, the chunks are not copied.
     #[must_use]
     pub fn find(&self, digests: &BTreeSet<Digest>) -> BTreeMap<Digest, Bytes> {
         let found = self.manifest.chunks.iter().zip(&self.chunks).filter(|(digest, _)| digests.contains(digest));
         found.map(|(digest, parts)| (*digest, join_pieces(parts.clone()))).collect()
     }
 
-    /// The chunks in order, each as the parts that it is the concatenation of.
+    /// The chunks in order. Each chunk is a list of parts, to be concatenated.
     #[must_use]
     pub fn chunks(&self) -> &[Vec<Bytes>] {
         &self.chunks
     }
 
-    /// The size of the state and the digests of its chunks.
     #[must_use]
     pub const fn manifest(&self) -> &Manifest {
         &self.manifest
     }
 
-    /// How it was cut.
     #[must_use]
     pub const fn chunking(&self) -> Chunking {
         self.chunking
@@ -142,7 +141,8 @@ fn cut<'a>(pieces: impl Iterator<Item = &'a Bytes>, chunking: Chunking) -> Vec<V
     chunks
 }
 
-/// Where a chunk of one part is in memory. `Bytes` are immutable, so two live chunks at one address are equal.
+/// The memory address and length of a chunk that has a single part. `Bytes` are immutable, so two live chunks with
+/// equal address and length are equal.
 fn address(parts: &[Bytes]) -> Option<(usize, usize)> {
     let [part] = parts else { return None };
     Some((part.as_ptr().addr(), part.len()))

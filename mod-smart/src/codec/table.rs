@@ -98,7 +98,7 @@ const COLLECTS: List = List { count_max: REPLICAS_MAX, member_bytes_min: 79 };
 const CHUNK_DIGESTS: List = List { count_max: STATE_CHUNKS_MAX, member_bytes_min: 32 };
 const CHUNK: Blob = Blob { bytes_max: STATE_CHUNK_BYTES };
 
-/// Its three flags share one byte.
+/// The three flags of a STATUS share one byte.
 impl Wire for Status {
     fn write(&self, writer: &mut Writer) {
         (self.regency, self.delivered).write(writer);

@@ -112,7 +112,7 @@ impl<A: Wire, B: Wire> Wire for (A, B) {
     }
 }
 
-/// A count, then the members. The bounds are those of [`Reader::list`].
+/// The encoding of a list: a count, then the members. The bounds are those of [`Reader::list`].
 pub(super) struct List {
     pub(super) count_max: usize,
     pub(super) member_bytes_min: usize,
@@ -129,7 +129,7 @@ impl<T: Wire> Format<Vec<T>> for List {
     }
 }
 
-/// A length, then that many bytes.
+/// The encoding of a bounded byte string: a length, then that many bytes.
 pub(super) struct Blob {
     pub(super) bytes_max: usize,
 }

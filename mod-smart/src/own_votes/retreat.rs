@@ -10,8 +10,8 @@ use crate::message::{Message, Status};
 use crate::quorum::{View, Voters};
 use crate::seal::Seal;
 
-/// The withdrawal of a replica with lost votes. The replica announces it, waits for its turn, and leaves only if the
-/// others can order without it.
+/// The withdrawal of a replica that has lost votes. The replica announces that it stops voting, waits for its turn, and
+/// exits only if the others can order without it.
 #[derive(Clone, Debug)]
 pub struct Retreat {
     me: ReplicaId,
@@ -22,7 +22,7 @@ pub struct Retreat {
     told: Option<Status>,
 }
 
-/// The delay between two replicas' turns: long enough to restart and to send a STATUS.
+/// The delay between the exits of two replicas with consecutive ids: long enough to restart and to send a STATUS.
 const STEP: Duration = Duration::from_secs(3);
 
 const STEPS_MAX: u32 = 20;
@@ -64,7 +64,7 @@ impl Retreat {
     }
 
     /// How long the replica waits, sending nothing, before it exits. By then it has the STATUS of the replicas with
-    /// lower ids. The first one waits too, or it would decide before it has heard anybody.
+    /// lower ids. Replica 0 waits too, or it would decide whether to exit before it has heard from anybody.
     #[must_use]
     pub fn pause(&self) -> Duration {
         STEP * (1 + u32::from(self.me.0)).min(STEPS_MAX)

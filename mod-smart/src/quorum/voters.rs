@@ -1,14 +1,13 @@
-//! Sets of replicas.
+//! A compact set of replica ids, for counting votes.
 
 use crate::id::ReplicaId;
 use crate::quorum::REPLICAS_MAX;
 
-/// A set of replicas.
+/// A set of replicas, stored as a bit mask.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Voters(u128);
 
 impl Voters {
-    /// The empty set.
     pub const NONE: Self = Self(0);
 
     /// Adds a replica and returns whether it was new. Numbers beyond [`REPLICAS_MAX`] are never members.
@@ -19,19 +18,16 @@ impl Voters {
         new
     }
 
-    /// Whether this replica is in the set.
     #[must_use]
     pub fn contains(self, replica: ReplicaId) -> bool {
         1_u128.checked_shl(u32::from(replica.0)).is_some_and(|bit| self.0 & bit != 0)
     }
 
-    /// How many replicas are in the set.
     #[must_use]
     pub const fn len(self) -> usize {
         self.0.count_ones() as usize
     }
 
-    /// Whether the set is empty.
     #[must_use]
     pub const fn is_empty(self) -> bool {
         self.0 == 0

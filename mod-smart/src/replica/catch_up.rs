@@ -1,9 +1,11 @@
 //! Catch-up: fetches missing decisions with their proofs from other replicas.
 //!
-//! The sources take turns by the clock, and no reply prolongs the running turn. So a faulty source costs one turn.
+//! Peers take timed turns as the source of decisions, and no reply prolongs the running turn. So a faulty source costs
+//! one turn.
 //!
 //! A turn lasts a fetch interval, unless large replies take longer. The next source would then send the same decisions
-//! over the same full link. So turns follow the time of the last reply, and end early if another would come too late.
+//! again over a link that is already full. So the length of a turn follows the duration of the last reply, and a turn
+//! ends early if a further reply would come too late.
 
 use std::time::Duration;
 
@@ -23,15 +25,15 @@ use crate::seal::Sealed;
 pub(crate) struct PeerState {
     pub(crate) delivered: InstanceId,
     served: Option<(InstanceId, Time)>,
-    /// From which instance on it was last asked for decisions, and when it was first asked for those.
+    /// The first instance in the last request for decisions to this peer, and when that request was first sent.
     asked: Option<(InstanceId, Time)>,
-    /// Replies to its probes.
+    /// Rate limit on the replies to this peer's probes.
     pub(crate) probes: Allowance,
-    /// Chunks sent to it.
+    /// Rate limit on the state chunks sent to this peer.
     pub(crate) chunks: Allowance,
-    /// Bytes of bodies, batches and manifests.
+    /// Rate limit on the bytes of bodies, batches and manifests sent to this peer.
     pub(crate) bodies: Allowance,
-    /// Retransmissions to it.
+    /// Rate limit on the retransmissions to this peer.
     pub(crate) repairs: Allowance,
 }
 
@@ -40,11 +42,11 @@ pub(crate) struct PeerState {
 pub(crate) struct CatchUp {
     /// When to ask the next peer.
     due: Option<Time>,
-    /// Whose turn it is.
+    /// The peer whose turn it is to supply decisions.
     source: Option<ReplicaId>,
-    /// Those that have had a turn. A reply may take longer than that.
+    /// The peers that have had a turn in this catch-up. A reply may arrive after its sender's turn has ended.
     asked: Voters,
-    /// How long the last reply took, as far as its size explains that.
+    /// How long the last reply took, capped by the time that a reply of its size can justify.
     reply_time: Duration,
 }
 
@@ -58,15 +60,15 @@ impl CatchUp {
         self.asked.contains(peer)
     }
 
-    /// An instance was delivered normally. A catch-up that has not started yet is cancelled until there is new evidence
-    /// of lag.
+    /// Called after an instance was delivered normally. Cancels a catch-up that has not started yet, until there is new
+    /// evidence of lag.
     pub(crate) const fn advanced(&mut self) {
         if self.source.is_none() {
             self.due = None;
         }
     }
 
-    /// Whether the turn would end while another reply is on its way.
+    /// Whether the current source's turn would end before a further reply could arrive.
     fn is_ending(&self, now: Time) -> bool {
         self.due.is_some_and(|due| Duration::from_nanos(due.0.saturating_sub(now.0)) < self.reply_time)
     }
@@ -82,7 +84,8 @@ impl Replica {
         }
     }
 
-    /// A peer sent a message about an instance far ahead, so it has delivered everything before that instance's window.
+    /// Starts a catch-up from a peer that sent a message about an instance far ahead. The peer has delivered everything
+    /// before that instance's window.
     pub(super) fn on_far_ahead(&mut self, now: Time, peer: ReplicaId, id: InstanceId, actions: &mut Vec<Action>) {
         let delivered = InstanceId(id.0.saturating_sub(self.limits.instances_open_max));
         self.note_peer_progress(now, peer, delivered);
@@ -140,8 +143,8 @@ impl Replica {
         }
     }
 
-    /// Sends the stable checkpoint, if it is of this instance or a later one. The manifest grows with the state, so it
-    /// is rate-limited.
+    /// Sends the stable checkpoint, if it is of instance `from` or later. The manifest grows with the state, so the
+    /// reply is rate-limited.
     pub(super) fn give_stable(
         &mut self,
         now: Time,
@@ -194,8 +197,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Measures a reply that has brought so many new bytes. A faulty source lengthens turns only by as much as it
-    /// really gives, and only until the next reply of a correct one.
+    /// Measures how long a reply with `bytes` new bytes took. A faulty source lengthens turns only in proportion to
+    /// what it really delivers, and only until the next reply of a correct source.
     fn time_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId, bytes: usize) {
         let Some(waited) = self.waited_for(now, sender, from) else { return };
         let intervals = bytes.min(BODIES_PER_MESSAGE_BYTES_MAX) / BYTES_PER_INTERVAL_MIN;
@@ -203,9 +206,9 @@ impl Replica {
         self.limit_turn(now);
     }
 
-    /// Measures a reply that begins with a delivered decision, or a faulty member could keep turns long by overtaking
-    /// every correct reply. It can only shorten them. It earns no further request, or two sources would go on sending
-    /// the same decisions.
+    /// Measures a reply whose first decision is already delivered. Otherwise a faulty member could keep turns long by
+    /// overtaking every correct reply. The measurement can only shorten turns. The sender is not asked again, or two
+    /// sources would go on sending the same decisions.
     fn time_overtaken_reply(&mut self, now: Time, sender: ReplicaId, from: InstanceId) {
         if let Some(waited) = self.waited_for(now, sender, from).filter(|waited| *waited < self.catch_up.reply_time) {
             self.catch_up.reply_time = waited;
@@ -213,18 +216,19 @@ impl Replica {
         }
     }
 
-    /// How long ago this peer was first asked for these decisions, if they are the last that it was asked for.
+    /// How long ago `peer` was first asked for the decisions from `from` on. `None` if its last request was for others.
     fn waited_for(&self, now: Time, peer: ReplicaId, from: InstanceId) -> Option<Duration> {
         let (first, since) = self.peers.get(&peer)?.asked?;
         (first == from).then_some(Duration::from_nanos(now.0.saturating_sub(since.0)))
     }
 
-    /// Bodies are made durable before the decision that names them, as in the normal case.
+    /// Delivers a decision that was fetched from a peer. The bodies are made durable before the decision that names
+    /// them, as in the normal case.
     fn deliver_learnt(&mut self, now: Time, decision: DecidedBatch, actions: &mut Vec<Action>) {
         for request in decision.requests.iter().filter(|request| self.pending.body(request.digest()).is_none()) {
             actions.push(Action::Persist(Record::Body(request.clone())));
         }
-        // A leader can withhold its vote and send the decision instead. That must not spare it the checks.
+        // A leader can withhold its vote and send the decision instead. Its pace and its share are checked even then.
         let (id, epoch) = (decision.proof.instance(), self.epoch());
         if self.instances.get(&id).is_some_and(|instance| instance.has_accepted(epoch)) {
             self.judge_leader(now, &decision.proof, &decision.requests);
@@ -250,15 +254,16 @@ impl Replica {
         send(peer, Message::FetchDecisions(from), actions);
     }
 
-    /// Ends the turn no later than one that begins now.
+    /// Shortens the current source's turn, so that it ends no later than a turn that begins now.
     fn limit_turn(&mut self, now: Time) {
-        // A false claim keeps a catch-up going for ever. Long turns would then delay the next missed decision.
+        // A peer's false claim of progress keeps a catch-up going for ever. Long turns would then delay the fetching of
+        // the next decision that is really missed.
         if self.highest_believed() == self.delivered {
             self.catch_up.reply_time = Duration::ZERO;
         }
-        // A grown decision takes longer to arrive, and each further source would send it again.
+        // A decision with a large batch takes longer to arrive, and each further source would send it again.
         let shortest = self.limits.fetch_interval * self.batch_growth() as u32;
-        // Two replies, and a margin.
+        // A turn leaves time for two replies, plus a margin.
         let end = now.after(shortest.max(self.catch_up.reply_time * 5 / 2));
         self.catch_up.due = Some(self.catch_up.due.map_or(end, |due| due.min(end)));
     }
@@ -271,6 +276,6 @@ impl Replica {
     }
 }
 
-/// A reply counts as taking at most one fetch interval for so many bytes: 2.6 MB/s by default. So a small one never
-/// lengthens a turn, and a full one, or any larger, to at most 8 s.
+/// A catch-up reply counts as taking at most one fetch interval per this many bytes: 2.6 MB/s by default. So a small
+/// reply never lengthens a source's turn, and a reply of any size lengthens it to at most 8 s.
 const BYTES_PER_INTERVAL_MIN: usize = 512 << 10;

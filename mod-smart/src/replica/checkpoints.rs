@@ -27,24 +27,24 @@ use crate::record::Record;
 /// What this replica knows of checkpoints.
 #[derive(Debug, Default)]
 pub(crate) struct Checkpoints {
-    /// The newest stable one.
+    /// The newest stable checkpoint.
     stable: Option<StableCheckpoint>,
-    /// The newest stable ones, to compare with votes and local states that arrive late. A slow disk delivers a state
-    /// many intervals after the others have agreed on it.
+    /// The newest stable checkpoints, to compare with votes and local states that arrive late. A slow disk can finish a
+    /// state many intervals after the others have agreed on it.
     agreed: BTreeMap<InstanceId, StableCheckpoint>,
-    /// The newest one that is stable and matches a local state.
+    /// The newest checkpoint that is stable and matches a local state.
     base: Option<(StableCheckpoint, Manifest)>,
     /// Manifests of the newest local states.
     taken: BTreeMap<InstanceId, Manifest>,
     /// This replica's newest checkpoint votes.
     said: BTreeMap<InstanceId, Digest>,
-    /// The newest votes of every replica.
+    /// The newest checkpoint votes of every replica.
     votes: BTreeMap<ReplicaId, BTreeMap<InstanceId, SignedCheckpoint>>,
     /// The marks in the journal, from the last truncation on.
     marks: BTreeSet<InstanceId>,
     /// The mark of the last truncation since this replica started.
     cut_at: InstanceId,
-    /// Decisions up to here are no longer in the log.
+    /// Decisions up to this instance have been truncated from the journal.
     log_start: InstanceId,
     /// See [`Replica::enable_checkpoint_backoff`].
     backs_off: bool,
@@ -56,7 +56,7 @@ impl Checkpoints {
         self.stable.as_ref().map_or(InstanceId(0), StableCheckpoint::instance)
     }
 
-    /// Decisions up to here are no longer in the log.
+    /// Decisions up to this instance have been truncated from the journal.
     pub(crate) const fn log_start(&self) -> InstanceId {
         self.log_start
     }
@@ -66,9 +66,10 @@ impl Checkpoints {
         self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
     }
 
-    /// A host that needs several intervals to save a state skips others than its peers do, and votes when they have
-    /// forgotten theirs. So while no checkpoint becomes the base, all keep to ever fewer of them: to multiples of a
-    /// power of two, which replicas with different counts still have in common.
+    /// Whether to take the checkpoint that is due at `instance`. A host that needs several intervals to save a state
+    /// skips different checkpoints than its peers do, and votes when they have forgotten theirs. So while no checkpoint
+    /// becomes the base, all replicas take ever fewer: only at multiples of a power of two, which replicas with
+    /// different strides still have in common.
     fn is_worth_taking(&self, instance: InstanceId, interval: u64) -> bool {
         let base = self.to_give().map_or(0, |(stable, _)| stable.instance().0);
         let intervals_since = instance.0.saturating_sub(base) / interval;
@@ -103,7 +104,8 @@ impl Checkpoints {
         self.learn(stable);
     }
 
-    /// Only the newest states may still become the base: the host does not keep older ones for long.
+    /// Forgets all but the newest local states. Only those may still become the base checkpoint, because the host does
+    /// not keep older states for long.
     pub(crate) fn forget_old(&mut self) {
         while self.taken.len() > CHECKPOINTS_KEPT_MAX {
             self.taken.pop_first();
@@ -130,7 +132,7 @@ impl Checkpoints {
         is_newer
     }
 
-    /// Records this replica's own vote, new or replayed.
+    /// Records this replica's own checkpoint vote, new or replayed.
     pub(crate) fn say(&mut self, vote: CheckpointVote) {
         keep_newest(&mut self.said, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
     }
@@ -148,7 +150,8 @@ impl Checkpoints {
         self.log_start = after;
     }
 
-    /// Keeps a vote, unless its voter has one for that instance already or enough newer ones.
+    /// Stores a checkpoint vote, unless the voter already has a vote for that instance, or the most newer votes
+    /// allowed.
     fn record_vote(&mut self, signed: SignedCheckpoint) -> Handled {
         let votes = self.votes.entry(signed.voter).or_default();
         match votes.get(&signed.vote.instance) {
@@ -168,7 +171,7 @@ impl Checkpoints {
         self.votes.values().filter_map(move |votes| votes.get(&instance))
     }
 
-    /// The certificate that this vote completes, if it does.
+    /// The stable checkpoint, if a quorum has cast this vote.
     fn certificate(&self, vote: CheckpointVote, view: &View) -> Option<StableCheckpoint> {
         let equal: Vec<SignedCheckpoint> =
             self.votes_for(vote.instance).filter(|signed| signed.vote == vote).copied().collect();
@@ -190,15 +193,15 @@ impl Checkpoints {
     }
 }
 
-/// The stride first doubles after twice as many intervals.
+/// While no checkpoint becomes stable, the stride between checkpoints first doubles after twice this many intervals.
 const ATTEMPTS_PER_STRIDE: u64 = 8;
 
-/// A readmission may have to wait for so many intervals.
+/// The largest stride between checkpoints, in checkpoint intervals. A readmission may have to wait that long.
 const STRIDE_MAX: u64 = 32;
 
 impl Replica {
-    /// Takes ever fewer checkpoints while none becomes stable. The application must be able to restart from a state that
-    /// is 32 intervals old.
+    /// Takes ever fewer checkpoints while none becomes stable. The application must be able to restart from a state
+    /// that is 32 intervals old.
     pub const fn enable_checkpoint_backoff(&mut self) {
         self.checkpoints.backs_off = true;
     }
@@ -253,7 +256,7 @@ impl Replica {
         actions.extend(records.into_iter().map(Action::Persist));
     }
 
-    /// The host has stored the state: votes for its digest, once.
+    /// Called when the host has stored a state. Votes for the state's digest, at most once.
     pub(super) fn on_checkpoint_taken(&mut self, instance: InstanceId, manifest: Manifest, actions: &mut Vec<Action>) {
         let digest = manifest.digest();
         self.checkpoints.take(instance, manifest);
@@ -270,8 +273,8 @@ impl Replica {
         self.compare_state(instance, actions);
     }
 
-    /// Compares the newest local state that has a certificate after a restart, because the crash may have come before
-    /// the comparison.
+    /// After a restart, reports if the newest local state that has a certificate differs from that certificate. The
+    /// crash may have come before the two were compared.
     pub(crate) fn report_divergence(&self, actions: &mut Vec<Action>) {
         let Checkpoints { taken, agreed, .. } = &self.checkpoints;
         let mut compared = taken.iter().filter_map(|(at, ours)| Some(agreed.get(at)?.digest() == ours.digest()));
@@ -319,7 +322,7 @@ impl Replica {
         Ok(())
     }
 
-    /// A quorum has the same state. Records the certificate and reports the replicas that voted for another state.
+    /// Records a checkpoint that a quorum has signed, and reports the replicas that voted for another state.
     fn become_stable(&mut self, stable: StableCheckpoint, actions: &mut Vec<Action>) {
         let (instance, digest) = (stable.instance(), stable.digest());
         actions.push(Action::Persist(Record::Stable(stable.clone())));

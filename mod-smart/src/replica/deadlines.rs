@@ -1,4 +1,4 @@
-//! Deadlines of requests: the failure detector for a leader that orders nothing, or not what waits.
+//! Deadlines of requests: detects a leader that orders nothing, or that leaves out waiting requests.
 //!
 //! When a request has waited for the timeout, the replica *offers* one batch of its requests to all. A correct leader
 //! orders every offer within `n` instances, whatever its load (`shares.rs`). If the offer is not ordered in time, the
@@ -13,44 +13,45 @@ use crate::id::{Client, Digest, InstanceId, RequestId, Time};
 use crate::message::Message;
 use crate::sessions::RequestState;
 
-/// The open offer of this replica. It has one at a time.
+/// The overdue requests that this replica has offered to the others, with their deadlines. One offer is open at a time.
 #[derive(Debug, Default)]
 pub(super) struct Deadlines {
-    /// What it has offered and may still wait for. It outlasts a regency.
+    /// The offered requests that may still be unordered. An offer stays open across leader changes.
     offer: Vec<(RequestId, Digest)>,
-    /// Its size. The leader may have to fetch it.
+    /// The total size of the offered requests. The leader may have to fetch them all.
     bytes: usize,
-    /// Whether an instance's work of promised requests was overdue when it was made.
+    /// Whether, when the offer was made, enough acknowledged requests were overdue to fill an instance.
     had_backlog: bool,
-    /// Requests that the share of names has kept out of an offer, and when. Each was the next of its client, so a leader
-    /// that these clients reach orders them in one round of its lanes.
+    /// The requests that the limit on client names (`shares.rs`) kept out of an offer, and when. Each was the next
+    /// request of its client, so a leader that these clients reach orders them all in one round over its lanes.
     left_out: (Vec<Digest>, Time),
     owed: Option<Owed>,
     /// When an offer was last due.
     offered: Option<Time>,
-    /// Waiting before this is not the present leader's fault.
+    /// The time from which waiting counts against the current leader.
     counts_from: Time,
 }
 
-/// The present leader's duty to order the offer.
+/// The current leader's obligation to order the open offer.
 #[derive(Clone, Copy, Debug)]
 struct Owed {
     since: Time,
-    /// The group's last delivery then.
+    /// The last instance that the group had delivered when the obligation began.
     delivered: InstanceId,
-    /// What the others had delivered at the deadline, if this replica lagged then. The offer may be in those decisions.
-    /// It is fixed once, because a leader can cause ever new lags.
+    /// Set if this replica lagged at the deadline: the instance that the others had delivered then. STOP waits until
+    /// that instance is delivered here, because the offer may be in those decisions. Set only once, because a leader
+    /// can cause ever new lags.
     judged_at: Option<InstanceId>,
 }
 
 impl Deadlines {
-    /// The replica starts, enters a regency or begins to vote: the leader gets its whole time.
+    /// Gives the leader a full timeout again. Called when the replica starts, enters a regency or begins to vote.
     pub(super) fn restart(&mut self, now: Time) {
         (self.owed, self.counts_from) = (None, now);
         self.left_out.0.clear();
     }
 
-    /// Since when the leader owes an offer.
+    /// Since when the leader has been obliged to order the open offer.
     pub(super) fn owed_since(&self) -> Option<Time> {
         self.owed.map(|owed| owed.since)
     }
@@ -61,7 +62,7 @@ impl Replica {
         self.offer_deadline().into_iter().chain(self.stop_deadline().map(|(due, _)| due)).min()
     }
 
-    /// Whether more promised requests are overdue than a leader has to order in one instance.
+    /// Whether more acknowledged requests are overdue than a leader has to order in one instance.
     pub(super) fn has_backlog(&self, now: Time) -> bool {
         self.deadlines.had_backlog && self.pending.oldest().is_some_and(|since| now >= since.after(self.timeout()))
     }
@@ -73,7 +74,8 @@ impl Replica {
         Some(since.after(timeout).max(self.deadlines.offered.map_or(Time(0), |at| at.after(pause))))
     }
 
-    /// The instances that an offer may take besides the open ones: two for the leader to fetch it, and a turn for each member.
+    /// How many instances, besides the open ones, a leader may take to order an offer: two to fetch the offer, and one
+    /// turn for each member.
     pub(super) fn turns(&self) -> usize {
         self.view.n() + 2
     }
@@ -99,12 +101,13 @@ impl Replica {
         Some(overtaken.min((stalled.max(since.after(timeout)), StopReason::Stalled)))
     }
 
-    /// Closes the offer when nothing of it waits. Called after each event.
+    /// Closes the offer once none of its requests is pending. Called after each event.
     pub(super) fn watch_offer(&mut self, now: Time, actions: &mut Vec<Action>) {
         let mut is_overtaken = false;
         while let Some(&(id, _)) = self.deadlines.offer.last().filter(|request| !self.still_waits(request)) {
             self.deadlines.offer.pop();
-            // A request whose session ends comes back as this replica's own. A leader must not be rid of it again that way.
+            // This replica resubmits the requests of ended sessions as its own. A leader must not get rid of them a
+            // second time by ending this replica's session too.
             let is_owed = id.client == Client::Replica(self.me) && self.deadlines.owed.is_some();
             is_overtaken |= is_owed && self.sessions.state_of(id) == RequestState::Ended;
         }
@@ -155,7 +158,7 @@ impl Replica {
         }
     }
 
-    /// Sends the open offer. It names digests; the receivers fetch the bodies that they lack.
+    /// Sends the open offer. An offer names only digests; the receivers fetch the bodies that they lack.
     pub(super) fn repeat_offer(&self, to: Recipients, actions: &mut Vec<Action>) {
         let offer: Vec<_> = self.deadlines.offer.iter().filter(|request| self.still_waits(request)).copied().collect();
         if !offer.is_empty() {
@@ -176,5 +179,5 @@ impl Replica {
     }
 }
 
-/// A leader gets so many timeouts more to fetch an offer of a whole batch's bytes.
+/// How many extra timeouts a leader gets to fetch an offer that is as large as a full batch.
 const TIMEOUTS_PER_BATCH: usize = 4;

@@ -1,7 +1,7 @@
 //! The reasons for which a replica drops an authenticated message.
 //!
-//! The replica keeps the last one for its host, and never reads it again. Most drops are normal. A quorum decides before
-//! the last votes arrive, and a STATUS makes peers resend messages that are still in flight.
+//! The replica keeps the last reason for its host, and never reads it again. Most drops are normal. A quorum decides
+//! before the last votes arrive, and a STATUS makes peers resend messages that are still in flight.
 
 use std::fmt;
 
@@ -11,40 +11,38 @@ use crate::id::ReplicaId;
 /// A message that a replica did not use, or a request of a peer that it did not serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Dropped {
-    /// The replica that sent the message.
     pub sender: ReplicaId,
-    /// The message's [`crate::Message::kind`].
     pub kind: &'static str,
-    /// The first check that it failed.
+    /// The first check that the message failed.
     pub reason: DropReason,
 }
 
 /// Why a message was dropped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum DropReason {
-    /// It is about an instance or a request that is already delivered here.
+    /// The message is about an instance or a request that is already delivered here.
     Delivered,
-    /// It is about an instance or a request too far ahead to be kept.
+    /// The message is about an instance or a request too far ahead to be kept.
     OutsideWindow,
-    /// It belongs to an earlier regency.
+    /// The message belongs to an earlier regency.
     StaleRegency,
-    /// It belongs to a regency that this replica has not entered, and cannot be kept until then.
+    /// The message belongs to a regency that this replica has not entered, and cannot be kept until then.
     FutureRegency,
-    /// Only the leader may send it.
+    /// Only the leader may send such a message.
     NotLeader,
-    /// It is for a leader, and this replica does not lead that regency.
+    /// The message is for the leader of a regency that this replica does not lead.
     WrongRecipient,
-    /// The same was received before.
+    /// An equal message was received before.
     Duplicate,
-    /// Something newer has replaced it: a later statement of its sender, a later state, or a later session.
+    /// Something newer has replaced the message: a later statement of its sender, a later state, or a later session.
     Superseded,
-    /// It contradicts an earlier message of its sender, which is reported as misbehaviour.
+    /// The message contradicts an earlier one of its sender, who is reported for misbehaviour.
     Conflicting,
-    /// It is a reply that nothing waits for.
+    /// The message is a reply that this replica is not waiting for.
     Unsolicited,
-    /// It asks for something that this replica does not hold.
+    /// The message asks for something that this replica does not hold.
     Unavailable,
-    /// Its sender has used up its allowance for this interval.
+    /// The sender has used up its rate limit for this interval.
     RateLimited,
     /// The request pool is full.
     PoolFull,
@@ -52,11 +50,11 @@ pub enum DropReason {
     NonVoting,
     /// This replica is installing a transferred state.
     Installing,
-    /// It lacks the proofs for the window of a last delivery: see [`crate::StopData::is_grounded`].
+    /// A STOPDATA or SYNC lacks the proofs for the window of a last delivery: see [`crate::StopData::is_grounded`].
     Ungrounded,
-    /// Its content is wrong, or impossible under this group's settings.
+    /// The message's content is wrong, or impossible under this group's settings.
     Invalid,
-    /// This replica sent it, and it is meant for others only.
+    /// This replica sent the message itself, and such messages are meant for others only.
     OwnMessage,
 }
 

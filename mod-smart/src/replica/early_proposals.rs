@@ -1,4 +1,4 @@
-//! Early proposals: PROPOSE leaves before it is durable, so that the leader's sync runs beside the followers'.
+//! Early proposals: PROPOSE is sent before it is durable, so that the leader's disk sync overlaps the followers'.
 //!
 //! A leader that crashes may then have forgotten proposals, in any number of instances. So it first journals its
 //! *resignation*: a STOP for the next regency, which it does not send. It proposes early only while that record is
@@ -7,8 +7,8 @@
 //!
 //! `docs/internals/recovery.md#a-leader-that-restarts` has the argument.
 //!
-//! To learn its proposals back instead, a leader would need a new message and a reply from every member. An early
-//! proposal is no `Action`, so a host that does not ask for them keeps its persist barrier.
+//! The alternative, that a leader learns its proposals back, would need a new message and a reply from every member. An
+//! early proposal is not an `Action`, so a host that does not ask for early proposals keeps its persist barrier.
 
 use super::Replica;
 use super::leader_timeout::StopReason;
@@ -23,26 +23,27 @@ use crate::record::Record;
 pub(crate) struct EarlyProposals {
     is_enabled: bool,
     resignation: Resignation,
-    /// What the host has not taken yet: at most one proposal for each instance that the last events opened.
+    /// The early proposals that the host has not taken yet: at most one for each instance that the last events opened.
     unsent: Vec<Propose>,
 }
 
-/// The resignation from the current regency.
+/// The state of the leader's resignation: a journalled STOP that takes effect only if the leader restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Resignation {
-    /// Every proposal is durable before it is sent.
+    /// There is no resignation, so every proposal is durable before it is sent.
     #[default]
     None,
-    /// Its record precedes the leader's WRITE in this instance, so it is durable when that vote comes back.
+    /// The resignation is journalled before the leader's WRITE in this instance, so it is durable once that vote comes
+    /// back.
     Written(InstanceId),
-    /// Proposals leave early.
+    /// The resignation is durable, so proposals are sent before they are synced.
     Durable,
-    /// It was found after a restart.
+    /// The leader found its resignation in the journal after a restart, and proposes nothing more in this regency.
     InForce,
 }
 
 impl EarlyProposals {
-    /// A regency was entered, in which nothing was proposed yet.
+    /// Resets the resignation on entering a regency, in which nothing has been proposed yet.
     pub(crate) const fn entered(&mut self) {
         self.resignation = Resignation::None;
     }
@@ -56,8 +57,8 @@ impl Replica {
         self.early_proposals.is_enabled = self.allows_early_proposals();
     }
 
-    /// Takes the PROPOSE messages that the host sends to all other replicas at once. They are no actions, and wait for
-    /// no record of this or any earlier event.
+    /// Takes the PROPOSE messages that the host must send to all other replicas at once. Unlike actions, these messages
+    /// wait for no journal record of this or any earlier event.
     pub fn take_early_proposals(&mut self) -> impl Iterator<Item = Message> {
         self.early_proposals.unsent.drain(..).map(Message::Propose)
     }
@@ -66,7 +67,8 @@ impl Replica {
         self.view.has_writes() && self.view.n() > 1
     }
 
-    /// Journals the resignation before the records of a proposal, so that it costs no sync of its own.
+    /// Journals the resignation before the records of a proposal, so that the resignation needs no disk sync of its
+    /// own.
     pub(super) fn prepare_resignation(&mut self, id: InstanceId, actions: &mut Vec<Action>) {
         if self.early_proposals.is_enabled && self.early_proposals.resignation == Resignation::None {
             self.early_proposals.resignation = Resignation::Written(id);
@@ -90,8 +92,8 @@ impl Replica {
         }
     }
 
-    /// Withdraws the resignation of an idle leader, so that its restart costs no leader change. The record follows
-    /// those of all early proposals, so a journal that holds it holds them too.
+    /// Withdraws the resignation of an idle leader, so that its restart costs no leader change. The withdrawal is
+    /// journalled after all early proposals, so a journal that holds the withdrawal holds those proposals too.
     pub(super) fn withdraw_resignation_when_idle(&mut self, now: Time, actions: &mut Vec<Action>) {
         let is_idle = now >= self.pipeline.last.after(self.limits.status_interval * STATUS_INTERVALS_IDLE);
         if is_idle && matches!(self.early_proposals.resignation, Resignation::Written(_) | Resignation::Durable) {
@@ -110,8 +112,8 @@ impl Replica {
         }
     }
 
-    /// Resigns after a restart if the journal's last STOP is for a later regency. A STOP that was really sent looks the
-    /// same, and this leader wanted to leave then anyway.
+    /// Resigns after a restart if the journal's last STOP is for a later regency. A STOP that was really sent cannot be
+    /// told from a resignation, but then this leader wanted to leave the regency anyway.
     pub(super) fn recover_resignation(&mut self) {
         let may_have_proposed = self.allows_early_proposals() && self.leader() == self.me && self.is_voting();
         if may_have_proposed && self.regencies.wants(self.me) > self.regencies.current {
@@ -125,9 +127,9 @@ impl Replica {
         self.early_proposals.resignation == Resignation::InForce
     }
 
-    /// Joins the STOP of a leader that has resigned: its STATUS says that the regency has not begun, which has begun
-    /// here. An ordinary STOP of the leader counts like any other. A faulty leader gains nothing: it can depose only
-    /// itself, and does not choose its successor.
+    /// Joins the STOP of a leader that has resigned. Such a leader's STATUS says that the regency has not begun,
+    /// although it has begun here. An ordinary STOP of the leader counts like any other. A faulty leader gains nothing:
+    /// it can depose only itself, and does not choose its successor.
     pub(super) fn follow_resignation(
         &mut self,
         now: Time,
@@ -146,5 +148,6 @@ impl Replica {
     }
 }
 
-/// A leader is idle when it has proposed nothing for this many STATUS intervals. Its next proposal waits for its sync.
+/// A leader is idle when it has proposed nothing for this many STATUS intervals. Its next proposal then waits for the
+/// disk sync.
 const STATUS_INTERVALS_IDLE: u32 = 2;

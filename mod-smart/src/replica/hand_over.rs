@@ -21,7 +21,7 @@ pub(crate) struct HandOvers {
 }
 
 impl Replica {
-    /// The leader of this regency asked, in the decided sequence, that `to` lead instead.
+    /// Handles a delivered command in which the leader of `regency` asks that `to` lead instead.
     pub(super) fn on_hand_over(&mut self, now: Time, regency: Regency, to: ReplicaId, actions: &mut Vec<Action>) {
         let leader = self.leader();
         if regency != self.regencies.current || to == leader || self.is_silent() {

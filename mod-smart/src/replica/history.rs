@@ -37,7 +37,8 @@ impl History {
         }
     }
 
-    /// The checkpoint, if the proofs alone are not enough evidence. The journal must then keep it.
+    /// The stable checkpoint, if the proofs alone are not enough evidence for the last deliveries. The journal must
+    /// then keep that checkpoint.
     pub(crate) fn needed_ground(&self, delivered: InstanceId, window: u64) -> Option<&StableCheckpoint> {
         self.ground.as_ref().filter(|_| (self.unbroken(delivered).count() as u64) < window)
     }

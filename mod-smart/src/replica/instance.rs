@@ -1,8 +1,8 @@
 //! The state of one run of VP-Consensus (thesis, appendix B).
 //!
 //! An instance holds the proposals, the votes on them and the resulting certificates. It is a plain value that never
-//! waits and does not know other instances. It reports what changed, and [`crate::replica::Replica`] decides what to
-//! do.
+//! waits and does not know other instances. Its methods report what changed, and [`crate::replica::Replica`] decides
+//! what to do.
 
 mod tally;
 
@@ -29,7 +29,7 @@ struct Round {
     proposal: Option<Proposal>,
     writes: Tally,
     accepts: Tally,
-    /// What this replica wrote and accepted here.
+    /// The digests of this replica's own WRITE and ACCEPT in this epoch.
     wrote: Option<Digest>,
     accepted: Option<Digest>,
     certificate: Option<WriteCertificate>,
@@ -40,7 +40,7 @@ struct Round {
 pub(crate) struct Proposal {
     pub(crate) propose: Propose,
     pub(crate) digest: Digest,
-    /// The bodies that are not here yet.
+    /// The digests of the proposed requests whose bodies have not arrived yet.
     pub(crate) missing: BTreeSet<Digest>,
     /// Whether the batch passed the validity test; before that no vote is cast.
     pub(crate) valid: bool,
@@ -53,9 +53,9 @@ pub(crate) enum Progress {
     None,
     /// The same vote was counted before.
     Duplicate,
-    /// A quorum wrote: there is a certificate.
+    /// The vote completed a quorum of WRITEs, so there is a certificate.
     Certified,
-    /// A quorum accepted: the instance is decided.
+    /// The vote completed a quorum of ACCEPTs, so the instance is decided.
     Decided,
     /// The voter contradicts its own earlier vote.
     Double,
@@ -139,7 +139,7 @@ impl Instance {
         proposals.find(|p| p.digest == digest).map(|p| p.propose.requests.as_slice())
     }
 
-    /// The requests of every batch that was proposed here.
+    /// The requests of every batch that was proposed in this instance.
     fn named(&self) -> impl Iterator<Item = Digest> {
         let proposals = self.rounds.values().filter_map(|round| round.proposal.as_ref());
         proposals.flat_map(|proposal| proposal.propose.requests.iter().copied())
@@ -153,7 +153,7 @@ impl Instance {
         round.proposal = Some(Proposal { propose, digest, missing: BTreeSet::new(), valid: false });
     }
 
-    /// Enters a later regency. Earlier epochs are kept only if they have a certificate or this replica's WRITE.
+    /// Drops the rounds before `epoch` on a leader change, except those with a certificate or this replica's WRITE.
     pub(crate) fn leave(&mut self, epoch: Epoch) {
         self.rounds.retain(|at, round| *at >= epoch || round.wrote.is_some() || round.certificate.is_some());
     }
@@ -265,7 +265,7 @@ fn note_once(said: &mut Option<Digest>, digest: Digest) -> bool {
 /// The instances from the first undelivered one on.
 pub(crate) type Instances = BTreeMap<InstanceId, Instance>;
 
-/// The requests of every batch that was proposed in any of them.
+/// The requests of every batch that was proposed in any of these instances.
 pub(crate) fn named(instances: &Instances) -> BTreeSet<Digest> {
     instances.values().flat_map(Instance::named).collect()
 }

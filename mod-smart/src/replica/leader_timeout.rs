@@ -1,7 +1,8 @@
 //! The leader timeout, and the measurements that it adapts to.
 //!
-//! `deadlines.rs` uses it to replace a leader that orders nothing, or not what waits. [`pace`] replaces one that stays
-//! just below it. [`absence`] spares the timeout of a leader that is plainly not there.
+//! `deadlines.rs` uses the timeout to replace a leader that orders nothing, or leaves out waiting requests. [`pace`]
+//! replaces a leader that stays just below the timeout. [`absence`] skips an absent leader without waiting for the
+//! timeout.
 
 mod absence;
 mod pace;
@@ -27,11 +28,11 @@ use pace::{Measurement, Pace};
 pub enum StopReason {
     /// Requests waited and nothing was delivered, or the regency did not begin.
     Stalled,
-    /// The leader left out offered requests while it ordered others, or evicted clients with names of its own.
+    /// The leader left out offered requests while it ordered others, or evicted clients by making up client names.
     Overtaken,
     /// Instances took far longer than the votes need.
     Slow,
-    /// `f + 1` other replicas asked for it, so one of them is correct.
+    /// `f + 1` other replicas asked to leave the regency, so one of them is correct.
     Joined,
     /// A replica that lost its disk has caught up and can vote again from the next regency on.
     Readmission,
@@ -61,7 +62,7 @@ impl std::fmt::Display for StopReason {
     }
 }
 
-/// What the timeout and the limits on the pace follow from.
+/// The measurements that determine the leader timeout and the limits on the leader's pace.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderTimeout {
     /// When something was last delivered, or the regency was entered.
@@ -69,15 +70,15 @@ pub(crate) struct LeaderTimeout {
     is_started: bool,
     /// Whether something was delivered in this regency.
     has_delivered: bool,
-    /// Regencies entered since a leader last delivered and owed no offer. Each but the first doubles the timeout, so
-    /// that a leader eventually has enough time. One that follows a leader that this replica reported as absent does
-    /// not count.
+    /// Regencies entered since a leader last delivered a batch with no offer outstanding. Each but the first doubles
+    /// the timeout, so that a leader eventually has enough time. A regency does not count if this replica reported the
+    /// previous leader as absent.
     fruitless: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
-    /// Average of the time from there to the delivery, in nanoseconds.
+    /// The average time from a WRITE certificate to the delivery, in nanoseconds.
     accept_time: u64,
-    /// Whether that average is from the current regency.
+    /// Whether `accept_time` was measured in the current regency.
     is_measured: bool,
     reports: BTreeMap<ReplicaId, u64>,
     pace: Pace,
@@ -90,7 +91,7 @@ pub(crate) struct LeaderTimeout {
 }
 
 impl LeaderTimeout {
-    /// A regency was entered: its leader gets a full timeout.
+    /// Resets the measurements on entering a regency, so that the new leader gets a full timeout.
     pub(crate) fn entered(&mut self, now: Time) {
         self.progress = now;
         self.has_delivered = false;
@@ -102,7 +103,7 @@ impl LeaderTimeout {
         (self.pace, self.long_pace) = (Pace::beginning(now), Pace::beginning(now));
     }
 
-    /// The regency has begun, so its leader is not absent.
+    /// Stops reporting the leader as absent, because its regency has begun.
     pub(crate) const fn begun(&mut self) {
         self.absence.is_reporting = false;
     }
@@ -117,7 +118,8 @@ impl LeaderTimeout {
         self.progress
     }
 
-    /// No offer of this replica is open.
+    /// Called when this replica has no open offer. Undoes the doubling of the timeout, if the leader has delivered
+    /// anything.
     pub(crate) const fn owes_nothing(&mut self) {
         if self.has_delivered {
             self.fruitless = 0;
@@ -137,14 +139,14 @@ impl LeaderTimeout {
         }
     }
 
-    /// Measures the pace. `waited_since` is when the leader had a reason to propose.
+    /// Adds a delivered batch to the leader's pace. `waited_since` is when the leader first had a reason to propose.
     fn paced(&mut self, now: Time, waited_since: Time, work: Work) {
         let taken = Duration::from_nanos(now.0.saturating_sub(waited_since.max(self.progress).0));
         self.pace.add(taken, work);
         self.long_pace.add(taken, work);
     }
 
-    /// A new request was delivered, by votes, catch-up or state transfer.
+    /// Records that a new request was delivered, by votes, catch-up or state transfer.
     pub(crate) fn progressed(&mut self, now: Time, instance: InstanceId) {
         self.progress = now;
         self.has_delivered = true;
@@ -175,8 +177,9 @@ impl Replica {
         }
     }
 
-    /// Holds the leader to account for a batch that is about to be delivered. A leader can make requests at will, so
-    /// only promised and offered ones are a reason to propose, and during a backlog only promised ones are work.
+    /// Counts a batch that is about to be delivered towards the leader's pace and its share of client names. A leader
+    /// can make up requests at will. So only acknowledged and offered requests count as a reason to propose, and during
+    /// a backlog only acknowledged requests count as work.
     pub(super) fn judge_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
         if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
             self.charge_leader(now, batch);
@@ -203,7 +206,8 @@ impl Replica {
     }
 }
 
-/// A decision is three message delays, of which the accept time is one; a timeout leaves time for several decisions.
+/// The timeout as a multiple of the accept time. A decision takes three message delays, of which the accept time is
+/// one, and a timeout leaves time for several decisions.
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 
 /// The timeout doubles at most this many times.

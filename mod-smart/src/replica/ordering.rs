@@ -72,8 +72,9 @@ impl Replica {
         Some(self.select_batch(now, id, &proposed, later.as_ref()))
     }
 
-    /// The sessions after all earlier open instances are delivered. Followers validate the batch against that state. A
-    /// request that is fresh now may be stale then, because a client can end a session. `None` while a body is missing.
+    /// The client sessions as they will be once all open instances before `id` are delivered. Followers validate the
+    /// batch against that state. A request that is fresh now may be stale then, because a client can end a session.
+    /// `None` while a body is missing.
     fn sessions_before(&self, id: InstanceId) -> Option<Sessions> {
         let (epoch, mut sessions) = (self.epoch(), self.sessions.clone());
         for (open, instance) in self.instances.range(self.delivered.next()..id) {
@@ -100,8 +101,8 @@ impl Replica {
         Some(self.instances.get(&id)?.batch(digest)?.to_vec())
     }
 
-    /// Proposes a bound batch again, unchanged and without validation: it was valid when a quorum wrote it, and does
-    /// not expire. Its bodies may still have to be fetched.
+    /// Proposes a batch that the SYNC binds, unchanged and without validation: the batch was valid when a quorum wrote
+    /// it, and does not expire. Its bodies may still have to be fetched.
     fn propose_bound(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let id = propose.instance;
         actions.push(Action::Persist(Record::Proposed(propose.clone())));
@@ -238,7 +239,7 @@ impl Replica {
             && (requests.len() == 1 || bytes <= self.accepted_bytes_max())
     }
 
-    /// Processes the leader's own proposal as a follower would. It skips the network, because the proposal is durable
+    /// Processes the leader's own proposal as a follower would. The proposal skips the network, because it is durable
     /// before the resulting vote is sent.
     fn take_proposal(&mut self, now: Time, propose: Propose, actions: &mut Vec<Action>) {
         let (id, epoch) = (propose.instance, propose.epoch);
@@ -252,8 +253,8 @@ impl Replica {
         self.write(now, id, actions);
     }
 
-    /// A body arrived. Proposals that are now complete are validated again with all their bodies, also because another
-    /// SYNC may have bound the instance meanwhile.
+    /// Handles the arrival of a request body. Proposals that the body completes are validated again with all their
+    /// bodies, also because another SYNC may have bound the instance meanwhile.
     pub(super) fn supply(&mut self, now: Time, digest: Digest, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         let waiting: Vec<InstanceId> =
@@ -305,7 +306,7 @@ impl Replica {
         }
     }
 
-    /// A quorum wrote: the certificate is made durable and ACCEPT is cast. It binds the instance for later regencies.
+    /// Persists the WRITE certificate and casts ACCEPT. The certificate binds the instance for later regencies.
     fn accept(&mut self, now: Time, id: InstanceId, actions: &mut Vec<Action>) {
         let epoch = self.epoch();
         if !self.is_voting() {

@@ -1,7 +1,7 @@
 //! The request pool: requests that are known but not yet delivered (the paper's *ToOrder*).
 //!
-//! It is bounded in bytes, and divided into [lanes](Lane). A request is *promised* once its client was answered
-//! [`Answer::Held`].
+//! The pool is bounded in bytes, and divided into [lanes](Lane). A request is *promised* (acknowledged) once its client
+//! was answered [`Answer::Held`].
 
 mod fairness;
 mod journal;
@@ -36,7 +36,7 @@ pub(crate) struct Pending {
     lanes: BTreeMap<Lane, Queue>,
     /// The bytes that each sponsor has submitted.
     sponsored: BTreeMap<Sponsor, usize>,
-    /// How many requests have come or gone.
+    /// Counts insertions into the pool and removals from it. Serves as a logical clock.
     changes: u64,
     bytes: usize,
     unpromised_bytes: usize,
@@ -45,20 +45,20 @@ pub(crate) struct Pending {
     /// Where the next batch, and the next offer, begins its round of the lanes.
     batch_cursor: Cursor,
     offer_cursor: Cursor,
-    /// How many marks the journal holds, as far as it was read or written.
+    /// How many checkpoint marks have been read from the journal or written to it.
     marks: u64,
-    /// Bodies that no longer wait but that an open instance may still name.
+    /// The bodies of ordered requests that an open instance may still name.
     pub(crate) ordered: OrderedBodies,
     /// The replica that owns this pool.
     me: ReplicaId,
-    /// Orphans: promised requests whose session ended, by body. Each is kept until this replica has resubmitted it
-    /// under its own id.
+    /// Orphans: acknowledged requests whose session ended, keyed by body. Each is kept until this replica has
+    /// resubmitted it under its own id.
     promised: BTreeMap<Bytes, Sealed<Request>>,
     promised_bytes: usize,
     /// The orphans that the host has not taken yet.
     orphans: BTreeSet<Bytes>,
-    /// Bodies with implausibly high session numbers. They are never proposed here. They are kept for batches proposed
-    /// by replicas of a release that accepts any number.
+    /// Requests with implausibly high session numbers. This replica never proposes them, but keeps them for batches
+    /// from replicas of a release that accepts any number.
     unreached: BTreeMap<Digest, Sealed<Request>>,
     unreached_bytes: usize,
 }
@@ -68,27 +68,27 @@ struct Waiting {
     request: Sealed<Request>,
     since: Time,
     lane: Lane,
-    /// Who is charged with its bytes.
+    /// The sponsor that is charged with the request's bytes.
     sponsor: Option<Sponsor>,
-    /// Its place in that lane.
+    /// The request's position in its lane.
     place: Place,
-    /// How many marks precede its newest record in the journal.
+    /// How many checkpoint marks precede the request's newest record in the journal.
     marks: u64,
 }
 
-/// Who answers for a waiting request. Each lane has a share of the pool, and a turn in every batch. Names cost nothing,
-/// so what a member brings is in that member's lane, under whatever name.
+/// The queue that a pending request is charged to. Each lane has a share of the pool, and a turn in every batch. Client
+/// ids cost nothing, so a request that a member forwards is in that member's lane, whichever client it names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lane {
-    /// It was promised to this client.
+    /// The request was acknowledged to this client.
     Client(Client),
-    /// This member has sent it.
+    /// This member forwarded the request.
     Member(ReplicaId),
-    /// It was fetched for a batch.
+    /// The request was fetched because a batch names it.
     Proposed,
 }
 
-/// A client's requests stand in the order of their numbers, all others in that of their arrival.
+/// The sort key within a lane: session and sequence number in a client's lane, order of arrival in any other.
 type Place = (u64, u64);
 
 /// The requests of one lane.
@@ -96,29 +96,31 @@ type Place = (u64, u64);
 struct Queue {
     requests: BTreeSet<(Place, Digest)>,
     bytes: usize,
-    /// In a member's lane, how many requests wait under each name.
+    /// In a member's lane, how many requests wait under each client id.
     names: BTreeMap<Client, usize>,
-    /// In a client's lane, all who have submitted to it, except keys. One that replays another's requests thus cannot
-    /// take turns away.
+    /// In a client's lane, all sponsors that have submitted to the lane, except shared keys. So a sponsor that replays
+    /// another's requests cannot take that sponsor's turns away.
     sponsors: BTreeSet<Sponsor>,
-    /// The count of changes when it was opened, or a request last left it.
+    /// The value of `Pending::changes` when the lane was opened, or when a request last left it.
     served: u64,
-    /// A member's last offer, in its order. Those requests may wait in any lane, or not have come yet.
+    /// In a member's lane, that member's last offer, in order. The offered requests may wait in any lane, or may not
+    /// have arrived yet.
     offer: Vec<(RequestId, Digest)>,
 }
 
 /// Why a request enters the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Entrance {
-    /// A client submits it. Its share, that of its sponsor and the total bound apply.
+    /// A client submits the request. The client's share, the sponsor's share and the total bound apply.
     Asked(Option<Sponsor>),
-    /// A member sends it unasked. The member's share and the total bound apply.
+    /// A member sends the request unasked. The member's share and the total bound apply.
     Brought(ReplicaId),
-    /// A member has offered it. The leader must order it, so the member gets twice its share, and may use the reserve.
+    /// A member has offered the request. The leader must order it, so the member gets twice its share, and may use the
+    /// reserve.
     Offered(ReplicaId),
-    /// A batch needs it. Only the total bound applies, including the reserve.
+    /// A batch needs the request. Only the total bound applies, including the reserve.
     Needed,
-    /// The next batch to be delivered needs it. No bound applies, because only a delivery can free space.
+    /// The next batch to be delivered needs the request. No bound applies, because only a delivery can free space.
     NeededNext,
 }
 
@@ -175,13 +177,14 @@ impl Pending {
         Ok(true)
     }
 
-    /// How many names a member's lane would hold with this one.
+    /// How many distinct client ids a member's lane would hold if `name` were added.
     pub(crate) fn names_with(&self, member: ReplicaId, name: Client) -> usize {
         let names = self.lanes.get(&Lane::Member(member)).map(|queue| &queue.names);
         names.map_or(1, |names| names.len() + usize::from(!names.contains_key(&name)))
     }
 
-    /// Promises a request that its client has submitted, if the shares allow it, and returns whether it is promised.
+    /// Marks a request that its client has submitted as acknowledged, if the shares allow it. Returns whether the
+    /// request is acknowledged.
     pub(crate) fn promise_submitted(&mut self, digest: Digest, sponsor: Option<Sponsor>, limits: &Limits) -> bool {
         let Some(Waiting { request, lane, .. }) = self.bodies.get(&digest) else { return true };
         let own_lane = Lane::Client(request.value().id.client);
@@ -191,12 +194,13 @@ impl Pending {
             }
             self.note_promise(digest, sponsor);
         }
-        // With only a few turns, the many callers of a correct key would starve, and no leader would answer for that.
+        // A shared key is not limited to a few turns: its many correct callers would starve, with no leader to blame.
         self.lanes.entry(own_lane).and_modify(|queue| queue.sponsors.extend(sponsor.filter(|it| !it.is_key)));
         true
     }
 
-    /// Promises a request again after a lost disk, if the total bound allows it, and returns whether it is promised.
+    /// Marks a refetched request as acknowledged after a disk loss, if the total bound allows it. Returns whether the
+    /// request is acknowledged.
     pub(crate) fn promise(&mut self, digest: Digest, limits: &Limits) -> bool {
         let Some(size) = self.bodies.get(&digest).map(|waiting| cost(&waiting.request)) else { return true };
         if size <= self.promisable(limits) {
@@ -205,8 +209,8 @@ impl Pending {
         self.is_promised(digest)
     }
 
-    /// The bytes that may still be promised. A request that a batch needed may occupy the reserve, which promises must
-    /// not use.
+    /// How many more bytes of requests may be acknowledged. The reserve is excluded: only requests that a batch needs
+    /// may use it.
     const fn promisable(&self, limits: &Limits) -> usize {
         let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
         limits.pending_bytes_max.saturating_sub(promised + limits.fetched_bytes_reserve)
@@ -220,18 +224,18 @@ impl Pending {
         }
     }
 
-    /// Whether this request is waiting and promised.
+    /// Whether this request is pending and was acknowledged to its client.
     pub(crate) fn is_promised(&self, digest: Digest) -> bool {
         self.promised_since(digest).is_some()
     }
 
-    /// The arrival time of a request, if it is waiting and promised.
+    /// The arrival time of a request, if it is pending and was acknowledged to its client.
     pub(crate) fn promised_since(&self, digest: Digest) -> Option<Time> {
         self.bodies.get(&digest).filter(|waiting| waiting.lane.is_promised()).map(|waiting| waiting.since)
     }
 
-    /// Drops requests that are not promised and that no open instance names. Otherwise bodies of undecided batches
-    /// would use up the reserve, and no other batch could be completed.
+    /// Drops unacknowledged requests that no open instance names. Otherwise bodies of undecided batches would use up
+    /// the reserve, and no other batch could be completed.
     pub(crate) fn make_space(&mut self, named: &BTreeSet<Digest>) {
         let unpromised = self.lanes.iter().filter(|(lane, _)| !lane.is_promised());
         let unpromised = unpromised.flat_map(|(_, queue)| &queue.requests).map(|(_, digest)| *digest);
@@ -251,18 +255,16 @@ impl Pending {
         self.ages.first().map(|(since, _)| *since)
     }
 
-    /// The promised requests with their arrival times, oldest first.
+    /// The acknowledged requests with their arrival times, oldest first.
     pub(crate) fn promised_by_age(&self) -> impl Iterator<Item = (Time, &Sealed<Request>)> {
         let all = self.ages.iter().filter_map(|(_, digest)| self.bodies.get(digest));
         all.filter(|waiting| waiting.lane.is_promised()).map(|waiting| (waiting.since, &waiting.request))
     }
 
-    /// Whether this request waits.
     pub(crate) fn is_waiting(&self, digest: Digest) -> bool {
         self.bodies.contains_key(&digest)
     }
 
-    /// Whether no request waits.
     pub(crate) fn is_empty(&self) -> bool {
         self.bodies.is_empty()
     }
@@ -272,7 +274,7 @@ impl Pending {
         (self.bodies.len(), self.bytes - self.bodies.len() * REQUEST_COST)
     }
 
-    /// A request was ordered: nothing under its id waits any more.
+    /// Removes everything that waits under the id of a request that was just ordered.
     pub(crate) fn on_ordered(&mut self, request: &Sealed<Request>) {
         self.remove(request.value().id);
         if let Some(body) = self.unreached.remove(&request.digest()) {
@@ -337,7 +339,7 @@ impl Pending {
         Ok(true)
     }
 
-    /// Gives the request its place in its lane.
+    /// Adds a request to the pool and assigns its position in its lane.
     fn insert(&mut self, mut waiting: Waiting) {
         let (id, digest, size) = (waiting.request.value().id, waiting.request.digest(), cost(&waiting.request));
         self.changes += 1;
@@ -359,7 +361,7 @@ impl Pending {
         self.bodies.insert(digest, waiting);
     }
 
-    /// Whether the promised requests are within the total bound.
+    /// Whether the acknowledged requests are within the pool's total bound.
     pub(crate) fn is_within(&self, limits: &Limits) -> bool {
         self.bytes - self.unpromised_bytes + self.promised_bytes <= self.bytes_max(limits)
     }
@@ -373,7 +375,8 @@ impl Pending {
         let free =
             limits.pending_bytes_max.saturating_sub(self.bytes + self.promised_bytes + limits.fetched_bytes_reserve);
         let fits_with_reserve = self.bytes + size <= self.bytes_max(limits);
-        // What the largest batch costs. A single request may be larger, so the share is checked without the new one.
+        // A member's share is the cost of the largest batch. A single request may be larger, so the share is checked
+        // without the new request.
         let of_member = limits.batch_bytes_max.saturating_add(BATCH_REQUESTS_MAX * REQUEST_COST);
         match entrance {
             Entrance::NeededNext => true,
@@ -405,7 +408,7 @@ impl Lane {
     }
 }
 
-/// Lowers a count, if there is one, and forgets it at zero.
+/// Lowers the count of `key`, if there is one, and removes the entry at zero.
 fn subtract<K: Ord>(counts: &mut BTreeMap<K, usize>, key: K, amount: usize) {
     if let Entry::Occupied(mut count) = counts.entry(key) {
         *count.get_mut() -= amount;
@@ -420,5 +423,5 @@ fn cost(request: &Sealed<Request>) -> usize {
     request.bytes().len() + REQUEST_COST
 }
 
-/// The memory overhead of a request, about a sixth more than was measured. It bounds the number of small requests.
+/// The memory overhead of a pending request, about a sixth more than was measured. Bounds the number of small requests.
 const REQUEST_COST: usize = 1 << 10;

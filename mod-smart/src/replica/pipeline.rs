@@ -23,14 +23,14 @@ pub(crate) struct Pipeline {
     proposed: BTreeMap<InstanceId, Time>,
     /// When the last proposal was made.
     pub(super) last: Time,
-    /// The average time from a proposal to its delivery, if there was one.
+    /// The average time from a proposal to its delivery. `None` before the first measurement.
     decision_time: Option<Duration>,
-    /// When the next proposal may be made, if requests are waiting for that.
+    /// When the next proposal may be made, if one is being held back.
     pub(super) waits_until: Option<Time>,
 }
 
 impl Pipeline {
-    /// An instance was delivered.
+    /// Updates the average decision time with a delivered instance.
     pub(crate) fn on_delivered(&mut self, now: Time, id: InstanceId) {
         let Some(at) = self.proposed.remove(&id) else { return };
         self.proposed = self.proposed.split_off(&id);
@@ -38,14 +38,14 @@ impl Pipeline {
         self.decision_time = Some(self.decision_time.map_or(sample, |known| known / 8 * 7 + sample / 8));
     }
 
-    /// A regency was entered: earlier proposals are no longer measured.
+    /// Stops measuring earlier proposals on entering a regency.
     pub(crate) fn entered(&mut self) {
         self.proposed.clear();
     }
 }
 
 impl Replica {
-    /// A batch was proposed that was not bound before.
+    /// Records the time of a new proposal. Batches that a SYNC binds are not measured.
     pub(super) fn on_proposed(&mut self, now: Time, id: InstanceId) {
         self.pipeline.proposed.insert(id, now);
         self.pipeline.last = now;
@@ -83,8 +83,8 @@ impl Replica {
     }
 }
 
-/// Proposals closer than this cost more than they gain.
+/// The shortest pause between pipelined proposals. Closer proposals cost more than they gain.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 
-/// Keeps one slow decision from delaying the next proposals.
+/// The longest pause between pipelined proposals. Keeps one slow decision from delaying the next proposals.
 const PAUSE_MAX: Duration = Duration::from_millis(100);

@@ -24,37 +24,37 @@ pub(super) struct Promises {
     progress: Progress,
     /// The replicas whose last STATUS was non-voting.
     forgetful: BTreeSet<ReplicaId>,
-    /// When the pending requests were last offered to each readmitted replica.
+    /// When this replica last offered its pending requests to each readmitted replica.
     offered: BTreeMap<ReplicaId, Time>,
-    /// How many consecutive probes of each replica got no offer.
+    /// How many consecutive probes of each replica were answered without an offer.
     put_off: BTreeMap<ReplicaId, u8>,
 }
 
-/// How far a non-voting replica is with refetching.
+/// How far a non-voting replica is with refetching the requests that it may have acknowledged.
 #[derive(Debug, Default)]
 enum Progress {
     /// Other conditions of the readmission are not met yet.
     #[default]
     NotBegun,
     Regaining(Regaining),
-    /// It holds the requests, or has waited long enough.
+    /// The replica holds the requests again, or has waited long enough.
     Done,
 }
 
 #[derive(Debug)]
 struct Regaining {
     since: Time,
-    /// The replicas that have replied since then.
+    /// The replicas that have answered the probe since the refetching began.
     answered: Voters,
-    /// How many missing requests each replica has offered since then.
+    /// How many missing requests each replica has offered since the refetching began.
     offers: BTreeMap<ReplicaId, usize>,
     lacking: BTreeMap<Digest, Lacking>,
 }
 
 #[derive(Debug)]
 struct Lacking {
-    /// The ids under which it was offered. An id cannot be verified without the body, so one stale id must not remove
-    /// the entry.
+    /// The ids under which the missing request was offered. An id cannot be verified without the body, so one stale id
+    /// must not remove the entry.
     ids: BTreeSet<RequestId>,
     holders: Voters,
     /// The holder that was asked last.
@@ -117,7 +117,7 @@ impl Promises {
         matches!(&self.progress, Progress::Regaining(regaining) if !regaining.has_told(replica))
     }
 
-    /// This replica was readmitted.
+    /// Ends the refetching, because this replica was readmitted.
     pub(super) fn end(&mut self) {
         self.progress = Progress::Done;
     }
@@ -127,7 +127,7 @@ impl Promises {
         matches!(&self.progress, Progress::Regaining(regaining) if regaining.lacking.contains_key(&digest))
     }
 
-    /// Records that a request arrived. Returns whether it was missing.
+    /// Records the arrival of a request. Returns whether the request was being refetched.
     pub(super) fn regain(&mut self, digest: Digest) -> bool {
         self.regaining().is_some_and(|regaining| regaining.lacking.remove(&digest).is_some())
     }
@@ -180,7 +180,7 @@ impl Replica {
         self.pending.note_offer(sender, offer, &self.limits);
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
         if self.promises.regaining().is_some() {
-            // Offered requests that are already here count as promised from now on.
+            // Offered requests that are already in the pool count as acknowledged from now on.
             for (_, digest) in offer {
                 self.pending.promise(*digest, &self.limits);
             }
@@ -198,7 +198,7 @@ impl Replica {
         is_open && self.pending.body(digest).is_none()
     }
 
-    /// Missing bodies arrived from this replica. Asks for the rest, which may not have fitted into one message.
+    /// Asks `from`, which has just sent missing bodies, for the rest. They may not have fitted into one message.
     pub(super) fn fetch_rest(&mut self, from: ReplicaId, actions: &mut Vec<Action>) {
         if let Some(regaining) = self.promises.regaining() {
             fetch(from, regaining.asked_of(from), actions);
@@ -221,8 +221,8 @@ impl Replica {
         }
     }
 
-    /// Offers the pending requests to a replica that was just readmitted, because a replica of an earlier release does
-    /// not ask for them.
+    /// Offers the pending requests to a replica that was just readmitted. A replica of an earlier release does not ask
+    /// for them itself.
     pub(super) fn offer_to_forgetful(
         &mut self,
         now: Time,
@@ -243,7 +243,7 @@ impl Replica {
         if !self.pending.is_empty() {
             send(sender, Message::Offer(self.pending.foremost(BATCH_REQUESTS_MAX)), actions);
         }
-        // The last offer is the one that a leader orders first.
+        // A leader gives priority to a member's latest offer, so the offer of overdue requests must be sent last.
         self.repeat_offer(Recipients::One(sender), actions);
     }
 }
@@ -254,8 +254,8 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
     }
 }
 
-/// Most consecutive offers that are deferred. A client can end sessions continuously, and must not block the offer of
-/// all other requests.
+/// Most consecutive probes of one replica whose offer is deferred because of orphans. A client can end sessions
+/// continuously, and must not block the offer of all other requests.
 const PUT_OFF_MAX: u8 = 2;
 
 /// Most offers of one replica that are recorded while its reply is missing.

@@ -1,16 +1,20 @@
 //! Readmission after a disk loss: the replica is non-voting (*silent*) until it has passed all it may have signed.
 //!
-//! It probes all replicas for their progress. Two quorums, each including itself, give two bounds. *The last instance
-//! it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`. A quorum accepted
-//! that instance, and each of its members had delivered `alpha` less. So the highest delivery in a quorum of replies,
-//! plus twice `alpha`, is at or beyond every vote. *The last regency it can have entered:* entering a regency needs a
-//! quorum that asked for it, and a correct member of that quorum never reports less afterwards. So the highest regency
-//! in a quorum of replies is no lower. Any quorum will do, so the one with the lowest claims counts, and a faulty
-//! replica gains nothing by a high claim.
+//! The replica probes all others for their progress. Two quorums, each including the replica itself, give two bounds.
+//!
+//! *The last instance it can have voted in:* a vote for instance `i` implies that the voter had delivered `i - alpha`.
+//! A quorum accepted that instance, and each of its members had delivered `alpha` less. So the highest delivery in a
+//! quorum of replies, plus twice `alpha`, is at or beyond every vote.
+//!
+//! *The last regency it can have entered:* entering a regency needs a quorum that asked for it, and a correct member of
+//! that quorum never reports less afterwards. So the highest regency in a quorum of replies is no lower.
+//!
+//! Any quorum will do, so the one with the lowest claims counts, and a faulty replica gains nothing by a high claim.
 //!
 //! A new member needs no bounds. If every other member has run since its own first start and never received a statement
-//! of this one, there is nothing to contradict. A replica whose host knows that the group has begun ([`Founding::Past`])
-//! gives and uses such replies only beside a decision, so that a group whose journals are lost is not founded again.
+//! of this one, there is nothing to contradict. A replica whose host knows that the group has begun
+//! ([`Founding::Past`]) gives and uses such replies only beside a decision, so that a group whose journals are lost is
+//! not founded again.
 //!
 //! In crash-only mode an ACCEPT follows from a proposal alone, without a WRITE quorum, so a reply that reports no votes
 //! proves nothing. Only one replica at a time may have lost its disk. It waits until the replicas that have not replied
@@ -37,12 +41,13 @@ use crate::record::{Record, Silence, Until};
 /// What a host knows about the beginning of a group, apart from its journal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Founding {
-    /// Nothing: the other members tell.
+    /// The host knows nothing, so the replica relies on the other members' replies.
     #[default]
     Unknown,
     /// The group has made a decision.
     Past,
-    /// These members found it now, if the [view allows that](View::may_be_founded_by), without waiting for the others.
+    /// These members are founding the group now. If the [view allows that](View::may_be_founded_by), they do not wait
+    /// for the other members.
     By(Voters),
 }
 
@@ -51,11 +56,12 @@ pub enum Founding {
 pub(crate) struct Readmission {
     /// `None` while this replica may vote.
     silent: Option<Silent>,
-    /// When it last asked for a regency on behalf of another replica.
+    /// For each non-voting replica, the last leader change that this replica asked for on its behalf.
     granted: BTreeMap<ReplicaId, Grant>,
-    /// The replicas that sent a message which they must remember, since this replica started.
+    /// The replicas that, since this replica started, have sent a message that they must remember, such as a vote.
     seen_voting: Voters,
-    /// Those that said that they vote while no checkpoint was stable. Only a founder does: a readmission needs one.
+    /// The replicas that reported being voters while no checkpoint was stable. Only a founder of the group does that,
+    /// because a readmission needs a stable checkpoint.
     seen_founding: Voters,
     /// Whether this replica has run before, so that `seen_voting` may be incomplete.
     has_past: bool,
@@ -63,15 +69,15 @@ pub(crate) struct Readmission {
     answered: BTreeMap<ReplicaId, u64>,
     /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
     reborn: Voters,
-    /// Whether this replica was voting before its last restart, so that the group had begun, and its journal lacks the
-    /// answered probes.
+    /// Whether this replica was voting before its last restart, and its journal lacks the probes that it answered. The
+    /// group had begun by then.
     spoke_before: bool,
-    /// Whether its journal holds every probe that it answered while the group was new.
+    /// Whether this replica's journal holds every probe that it answered while the group was new.
     remembers_probes: bool,
-    /// Whether it has ever been non-voting, so that others may still be.
+    /// Whether this replica has ever been non-voting, so that other members may still be.
     was_silent: bool,
     founding: Founding,
-    /// Whether it began to vote before anybody had shown it a decision.
+    /// Whether this replica began to vote before any peer had shown it a decision.
     pub(super) is_founder: bool,
 }
 
@@ -79,10 +85,11 @@ pub(crate) struct Readmission {
 #[derive(Clone, Copy, Debug)]
 struct Grant {
     at: Time,
-    /// No checkpoint was stable yet. A replica that may have voted waits for one, so the grant was for a member of a
-    /// new group.
+    /// Whether no checkpoint was stable at the time of the grant. A replica that may have voted waits for a stable
+    /// checkpoint, so such a grant was for a member of a new group.
     is_founding: bool,
-    /// The highest regency that this replica had asked for before. It reports that to probes, so it helps to pass it.
+    /// The highest regency that this replica had asked for before the grant. Its probe replies report that regency, so
+    /// it keeps granting leader changes until the group is past it.
     through: Regency,
 }
 
@@ -90,7 +97,7 @@ struct Grant {
 #[derive(Debug)]
 struct Silent {
     silence: Silence,
-    /// The bounds from before the last restart, which are still valid.
+    /// The readmission bounds from before the last restart, which are still valid.
     known: Option<Until>,
     answers: BTreeMap<ReplicaId, Answered>,
     /// When to probe the replicas that have not replied.
@@ -148,13 +155,13 @@ impl Readmission {
         earlier != Some(nonce)
     }
 
-    /// Whether the sender has run before and lost its disk. In crash-only mode all members take part when a group
-    /// begins, so this is true of every later prober.
+    /// Whether the sender of a probe has run before and lost its disk. In crash-only mode all members take part when a
+    /// group begins, so every replica that probes later has lost its disk.
     fn is_reborn(&self, sender: ReplicaId) -> bool {
         self.spoke_before || self.reborn.contains(sender)
     }
 
-    /// The STOP sent at this time expired without effect, so the replica that it was granted to may ask again.
+    /// Cancels the grants whose STOP, sent at `since`, expired without effect. Their replicas may then ask again.
     pub(super) fn take_back_grants(&mut self, since: Option<Time>) {
         self.granted.retain(|_, grant| Some(grant.at) != since);
     }
@@ -170,10 +177,12 @@ impl Readmission {
 }
 
 impl Silent {
-    /// The bounds that the replies give. A group with `f = 0` may never get any, because it has lost too much.
+    /// The readmission bounds that follow from the probe replies. A group with `f = 0` may never yield any, because it
+    /// has lost too much.
     fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, window: u64, voting: Voters) -> Option<Until> {
-        // A decision beside replicas that know nothing may be all that is left of a group, which must not begin again. But
-        // once one of those replicas votes as a founder, the decision is among the first of a new group.
+        // If one peer has a decision and others know nothing, that decision may be all that is left of a group, which
+        // must not be founded again. But once a peer that knew nothing votes as a founder, the decision is among the
+        // first of a new group.
         let is_being_founded = self.answers.iter().any(|(id, answer)| answer.is_pristine && voting.contains(*id));
         let has_begun = founding == Founding::Past || self.has_seen_decision() && !is_being_founded;
         let passed = |answer: &Answered| match answer.is_pristine && !has_begun && view.has_writes() {
@@ -197,8 +206,9 @@ impl Silent {
         self.answers.values().any(|answer| answer.delivered.0 > 0)
     }
 
-    /// Whether all other members, or all founders, replied that they never received a statement of this replica or, in
-    /// crash-only mode, that they have an empty history. Then no replica remembers anything that this one may have signed.
+    /// Whether no replica remembers anything that this one may have signed. That holds if all other members, or all
+    /// founders, replied that they never received a statement of this replica or, in crash-only mode, that they have an
+    /// empty history.
     fn is_newcomer(&self, (me, founding): (ReplicaId, Founding), view: &View) -> bool {
         let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
         let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
@@ -214,7 +224,8 @@ impl Silent {
     }
 }
 
-/// The smallest number such that this replica and the replicas that report it or less are a quorum of witnesses.
+/// The smallest number such that this replica and the replicas that report at most that number satisfy
+/// [`View::is_quorum_of_witnesses`].
 fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>) -> Option<u64> {
     named.sort_unstable();
     let mut voters: Voters = [me].into_iter().collect();
@@ -232,7 +243,8 @@ impl Replica {
         self.readmission.silent.is_some()
     }
 
-    /// Whether this replica has founded its group. After a restart it knows that only while its journal goes back so far.
+    /// Whether this replica is one of the founders of its group. After a restart the answer is `true` only while the
+    /// journal still reaches back to the founding.
     #[must_use]
     pub const fn is_founder(&self) -> bool {
         self.readmission.is_founder
@@ -246,13 +258,15 @@ impl Replica {
         // The sender has forgotten its STOP, so the STOP no longer counts.
         self.regencies.forget_stop(sender);
         let is_new = self.readmission.answer(sender, nonce);
-        // Later no reply depends on this record. A delivery is not enough: a loss of power may take its record.
+        // Once a checkpoint is stable, no reply depends on this record. A delivery is not enough to skip the record,
+        // because a power loss may erase the delivery's own record.
         if is_new && !self.view.has_writes() && self.checkpoints.stable_instance().0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
         let is_reborn = self.readmission.is_reborn(sender);
-        // Whoever has voted has probed before, so the journal's probes make up for the senders that a restart forgets.
-        // Replicas that began as voting never probed, but the others among them vouch for nobody: see `spoke_before`.
+        // Every replica that has voted has probed before, so the journalled probes make up for the senders that a
+        // restart forgets. Replicas that began as voters never probed, but such replicas also vouch for nobody: see
+        // `spoke_before`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let has_forgotten = self.readmission.founding == Founding::Past && self.delivered.0 == 0;
         let reply = ProbeReply {
@@ -272,8 +286,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Whether a leader must hold back the first proposal of a new group. A replica that votes for it and restarts can
-    /// vouch for nobody any more, so enough members must be able to go on without those that are still non-voting.
+    /// Whether a leader must hold back the first proposal of a new group. A replica that votes for that proposal and
+    /// restarts can no longer confirm that a late member is new. So enough members must be able to go on without those
+    /// that are still non-voting.
     pub(super) fn awaits_founders(&self) -> bool {
         if self.delivered.0 > 0 || !self.readmission.was_silent || self.view.is_decided_by_all_correct() {
             return false;
@@ -358,11 +373,12 @@ impl Replica {
             return;
         }
         if self.regencies.current > until.regency {
-            // It does not know which messages it received before the disk loss.
+            // This replica does not know which messages it received before the disk loss.
             self.readmission.has_past |= until.delivered.0 > 0;
             return self.end_silence(now, actions);
         }
-        // Members of earlier releases grant once, and what is asked for. The cap keeps the numbers from being exhausted.
+        // Members of earlier releases grant one leader change, to exactly the regency that is asked for. The cap keeps
+        // the regency numbers from being exhausted.
         let wish = until.regency.next().min(Regency(self.regencies.current.0.saturating_add(2 * self.view.n() as u64)));
         if self.regencies.wants(self.me) < wish {
             self.regencies.reason = Some(StopReason::Readmission);
@@ -389,9 +405,9 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// A non-voting replica asks for a later regency in order to be readmitted. It cannot prove the need, so each
-    /// replica is granted this once per readmission interval, and gets the next regency whichever it names. A grant at the
-    /// founding of the group does not count against later ones.
+    /// Asks for the next regency on behalf of a non-voting peer that needs a later regency to be readmitted. The peer
+    /// cannot prove the need. So each peer is granted this once per readmission interval, and gets the next regency
+    /// whichever it names. A grant at the founding of the group does not count against later ones.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
         if status.stance().readmission.is_none_or(|wish| wish <= current)
@@ -413,5 +429,6 @@ impl Replica {
     }
 }
 
-/// A non-voting replica probes at its start, when the link comes up, and when it needs the offers. These can coincide.
+/// Most probes of one peer that are answered in a fetch interval. A non-voting replica probes at its start, when the
+/// link comes up, and when it needs the offers, and these can coincide.
 const PROBES_ANSWERED_MAX: usize = 4;

@@ -29,7 +29,7 @@ use crate::synchronization::Sync;
 /// The newest checkpoint that is durable here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The instance after which it was taken.
+    /// The instance after which the checkpoint was taken.
     pub instance: InstanceId,
     /// The session windows, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave them.
     pub sessions: Bytes,
@@ -48,7 +48,7 @@ pub struct Recovered {
     log: Log,
     /// The checkpoint whose certificate the host has stored.
     kept_stable: Option<InstanceId>,
-    /// A checkpoint was due after this instance, and its mark was not read yet.
+    /// An instance after which a checkpoint was due, and whose mark has not been read from the journal yet.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
     was_silent: bool,
@@ -58,7 +58,7 @@ pub struct Recovered {
     ended: BTreeMap<Digest, Sealed<Request>>,
     /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
-    /// Whether all there was is the record with which a replica begins.
+    /// Whether the journal held nothing but a new replica's first record, `Record::Silent` without bounds.
     has_only_begun: bool,
     founding: Founding,
     proposed: Vec<Propose>,
@@ -78,9 +78,9 @@ pub enum RecoveryError {
     /// A decision is missing between the checkpoint (or the decision before) and this decision or mark.
     #[error("the journal goes from instance {delivered} to {found}")]
     Gap {
-        /// The last instance read.
+        /// The last instance that the checkpoint or the journal covers before the gap.
         delivered: InstanceId,
-        /// The next one found.
+        /// The instance of the first record after the gap.
         found: InstanceId,
     },
     /// A decision names a body that no earlier record holds.
@@ -94,7 +94,7 @@ pub enum RecoveryError {
 }
 
 impl Recovered {
-    /// Begins with a checkpoint, or with nothing.
+    /// Begins a recovery from a checkpoint, or from the empty state.
     ///
     /// # Errors
     /// The checkpoint does not decode.
@@ -146,7 +146,7 @@ impl Recovered {
         Self { founding, ..self }
     }
 
-    /// See [`Replica::allow_large_batches`]. The journal may hold a proposal of one.
+    /// Applies [`Replica::allow_large_batches`] before the replay, because the journal may hold a large proposal.
     #[must_use]
     pub fn allowing(mut self, large_batches: LargeBatches) -> Self {
         self.replica.allow_large_batches(large_batches);
@@ -174,7 +174,7 @@ impl Recovered {
                         self.replica.pending.adopt_orphans([request.clone()]);
                         self.ended.insert(request.digest(), request);
                     }
-                    // This replica resubmitted the orphan, and it was ordered.
+                    // This replica resubmitted the orphan, and the resubmission was ordered.
                     RequestState::Ordered if id.client == Client::Replica(self.replica.me) => {
                         self.replica.pending.keep_promise(&request);
                     }
@@ -199,7 +199,8 @@ impl Recovered {
                 }
                 self.replica.checkpoints.learn(stable);
             }
-            // A transferred state is lost, and no decision may be left to show that. Votes may be gone with it.
+            // A mark beyond the last delivery shows that a transferred state is lost, even if no later decision is left
+            // to show the gap. Votes may have been lost with that state.
             Record::Mark(found) if found > self.replica.delivered => {
                 return Err(RecoveryError::Gap { delivered: self.replica.delivered, found });
             }
@@ -214,7 +215,7 @@ impl Recovered {
             }
             Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
             Record::Readmitted => {
-                // The bound is at most two windows beyond what a quorum has delivered.
+                // The readmission bound is at most two windows beyond what a quorum has delivered.
                 let margin = 2 * self.replica.limits.instances_open_max;
                 let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 <= margin);
                 self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
@@ -227,8 +228,8 @@ impl Recovered {
     /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
-        // In crash-only mode the first commit has a second record. Without it the commit was torn, and nothing was
-        // sent.
+        // In crash-only mode a new replica's first journal commit has two records. If the second is missing, the commit
+        // was torn, and nothing was sent.
         if let Some(silence) = self.silence.filter(|_| self.has_only_begun && !self.replica.view.has_writes()) {
             (self.has_past, self.has_only_begun) = (false, false);
             return self.finish_silent(silence.nonce, actions);
@@ -339,7 +340,7 @@ impl Recovered {
 /// The range of decisions that the journal can serve.
 #[derive(Debug, Default)]
 struct Log {
-    /// The first and the last decision in it.
+    /// The first and the last decision in the journal.
     range: Option<(InstanceId, InstanceId)>,
     /// The last instance that is missing between two decisions, because of a state transfer.
     gap: InstanceId,
@@ -357,9 +358,10 @@ impl Log {
         self.range = Some((first, last.max(instance)));
     }
 
-    /// The last instance whose decision or bodies may be missing. A truncated journal holds at least three marks, and
-    /// the bodies of every decision after its second one, which lies before the `stable` checkpoint. Any other journal
-    /// is whole, even if it begins after a transferred state, and no state may exist that could replace its decisions.
+    /// The last instance whose decision or bodies may be missing from the journal. A truncated journal holds at least
+    /// three marks, and the bodies of every decision after its second mark, which lies before the `stable` checkpoint.
+    /// Any other journal is complete, even if it begins after a transferred state, and there may be no state that could
+    /// replace its decisions.
     fn start(&self, delivered: InstanceId, stable: InstanceId) -> InstanceId {
         let Some((first, last)) = self.range else { return delivered };
         if last < delivered {

@@ -23,7 +23,7 @@ use crate::selection::Binding;
 pub(crate) struct Fetching {
     due: Option<Time>,
     asked: Voters,
-    /// Nobody was asked yet: the bodies may be about to come from their clients.
+    /// Whether the first fetch is being delayed, because the bodies may be about to arrive from their clients.
     is_delayed: bool,
 }
 
@@ -34,8 +34,8 @@ impl Fetching {
 }
 
 impl Replica {
-    /// The link to a peer is up. The STATUS lets the peer resend what this replica lacks, and fetch what it lacks
-    /// itself.
+    /// Called when the link to a peer is up. Sends a STATUS, so that the peer can resend what this replica lacks and
+    /// fetch what the peer lacks.
     pub(super) fn on_connected(&mut self, peer: ReplicaId, actions: &mut Vec<Action>) {
         send(peer, Message::Status(self.status()), actions);
         self.probe(peer, actions);
@@ -107,8 +107,8 @@ impl Replica {
         self.peers.entry(peer).or_default().repairs.take_one(now, self.limits.fetch_interval, REPAIRS_MAX as usize)
     }
 
-    /// Fetches from the leader the bodies that its proposal lacks, unless they come by themselves soon. A copy would
-    /// cost the leader's link and a second validation.
+    /// Fetches from the leader the bodies that its proposal lacks, unless they soon arrive from their clients. A second
+    /// copy would load the leader's link and cost a second validation.
     pub(super) fn fetch_proposed(&mut self, now: Time, actions: &mut Vec<Action>) {
         let delay = self.bodies_delay();
         if delay.is_zero() {
@@ -118,8 +118,8 @@ impl Replica {
         }
     }
 
-    /// Fetches what open instances lack, unless a fetch is in progress: from `from`, or else from a replica that must
-    /// hold it.
+    /// Fetches the bodies and batches that open instances lack, unless a fetch is in progress. Asks `from`, or else a
+    /// replica that must hold them.
     pub(super) fn fetch_missing(&mut self, now: Time, from: Option<ReplicaId>, actions: &mut Vec<Action>) {
         if self.fetching.due.is_some() {
             return;
@@ -236,8 +236,8 @@ impl Replica {
     }
 
     /// Handles bodies fetched for a proposal or after an offer. Their clients' seals are already verified. A body that
-    /// no proposal needs is charged to the sender. The message counts as dropped if
-    /// no body is new, for the reason of the last one.
+    /// no proposal needs is charged to the sender. If no body is new, the message counts as dropped, with the reason of
+    /// its last body.
     pub(super) fn on_bodies(
         &mut self,
         now: Time,
@@ -265,7 +265,7 @@ impl Replica {
         if is_regained {
             self.fetch_rest(sender, actions);
         }
-        // A grown batch takes several replies. One that was far from full earns its sender no further turn.
+        // A large batch takes several replies. The sender is asked again at once only if its reply was over half full.
         if handled.is_ok() && needed_bytes > BODIES_PER_MESSAGE_BYTES_MAX / 2 {
             self.ask_for_missing(now, sender, actions);
         }
@@ -321,6 +321,6 @@ struct Wanted {
     instance: InstanceId,
     epoch: Epoch,
     digest: Digest,
-    /// The replicas that voted for it.
+    /// The replicas that hold the batch, because they voted for it or reported its certificate.
     holders: Voters,
 }

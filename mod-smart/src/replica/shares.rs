@@ -1,9 +1,10 @@
-//! The names of frontends that one member may use.
+//! Limits how many client names (frontend ids) one member may bring into the order.
 //!
-//! A name costs nothing. Once the table of clients is full, a new name evicts the client that was least recently active, and
-//! the use of known names decides which that is. So every name is charged to whoever has brought its request, and a leader
-//! answers for those that no client has submitted. A correct member passes on fewer than a leader takes from it, and a
-//! correct leader orders fewer than its followers allow (docs/internals/liveness.md#shares).
+//! A name costs nothing. Once the table of clients is full, a new name evicts the least recently active client, and the
+//! use of known names decides which client that is. So every name is charged to the member that brought its request,
+//! and the leader is charged for names whose requests no client has submitted. A correct member passes on fewer names
+//! than a leader accepts from it, and a correct leader orders fewer than its followers allow
+//! (docs/internals/liveness.md#shares).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,29 +19,29 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::Sessions;
 
-/// What the members have used of their shares.
+/// The client names that each member has used in the current period.
 #[derive(Debug, Default)]
 pub(super) struct Shares {
-    /// What this replica has offered of its own clients.
+    /// The names of its own clients that this replica has offered.
     offered: Names,
-    /// What it has offered from each other lane.
+    /// The names that this replica has offered from each lane that is not a client's.
     passed_on: BTreeMap<Lane, Names>,
-    /// What it has proposed from each of those lanes.
+    /// The names that this replica, as leader, has proposed from each lane that is not a client's.
     proposed: BTreeMap<Lane, Names>,
-    /// What the leader has had ordered on its own.
+    /// The names in the leader's batches whose requests no client submitted to this replica.
     ordered: Names,
-    /// If that was too much: until when the leader is blamed for sessions that end.
+    /// If the leader exceeded its share of names: until when it is blamed for client sessions that end.
     blamed_until: Time,
 }
 
-/// The names that were used in the current period.
+/// The client names that were used in the current period.
 #[derive(Debug, Default)]
 struct Names {
     until: Time,
     used: BTreeSet<Client>,
 }
 
-/// An offer as it is selected.
+/// The overdue requests that were selected for an offer.
 pub(super) struct Offer {
     pub(super) requests: Vec<(RequestId, Digest)>,
     pub(super) bytes: usize,
@@ -53,15 +54,15 @@ impl Shares {
         (self.ordered, self.blamed_until) = (Names::default(), Time(0));
     }
 
-    /// Whether a session that has ended is the leader's doing. Many names alone show nothing: their clients may not have
-    /// reached this replica yet.
+    /// Whether the leader is to blame if a client session ends now. Exceeding the share of names proves nothing by
+    /// itself, because those clients may not have reached this replica yet.
     pub(super) fn blames_leader(&self, now: Time) -> bool {
         now < self.blamed_until
     }
 }
 
 impl Names {
-    /// Uses a name, unless that makes more than `most`.
+    /// Counts `name` as used in this period. Returns `false` if that would make more than `most` names.
     fn take(&mut self, name: Client, most: usize, now: Time, view: &View) -> bool {
         if now >= self.until {
             *self = Self { until: now.after(period(view)), used: BTreeSet::new() };
@@ -81,7 +82,7 @@ impl Replica {
 
     /// Charges the leader with the names in its batch whose requests no client has submitted here.
     pub(super) fn charge_leader(&mut self, now: Time, batch: &[Sealed<Request>]) {
-        // A period may span two of the leader's, which has a lane for each member and one more.
+        // One period of this replica may overlap two of the leader's. The leader has a lane for each member, plus one.
         let most = (self.view.clients_max() / 4).max(2 * names_per_member(&self.view) * (self.view.n() + 1));
         for request in batch {
             let name = request.value().id.client;
@@ -93,8 +94,8 @@ impl Replica {
         }
     }
 
-    /// The batch for this instance, without the requests that are `proposed` already. `later` are the sessions after the
-    /// earlier open instances, if there are any.
+    /// Selects the batch for instance `id`, without the requests that are already `proposed`. `later` holds the client
+    /// sessions after the earlier open instances, if there are any.
     pub(super) fn select_batch(
         &mut self,
         now: Time,
@@ -116,11 +117,11 @@ impl Replica {
         self.pending.next_batch(Selection::new(sessions, &limits, view.n()), proposed, first, admits)
     }
 
-    /// The next offer of this replica. In a period it has the names of a few clients that have waited too long, and one name
-    /// from each other lane.
+    /// Selects this replica's next offer. Within one period, offers use the names of only a few overdue clients, and
+    /// one name from each other lane.
     pub(super) fn select_offer(&mut self, now: Time) -> Offer {
         let (view, timeout, shares, mut left_out) = (&self.view, self.timeout(), &mut self.shares, Vec::new());
-        // A correct leader may take long to come to these.
+        // A correct leader may take long to reach the lanes of a sponsor with many clients.
         let crowded = self.pending.crowded();
         let admits = |Candidate { lane, name, digest, promised_since }| match promised_since {
             _ if !is_charged(name, &self.sessions, view) => true,
@@ -138,17 +139,19 @@ impl Replica {
     }
 }
 
-/// Whether a request under this name bears on who is evicted, in a group whose members may lie.
+/// Whether a request under this client name counts against a share: the name affects which client is evicted, and the
+/// group tolerates malicious members.
 fn is_charged(name: Client, sessions: &Sessions, view: &View) -> bool {
     sessions.is_full() && matches!(name, Client::Frontend(_)) && view.has_writes() && view.f() > 0
 }
 
-/// Longer in a group with more faulty members.
+/// The period over which client names are counted. It is longer in a group that tolerates more faulty members.
 fn period(view: &View) -> Duration {
     Duration::from_secs(view.f() as u64)
 }
 
-/// Twice what a correct member offers in a period, because the periods of two replicas begin at different times.
+/// How many client names a member may bring in a period. That is twice what a correct member offers, because the
+/// periods of two replicas begin at different times.
 fn names_per_member(view: &View) -> usize {
     2 * (OWN_NAMES_MAX + view.n())
 }

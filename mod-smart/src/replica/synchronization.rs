@@ -28,20 +28,20 @@ pub(crate) struct Regencies {
     pub(crate) current: Regency,
     /// The SYNC of the newest regency that began here. None in the first, which needs none.
     pub(crate) sync: Option<Sync>,
-    /// Whether the SYNC came from the leader. A faulty replica that forwards it can replace a binding STOPDATA by its
-    /// own.
+    /// Whether the SYNC came from the leader. A faulty replica that forwards a SYNC can replace a binding STOPDATA in
+    /// it by its own.
     is_leaders: bool,
-    /// The regency every replica asks for, this one among them.
+    /// The regency that each replica, including this one, asks for.
     stops: BTreeMap<ReplicaId, Regency>,
     /// The highest regency this replica ever asked for, whether or not it still does.
     asked: Regency,
-    /// Since when it has been asking for a regency that was not entered.
+    /// Since when this replica has been asking for a regency that was not entered.
     asking_since: Option<Time>,
     /// The newest STOPDATA of every replica, for regencies that this one leads.
     collects: BTreeMap<ReplicaId, SignedStopData>,
-    /// Votes of regencies that did not begin here yet: of each sender those of one regency.
+    /// Buffered votes for regencies that have not begun here. For each sender, only the votes of one regency are kept.
     early: BTreeMap<ReplicaId, Vec<SignedVote>>,
-    /// Why the last change was asked for here.
+    /// Why this replica last asked for a leader change.
     pub(crate) reason: Option<StopReason>,
 }
 
@@ -125,7 +125,8 @@ impl Replica {
         self.follow_stops(now, actions);
     }
 
-    /// Records the regency that a peer's STATUS asks for. It can be lower than before, see [`Self::lapse_when_due`].
+    /// Records the regency that a peer's STATUS asks for. That regency can be lower than before, because a STOP
+    /// expires: see [`Self::lapse_when_due`].
     fn on_wish(&mut self, now: Time, sender: ReplicaId, wanted: Regency, actions: &mut Vec<Action>) {
         let known = self.regencies.stops.insert(sender, wanted).unwrap_or_default();
         if wanted > known {
@@ -172,7 +173,7 @@ impl Replica {
         actions.push(Action::Send(Recipients::Others, Message::Stop(regency)));
     }
 
-    /// When this replica's STOP expires if no quorum joins it. That of a leader that has resigned never does.
+    /// When this replica's STOP expires if no quorum joins it. The STOP of a leader that has resigned never expires.
     pub(super) fn lapse_deadline(&self) -> Option<Time> {
         let is_asking = self.regencies.is_synced() && self.regencies.wants(self.me) > self.regencies.current;
         let since = self.regencies.asking_since.filter(|_| is_asking && !self.is_silent() && !self.has_resigned())?;
@@ -190,7 +191,7 @@ impl Replica {
         }
     }
 
-    /// A quorum has left every earlier regency (Alg. 3 line 11). Reports this replica's state to the new leader.
+    /// Enters a regency that a quorum asks for (Alg. 3 line 11), and reports this replica's state to the new leader.
     fn enter(&mut self, now: Time, regency: Regency, actions: &mut Vec<Action>) {
         assert!(regency > self.regencies.current, "regencies only grow");
         self.move_to(now, regency);
@@ -217,8 +218,8 @@ impl Replica {
         self.count_early();
     }
 
-    /// Sends STOPDATA to the leader of the current regency. It is recomputed each time: its content is durable and only
-    /// grows.
+    /// Sends STOPDATA to the leader of the current regency. The message is recomputed each time, which is safe because
+    /// its content is durable and only grows.
     pub(crate) fn send_stop_data(&mut self, actions: &mut Vec<Action>) {
         if self.is_silent() {
             return;
@@ -262,8 +263,9 @@ impl Replica {
         Ok(())
     }
 
-    /// Builds the SYNC from the STOPDATA of a quorum, whether or not the preceding STOPs were received. Earlier releases
-    /// accept no fewer than `n - f`, so the leader waits for those while so many are present.
+    /// Builds the SYNC from the STOPDATA of a quorum, whether or not the preceding STOPs were received. Earlier
+    /// releases accept no SYNC with fewer than `n - f` STOPDATA, so the leader waits for `n - f` while that many
+    /// replicas are present.
     pub(super) fn begin_when_enough(&mut self, now: Time, actions: &mut Vec<Action>) {
         let has_all = self.view.is_all_correct(self.present(now));
         let is_enough = |heard| self.view.is_all_correct(heard) || !has_all && self.view.is_quorum(heard);
@@ -281,8 +283,8 @@ impl Replica {
         self.begin(now, sync, Recipients::Others, actions);
     }
 
-    /// Handles a SYNC (Alg. 4). Its parts prove that the regency began, regardless of the sender. The leader's own SYNC
-    /// replaces a forwarded one, because the leader proposes what its own binds.
+    /// Handles a SYNC (Alg. 4). The signed STOPDATA in it prove that the regency began, whoever sent it. The leader's
+    /// own SYNC replaces a forwarded one, because the leader proposes what its own SYNC binds.
     pub(super) fn on_sync(&mut self, now: Time, sender: ReplicaId, sync: Sync, actions: &mut Vec<Action>) -> Handled {
         drop_if(!sync.is_grounded(self.limits.instances_open_max), DropReason::Ungrounded)?;
         drop_if(sync.regency < self.regencies.current, DropReason::StaleRegency)?;
@@ -315,7 +317,8 @@ impl Replica {
         self.regencies.begun() == Regency(0) || self.regencies.is_leaders
     }
 
-    /// The regency begins. Every replica computes from the same parts what each instance is bound to.
+    /// Begins the regency of `sync`. Every replica computes from the SYNC's STOPDATA which batch each instance is bound
+    /// to.
     fn begin(&mut self, now: Time, sync: Sync, announce_to: Recipients, actions: &mut Vec<Action>) {
         actions.push(Action::Persist(Record::Synced(sync.clone())));
         if sync.regency > self.regencies.current {
@@ -339,8 +342,8 @@ impl Replica {
         self.deliver_ready(now, actions);
     }
 
-    /// A SYNC that an earlier release accepted may lack the proofs for the window of its last deliveries. Other
-    /// replicas no longer accept it, so this replica asks for the next regency.
+    /// Asks for the next regency if the stored SYNC lacks the proofs for the window of its last deliveries. An earlier
+    /// release may have accepted such a SYNC, but current replicas reject it.
     pub(super) fn leave_ungrounded(&mut self, now: Time, actions: &mut Vec<Action>) {
         let (window, next) = (self.limits.instances_open_max, self.regencies.current.next());
         let is_grounded = self.regencies.sync.as_ref().is_none_or(|sync| sync.is_grounded(window));
@@ -381,7 +384,7 @@ impl Replica {
         selection::base(self.regencies.collects())
     }
 
-    /// Up to here instances may be filled with empty batches, because a later one is bound.
+    /// The highest instance that the SYNC binds. Unbound instances below it may be filled with empty batches.
     pub(super) fn highest_bound(&self) -> InstanceId {
         selection::highest_bound(self.regencies.collects())
     }
@@ -410,7 +413,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The votes of the regency just entered are counted; those of earlier ones are forgotten.
+    /// Counts the buffered votes of the regency just entered, and drops those of earlier regencies.
     fn count_early(&mut self) {
         let epoch = self.epoch();
         let view = self.view.clone();
@@ -439,7 +442,7 @@ impl Replica {
     pub(super) fn repair_regency(&mut self, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let (current, synced) = (self.regencies.current, self.regencies.is_synced());
         let is_behind = status.regency < current || (status.regency == current && !status.is_synced);
-        // A leader that lost its disk may hold a forwarded SYNC. It must not send that one as its own.
+        // A leader that lost its disk may hold a forwarded SYNC, and must not send that SYNC as its own.
         let may_be_anothers = |regency| self.view.leader(regency) == self.me && (self.is_silent() || !synced);
         if is_behind
             && let Some(sync) = self.regencies.sync.clone()
@@ -459,8 +462,8 @@ impl Replica {
         }
     }
 
-    /// Reports a proposal that contradicts the SYNC, from which the leader computes the same bindings. Up to the base,
-    /// a leader of an earlier release may compute others.
+    /// Reports the leader for a proposal that contradicts the SYNC, from which the leader computes the same bindings.
+    /// For instances up to `base()`, a leader of an earlier release may compute different bindings.
     pub(super) fn reject_unbound(&self, id: InstanceId, actions: &mut Vec<Action>) {
         if self.knows_what_binds() && (self.binding(id).digest().is_some() || id > self.base()) {
             report(self.leader(), MisbehaviourKind::UnboundProposal, actions);

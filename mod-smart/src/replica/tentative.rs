@@ -19,12 +19,12 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::Sessions;
 
-/// What was delivered tentatively, beyond what is delivered.
+/// The batches that are delivered tentatively but not decided yet.
 #[derive(Debug, Default)]
 pub(crate) struct Ahead {
     /// The batches, in instance order, the first one right after the last delivered instance.
     batches: VecDeque<(InstanceId, Digest)>,
-    /// The sessions after the last of them. `None` before the first, and after a rollback.
+    /// The client sessions after the last tentative batch. `None` before the first such batch, and after a rollback.
     sessions: Option<Sessions>,
 }
 
@@ -52,8 +52,8 @@ impl Replica {
         }
     }
 
-    /// The batch that this replica has accepted in this epoch, so that its certificate is durable, if every body is
-    /// here.
+    /// The digest and requests of the batch for which this replica has cast ACCEPT in this epoch, so that the WRITE
+    /// certificate is durable. `None` if there is no such batch, or if a body is missing.
     fn written_here(&self, id: InstanceId) -> Option<(Digest, Vec<Sealed<Request>>)> {
         let (epoch, instance) = (self.epoch(), self.instances.get(&id)?);
         let digest = instance.certificate(epoch).filter(|_| instance.has_accepted(epoch))?.digest();

@@ -67,8 +67,8 @@ impl Replica {
         self.transfer.installing.is_some()
     }
 
-    /// The requested decisions are no longer kept, but the state after them is. Certificate and manifest are already
-    /// verified.
+    /// Handles a stable checkpoint that a peer sent because it no longer keeps the requested decisions. Certificate and
+    /// manifest are already verified.
     pub(super) fn on_stable(
         &mut self,
         now: Time,
@@ -96,7 +96,8 @@ impl Replica {
                 if let Some(earlier) = earlier {
                     incoming.replace(earlier);
                 }
-                // The last state came too late if the replica has not reached the next checkpoint from it.
+                // The previous transferred state came too late if the replica could not reach the next checkpoint from
+                // it.
                 let interval = self.limits.checkpoint_interval;
                 if self.transfer.installed.is_some_and(|last| self.delivered.0 - last.0 < interval) {
                     incoming.ask_several();
@@ -113,7 +114,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The host has searched its own states. The rest is fetched.
+    /// Takes the chunks that the host found in its own states, and fetches the rest from peers.
     pub(super) fn on_chunks_found(
         &mut self,
         now: Time,
@@ -215,7 +216,7 @@ impl Replica {
         });
     }
 
-    /// The state is durable and the application has loaded it, so the core continues from it too.
+    /// Continues from a transferred state, once the state is durable and the application has loaded it.
     pub(super) fn on_state_installed(&mut self, now: Time, instance: InstanceId, actions: &mut Vec<Action>) {
         let installed = self.transfer.installing.take_if(|installing| installing.checkpoint.instance() == instance);
         let Some(Installing { checkpoint, manifest, sessions }) = installed else { return };
@@ -228,7 +229,8 @@ impl Replica {
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);
         self.checkpoints.install(checkpoint, manifest);
-        // A replica that goes from state to state takes no checkpoint, yet it journals every request.
+        // A replica that goes from one state transfer to the next takes no checkpoint, yet journals every request. So
+        // its journal is truncated here.
         self.mark(instance, actions);
         self.truncate(instance, actions);
         self.leader_timeout.progressed(now, instance);

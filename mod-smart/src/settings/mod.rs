@@ -1,7 +1,7 @@
 //! The settings that the members of an ordering group must share.
 //!
-//! They are the fault model, the weights, the order of leaders, the number of instances open at once, and tentative
-//! execution.
+//! These settings are the fault model, the weights, the order of leaders, the number of instances open at once, and
+//! tentative execution.
 //!
 //! The application says where they are written. The settings in force are a function of the written ones and of
 //! the group's members ([`GroupSettings::settle`]): weights are made for a certain number of members, and a group that
@@ -23,21 +23,21 @@ use crate::limits::{INSTANCES_OPEN_MAX, Limits};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum FaultModel {
-    /// Anything: `n = 3f + 1` members at least.
+    /// A faulty member may do anything. Needs at least `n = 3f + 1` members.
     #[default]
     Byzantine,
-    /// Only crash: `n = 2f + 1` members at least. A malicious one breaks the group.
+    /// A faulty member only crashes. Needs at least `n = 2f + 1` members, and one malicious member breaks the group.
     Crash,
 }
 
-/// Settings as they are written. An omitted one keeps its default.
+/// The group settings as a user writes them. An omitted setting keeps its default.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct WrittenSettings {
     /// What a faulty member may do; Byzantine if omitted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub fault_model: Option<FaultModel>,
-    /// How many spare members there are (thesis, chapter 5); 0 if omitted: all weigh the same.
+    /// How many spare members there are (thesis, chapter 5). If omitted, 0: all members have equal weight.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub delta: Option<usize>,
     /// Ids of the members that weigh more.
@@ -54,7 +54,7 @@ pub struct WrittenSettings {
     pub tentative: Option<bool>,
 }
 
-/// Settings that do not contradict themselves.
+/// Group settings that have been checked for contradictions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "WrittenSettings", into = "WrittenSettings")]
 pub struct GroupSettings {
@@ -66,32 +66,28 @@ pub struct GroupSettings {
     tentative: bool,
 }
 
-/// One of the settings, to be named as its file names it.
+/// Names one setting in an error message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SettingKey {
-    /// `heavy`.
     Heavy,
-    /// `leaders`.
     Leaders,
-    /// `window`.
     Window,
-    /// `tentative`.
     Tentative,
 }
 
 /// Why settings contradict themselves. The text says what is wrong with [`SettingsFlaw::key`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SettingsFlaw {
-    /// No window, or one wider than what a leader's collect can carry.
+    /// The window is zero, or wider than what a STOPDATA can carry.
     #[error("must be from 1 to {INSTANCES_OPEN_MAX}")]
     Window,
-    /// No member has the extra weight.
+    /// `delta` is above zero, but no member is named heavy.
     #[error("is empty, and delta is {0}: name the consenters that weigh more")]
     NobodyHeavy(usize),
-    /// There is no extra weight.
+    /// Members are named heavy, but `delta` is zero.
     #[error("names consenters, and delta is 0: without a spare member all weigh the same")]
     NoSpare,
-    /// In the Byzantine model, `2f` members are heavy.
+    /// The number of heavy members is odd, but the Byzantine model has `2f` of them.
     #[error("names {0} consenters: 2f of them are heavy, an even number")]
     OddHeavy(usize),
     /// A heavy member is named twice.
@@ -106,7 +102,8 @@ pub enum SettingsFlaw {
     /// More heavy and spare members than a group can have.
     #[error("with delta there are more than {IDS_MAX} consenters, which is the most a group can have")]
     TooManyHeavy,
-    /// In the crash model one reply is trusted, so it must be of a decided batch.
+    /// Tentative execution is on in the crash model. There a single reply is trusted, so the reply must be of a decided
+    /// batch.
     #[error(
         "is for members that may lie: with fault_model crash a block is believed from one node, which must have decided it"
     )]
@@ -121,7 +118,7 @@ pub struct Difference {
     there: String,
 }
 
-/// The settings of groups from before there were any. They are not part of a group's id.
+/// The settings of groups that were created before settings existed. These values are not part of a group's id.
 pub const PLAIN: GroupSettings = GroupSettings {
     fault_model: FaultModel::Byzantine,
     delta: 0,
@@ -188,19 +185,18 @@ impl SettingsFlaw {
 }
 
 impl GroupSettings {
-    /// The settings of every group before there were any.
+    /// The settings of groups that were created before settings existed: see [`PLAIN`].
     #[must_use]
     pub const fn plain() -> Self {
         PLAIN
     }
 
-    /// What a faulty member may do.
     #[must_use]
     pub const fn fault_model(&self) -> FaultModel {
         self.fault_model
     }
 
-    /// How many spare members there are. 0: all weigh the same.
+    /// How many spare members there are. With 0, all members have equal weight.
     #[must_use]
     pub const fn delta(&self) -> usize {
         self.delta
@@ -230,14 +226,14 @@ impl GroupSettings {
         self.tentative
     }
 
-    /// Do these change the size of quorums, or release results before a quorum has decided? An application's own
-    /// signature policies may not be made for that.
+    /// Whether these settings change the size of quorums, or release results before a quorum has decided. An
+    /// application's own signature policies may not be made for that.
     #[must_use]
     pub fn concern_policies(&self) -> bool {
         self.tentative || !self.heavy.is_empty() || self.fault_model == FaultModel::Crash
     }
 
-    /// The faults that the weights are made for.
+    /// The number of faults, `f`, that the weights are made for.
     #[must_use]
     pub fn weighted_faults(&self) -> usize {
         match self.fault_model {
@@ -246,7 +242,7 @@ impl GroupSettings {
         }
     }
 
-    /// The first setting in which these, those of this side, differ from those of another.
+    /// The first setting in which `self`, the local settings, differs from `there`.
     #[must_use]
     pub fn difference(&self, there: &Self) -> Option<Difference> {
         self.shown()
@@ -267,7 +263,7 @@ impl GroupSettings {
         self.shown().map(line).into()
     }
 
-    /// All settings by name and in words.
+    /// The name and the printed value of every setting.
     fn shown(&self) -> [(&'static str, String); 6] {
         let fault_model = match self.fault_model {
             FaultModel::Byzantine => "byzantine",
@@ -312,7 +308,7 @@ impl GroupSettings {
     }
 }
 
-/// As it is written.
+/// Prints the key as a settings file spells it.
 impl fmt::Display for SettingKey {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
@@ -351,7 +347,7 @@ impl fmt::Display for Difference {
 }
 
 impl Difference {
-    /// In words, with names for the two sides.
+    /// Describes the difference, with `here` and `there` as the names of the two sides.
     #[must_use]
     pub fn between(&self, here: &str, there: &str) -> String {
         format!("`{}` is {} {here} and {} {there}", self.key, self.here, self.there)

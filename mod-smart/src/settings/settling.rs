@@ -9,20 +9,20 @@ use crate::quorum::{REPLICAS_MAX, View, ViewError, Voters};
 /// Why the weights of some settings do not fit a set of members.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Misfit {
-    /// The set has another size.
+    /// The weights are made for a different number of members.
     #[error(
         "delta {delta} with {heavy} heavy consenters is for {expected} consenters (f = {faults}), and there are {actual}"
     )]
     Size {
-        /// How many spare members.
+        /// The number of spare members.
         delta: usize,
-        /// How many heavy ones.
+        /// The number of heavy members.
         heavy: usize,
         /// The faults that the weights are made for.
         faults: usize,
-        /// How many members that makes.
+        /// The number of members that the weights are made for.
         expected: usize,
-        /// How many there are.
+        /// The number of members that the group has.
         actual: usize,
     },
     /// A heavy id is not a member.
@@ -30,10 +30,10 @@ pub enum Misfit {
     NoMember(u32),
 }
 
-/// What a group goes by.
+/// The result of fitting the written settings to a group's members.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Settled {
-    /// The settings in force, in the one form that they have for these members.
+    /// The settings in force, in their canonical form for these members.
     pub in_force: GroupSettings,
     /// Why the weights that were written are not in force, if they are not.
     pub misfit: Option<Misfit>,
@@ -54,7 +54,8 @@ impl GroupSettings {
         Settled { in_force, misfit }
     }
 
-    /// The view of the members with these ids, in ascending order, under settings that are settled for them.
+    /// The view of the members with these ids, which must be in ascending order. `self` must come from [`Self::settle`]
+    /// for the same ids.
     ///
     /// # Errors
     /// There are no members or too many, or the weights do not fit them.
@@ -90,8 +91,8 @@ impl GroupSettings {
     }
 }
 
-/// Of the named leaders those that are members, without the last ones whose turn it would be anyway: one order of
-/// leaders has one form.
+/// The canonical form of an order of leaders: drops the ids that are not members, and the trailing ids whose turn it
+/// would be anyway.
 fn shortest_prefix(leaders: &[u32], ids: &[u32]) -> Vec<u32> {
     let mut named: Vec<u32> = leaders.iter().copied().filter(|id| ids.contains(id)).collect();
     while let Some(last) = named.last() {

@@ -5,7 +5,8 @@ use super::{FaultModel, GroupSettings, IDS_MAX};
 use crate::codec::{CodecError, Reader, Writer};
 
 impl GroupSettings {
-    /// One form of settings has one encoding: it is part of group ids and of handshakes.
+    /// Appends the canonical encoding. Equal settings must have equal bytes, because group ids and handshakes contain
+    /// them.
     pub fn encode(&self, writer: &mut Writer) {
         writer.u8(VERSION);
         writer.u8(match self.fault_model {

@@ -94,8 +94,8 @@ pub enum WindowCollect {
     Passed,
 }
 
-/// What these collects allow to be proposed where several instances are open at a time. No value at all for one that some
-/// collect has passed: it is decided, its proof is beside that of the later one, and whoever lacks it fetches it.
+/// What these collects allow to be proposed where several instances are open at a time. No value at all for one that
+/// some collect has passed: it is decided, its proof is beside that of the later one, and whoever lacks it fetches it.
 pub fn select_in_window(rules: &Rules, view: &View, collects: &[(ReplicaId, WindowCollect)]) -> Values {
     let open = collects.iter().filter_map(|&(replica, collect)| match collect {
         WindowCollect::Open(collect) => Some((replica, collect)),

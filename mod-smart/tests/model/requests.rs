@@ -1,9 +1,9 @@
 //! Model 5: the window of a session. What is acknowledged must not slide out of it.
 //!
-//! One session of a client, requests `1..=5`, a window of two. Replicas execute the same decided sequence, some later than
-//! others: a request may be acknowledged in the state after any prefix of it. Whatever a leader proposes that is outside the
-//! window when its turn comes is skipped. *Property.* A request that was acknowledged and is not yet ordered is never
-//! below the window: it can still be ordered.
+//! One session of a client, requests `1..=5`, a window of two. Replicas execute the same decided sequence, some later
+//! than others: a request may be acknowledged in the state after any prefix of it. Whatever a leader proposes that is
+//! outside the window when its turn comes is skipped. *Property.* A request that was acknowledged and is not yet
+//! ordered is never below the window: it can still be ordered.
 
 use std::fmt;
 use std::ops::RangeInclusive;

@@ -3,13 +3,13 @@
 //! Every set is checked: in flat views of 1 to 13 replicas, and weighted ones for up to two faults and three spares;
 //! where replicas only crash, flat ones of 1 to 9 and the same weights.
 //!
-//! The argument. A decision implies a quorum that made its WRITE certificate durable; all but `f` heads of it are correct.
-//! A SYNC has the collects of a quorum. Each such set holds a correct member of each such quorum, so the certificate is
-//! reported; and no second value can have one in the same epoch, because two quorums share a correct replica, which wrote
-//! once. Adding replicas to a set only helps, so smallest sets are enough.
+//! The argument. A decision implies a quorum that made its WRITE certificate durable; all but `f` heads of it are
+//! correct. A SYNC has the collects of a quorum. Each such set holds a correct member of each such quorum, so the
+//! certificate is reported; and no second value can have one in the same epoch, because two quorums share a correct
+//! replica, which wrote once. Adding replicas to a set only helps, so smallest sets are enough.
 //!
-//! Where replicas only crash, a decision implies a quorum that holds the proposal durably, all of which remember it; so one
-//! member in common is enough.
+//! Where replicas only crash, a decision implies a quorum that holds the proposal durably, all of which remember it; so
+//! one member in common is enough.
 
 use mod_smart::quorum::{View, Voters};
 use mod_smart::{GroupId, ReplicaId};
@@ -74,8 +74,8 @@ fn without(a: Voters, b: Voters) -> Voters {
     Voters::from_bits(a.bits() & !b.bits())
 }
 
-/// Whichever `f` replicas are faulty, one of these is correct. Literally where that is few sets, else by the count that it
-/// amounts to: the worst `f` are members of the set.
+/// Whichever `f` replicas are faulty, one of these is correct. Literally where that is few sets, else by the count that
+/// it amounts to: the worst `f` are members of the set.
 fn holds_a_correct_replica(view: &View, set: Voters) -> bool {
     if view.n() > 7 {
         return set.len() > view.f();
@@ -131,8 +131,8 @@ fn any_correct_is_the_fewest_heads_that_cannot_all_lie() {
     }
 }
 
-/// So a regency that one correct replica has installed is joined by all: the STOPs of the correct ones among the quorum are
-/// enough for the others to join, and then all correct replicas are a quorum.
+/// So a regency that one correct replica has installed is joined by all: the STOPs of the correct ones among the quorum
+/// are enough for the others to join, and then all correct replicas are a quorum.
 #[test]
 fn a_quorum_of_stops_contains_enough_correct_heads_for_the_others_to_join() {
     for view in views() {
@@ -144,8 +144,9 @@ fn a_quorum_of_stops_contains_enough_correct_heads_for_the_others_to_join() {
     }
 }
 
-/// Nothing may be proposed up to the highest delivery that a SYNC proves. Its proof comes with those of the instances that were open
-/// beside it; what lies below, everybody who accepted it had delivered. So there is always somebody to learn it from.
+/// Nothing may be proposed up to the highest delivery that a SYNC proves. Its proof comes with those of the instances
+/// that were open beside it; what lies below, everybody who accepted it had delivered. So there is always somebody to
+/// learn it from.
 #[test]
 fn behind_every_proof_stands_a_correct_replica_that_has_delivered_what_lies_a_window_below() {
     for view in views().into_iter().chain(crash_only_views()) {
@@ -190,8 +191,8 @@ fn where_replicas_only_crash_those_that_are_left_decide_begin_regencies_and_ackn
     }
 }
 
-/// So whatever is decided was durable at one replica more than may crash, and a regency that was entered is joined by whoever
-/// hears of it.
+/// So whatever is decided was durable at one replica more than may crash, and a regency that was entered is joined by
+/// whoever hears of it.
 #[test]
 fn where_replicas_only_crash_fewer_than_f_plus_one_heads_decide_nothing() {
     for view in crash_only_views() {

@@ -61,8 +61,8 @@ impl Trace {
         lines
     }
 
-    /// Only what the group has got from it, and no reasons: who delivered what, who is accused of what, who entered which
-    /// regency.
+    /// Only what the group has got from it, and no reasons: who delivered what, who is accused of what, who entered
+    /// which regency.
     pub fn into_brief_lines(self) -> Vec<String> {
         let mut outcomes: Vec<(String, Vec<ReplicaId>)> = Vec::new();
         for Scene { replica, steps } in self.scenes {

@@ -1,13 +1,15 @@
 //! Schedules of regencies: in each, one process may come further than all others before the next one begins.
 //!
-//! A parted network loses everything that crosses it, of whatever kind. So whoever hears a proposal also hears the votes, and
-//! what one process knows its neighbours know a moment later. Between two regencies that is not all that can happen: a
-//! certificate may be with one process alone when the regency is left, and so may a decision. Here that is enumerated.
+//! A parted network loses everything that crosses it, of whatever kind. So whoever hears a proposal also hears the
+//! votes, and what one process knows its neighbours know a moment later. Between two regencies that is not all that can
+//! happen: a certificate may be with one process alone when the regency is left, and so may a decision. Here that is
+//! enumerated.
 //!
-//! *A schedule.* In each round the network is parted in two sides, as in the other schedules, and each side gets requests of its
-//! own. Either everything arrives on a side; or, where a side is a quorum, votes of one kind reach a single process on it: it alone
-//! holds the certificates, or it alone delivers. The round is over when somebody asks for a later regency, and the next
-//! one decides who enters it, and whose STOPDATA its leader hears first. The last regency begins in a network that is whole.
+//! *A schedule.* In each round the network is parted in two sides, as in the other schedules, and each side gets
+//! requests of its own. Either everything arrives on a side; or, where a side is a quorum, votes of one kind reach a
+//! single process on it: it alone holds the certificates, or it alone delivers. The round is over when somebody asks
+//! for a later regency, and the next one decides who enters it, and whose STOPDATA its leader hears first. The last
+//! regency begins in a network that is whole.
 
 use mod_smart::Voters;
 use mod_smart::certificate::VoteKind;

@@ -150,7 +150,8 @@ fn a_write_counts_for_nothing() {
     assert!(world.node(1).disk.journal.is_empty());
 }
 
-/// A replica of another fault model is none of this group; but if its proposal came here, its bodies would still be needed.
+/// A replica of another fault model is none of this group; but if its proposal came here, its bodies would still be
+/// needed.
 #[test]
 fn nothing_is_accepted_before_its_bodies_are_durable() {
     let mut world = World::new(View::crash_only(GROUP, 3).unwrap(), Limits::default(), 8);
@@ -202,8 +203,8 @@ fn a_wiped_replica_comes_back_and_takes_no_decision_with_it() {
     }
 }
 
-/// A quorum may share nobody with another one but the replica that forgot. So it stays silent while the only other one that
-/// may know what was decided with it is out of reach, though a majority answers.
+/// A quorum may share nobody with another one but the replica that forgot. So it stays silent while the only other one
+/// that may know what was decided with it is out of reach, though a majority answers.
 #[test]
 fn a_wiped_replica_waits_for_whoever_may_have_decided_with_it() {
     let mut world = World::new(View::crash_only(GROUP, 3).unwrap(), Limits::default(), 31);

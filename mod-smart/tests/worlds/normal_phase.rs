@@ -227,7 +227,8 @@ fn proposals_that_no_correct_leader_makes_get_no_vote() {
     }
 }
 
-/// With a window the next instance is proposed before this one is decided, and a later leader may have decided it otherwise.
+/// With a window the next instance is proposed before this one is decided, and a later leader may have decided it
+/// otherwise.
 #[test]
 fn a_leader_answers_for_its_batch_only_beside_what_it_could_know() {
     let request = World::request(1, 1);

@@ -17,8 +17,9 @@ fn votes(world: &World, node: u16) -> BTreeSet<InstanceId> {
     world.node(node).disk.journal.iter().filter_map(vote).collect()
 }
 
-/// What was said while it caught up is not said again. If it asks for decisions only when it cannot keep any more of what
-/// comes early, it misses something each time, and takes part in every other dozen of instances: nobody else may fail then.
+/// What was said while it caught up is not said again. If it asks for decisions only when it cannot keep any more of
+/// what comes early, it misses something each time, and takes part in every other dozen of instances: nobody else may
+/// fail then.
 #[test]
 fn a_replica_that_returns_under_load_soon_votes_in_every_instance_again() {
     for (window, seed) in [1, 2, 4, 16].into_iter().flat_map(|window| [(window, 1), (window, 2), (window, 3)]) {

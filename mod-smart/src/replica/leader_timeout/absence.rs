@@ -1,15 +1,15 @@
-//! Passing over an absent leader, so that dead leaders in a row cost one timeout.
+//! Skips absent leaders, so that several dead leaders in a row cost only one timeout.
 //!
-//! A replica that waits for a regency to begin *reports* its leader if that one says that it is non-voting, or took no
-//! part in the change and has sent nothing for longer than a STATUS can take. A report is no STOP, because `f + 1`
-//! STOPs are joined: the faulty replicas and one with a bad link could then skip a correct leader. Replicas send STOP
-//! when a *quorum* reports or asks to leave.
+//! A replica that waits for a regency to begin *reports* the leader in two cases: the leader says that it is
+//! non-voting, or it took no part in the change and has sent nothing for longer than a STATUS can take. A report is not
+//! a STOP, because `f + 1` STOPs are joined: the faulty replicas and one with a bad link could then skip a correct
+//! leader. Replicas send STOP when a *quorum* reports or asks to leave.
 //!
-//! A report travels in STATUS, as a wish below the sender's regency.
+//! A report travels in STATUS, as a `wants` below the sender's regency.
 //! `docs/internals/leader-change.md#absent-leaders` has the argument.
 //!
-//! Once a regency has begun, only a request that waits can end it. So an idle replica that misses its leader has the
-//! host submit an empty one.
+//! Once a regency has begun, only a waiting request can end it. So an idle replica that hears nothing from its leader
+//! has the host submit an empty request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -21,32 +21,33 @@ use crate::message::Message;
 use crate::quorum::Voters;
 use crate::replica::Replica;
 
-/// What this replica has heard from the others, and whom it has reported.
+/// When this replica last heard from each peer, and which leaders it has reported as absent.
 #[derive(Debug, Default)]
 pub(super) struct Absence {
-    /// The start of this replica: it knows of no silence before.
+    /// When this replica started. A peer's silence counts only from this time on.
     pub(super) listens_since: Time,
     heard: BTreeMap<ReplicaId, Heard>,
-    /// Whether this replica reports the leader of its regency, which has not begun.
+    /// Whether this replica is reporting the leader of its current regency as absent. That regency has not begun.
     pub(super) is_reporting: bool,
-    /// The leaders that it has reported since its last delivery: at most `f`, each once.
+    /// The leaders that this replica has reported as absent since its last delivery: at most `f`, each once.
     pub(super) reported: Voters,
-    /// The regency whose silent leader it has tested last, and since when that leader had been silent.
+    /// The last regency whose silent leader was tested with an empty request, and since when that leader had been
+    /// silent.
     tested: Option<(Regency, Time)>,
 }
 
-/// The last word of another replica.
+/// When a peer was last heard, and what its last STATUS said about leadership.
 #[derive(Debug, Default)]
 struct Heard {
     at: Time,
-    /// It is non-voting, and does not ask for the regency in which it would vote again.
+    /// The peer is non-voting, and does not ask for the regency in which it would vote again.
     abstains: bool,
-    /// The regency whose leader it reports.
+    /// The regency whose leader the peer reports as absent.
     reports: Option<Regency>,
 }
 
 impl Replica {
-    /// Notes a sign of life. Any message is one, also a message that is dropped.
+    /// Records that `sender` is alive. Any message counts, even one that is dropped.
     pub(in crate::replica) fn note_presence(&mut self, now: Time, sender: ReplicaId, message: &Message) {
         let heard = self.leader_timeout.absence.heard.entry(sender).or_default();
         heard.at = now;
@@ -70,8 +71,9 @@ impl Replica {
         self.view.replicas().filter(is_present).chain([self.me]).collect()
     }
 
-    /// The highest instance that enough other running replicas claim to have delivered for a client that counts heads, as
-    /// Fabric's gateway does. It is no lower than our own. Up to there, such a client can do without this replica.
+    /// The highest instance that enough other running replicas claim to have delivered to satisfy a client that counts
+    /// replicas, as Fabric's gateway does. Never below this replica's last delivery. Up to that instance, such a client
+    /// can do without this replica.
     #[must_use]
     pub fn highest_claimed_by_most(&self, now: Time) -> InstanceId {
         let (n, silence_max) = (self.view.n(), self.limits.status_interval * STATUSES_MISSED_WHILE_BUSY_MAX);
@@ -84,20 +86,21 @@ impl Replica {
         claims.into_iter().nth_back(heads - 1).unwrap_or(self.delivered)
     }
 
-    /// The longest that a running replica is not heard.
+    /// The longest time for which a running replica may go unheard.
     fn silence_max(&self) -> Duration {
         self.limits.status_interval + self.timeout() / 2
     }
 
-    /// Whether the host shall submit an empty request now, which replaces a dead leader before a client has to wait for
-    /// that. True once for each silence, so a bad link to a working leader costs one instance.
+    /// Whether the host should submit an empty request now, so that a dead leader is replaced before a client has to
+    /// wait for the change. True once for each silence of the leader, so a bad link to a working leader costs one
+    /// instance.
     pub fn take_leader_test(&mut self, now: Time) -> bool {
         let (absence, leader) = (&self.leader_timeout.absence, self.leader());
         let since = absence.heard.get(&leader).map_or(absence.listens_since, |heard| heard.at);
         let silence = Some((self.regencies.current, since));
         let is_missed = leader != self.me && now >= since.after(self.limits.status_interval * STATUSES_MISSED_MAX);
         let is_idle = self.regencies.is_synced() && !self.is_silent() && self.pending.oldest().is_none();
-        // Without a quorum the request would wait, and depose the leader when all are back.
+        // Without a quorum the empty request would time out, and depose the leader when the other replicas are back.
         let is_due = is_missed && is_idle && absence.tested != silence && self.view.is_quorum(self.present(now));
         if is_due {
             self.leader_timeout.absence.tested = silence;
@@ -105,7 +108,7 @@ impl Replica {
         is_due
     }
 
-    /// When this replica reports the leader of its regency, unless it hears from it before.
+    /// When this replica will report the current leader as absent, unless it hears from the leader first.
     pub(in crate::replica) fn absence_deadline(&self) -> Option<Time> {
         let (absence, leader) = (&self.leader_timeout.absence, self.leader());
         if self.regencies.is_synced() || self.is_silent() || leader == self.me {
@@ -127,7 +130,8 @@ impl Replica {
         (!has_asked || due <= self.leader_timeout.progress).then_some(due)
     }
 
-    /// Reports an absent leader, and asks for the next regency when a quorum is for that. Called after each event.
+    /// Reports an absent leader, and sends STOP once a quorum reports that leader or asks to leave the regency. Called
+    /// after each event.
     pub(in crate::replica) fn pass_over_absent(&mut self, now: Time, actions: &mut Vec<Action>) {
         if self.regencies.is_synced() {
             return;
@@ -149,7 +153,8 @@ impl Replica {
         }
     }
 
-    /// What STATUS says in `wants`: the regency that this replica asks for, or its report.
+    /// The `wants` field of STATUS: the regency that this replica asks for, or the previous regency while it reports
+    /// the leader as absent.
     pub(in crate::replica) fn announced_wish(&self) -> Regency {
         let wanted = self.regencies.wants(self.me);
         match self.leader_timeout.absence.is_reporting && wanted == self.regencies.current {
@@ -159,8 +164,10 @@ impl Replica {
     }
 }
 
-/// Five seconds by default, which is also the election timeout of Fabric's sample for Raft.
+/// After how many STATUS intervals of silence an idle replica tests its leader. Five seconds by default, which is also
+/// the election timeout of Fabric's sample for Raft.
 const STATUSES_MISSED_MAX: u32 = 10;
 
-/// A replica that catches up is slow to read what the others send.
+/// After how many STATUS intervals of silence a peer's claimed progress stops counting. Several are allowed, because a
+/// replica that catches up is slow to read what the others send.
 const STATUSES_MISSED_WHILE_BUSY_MAX: u32 = 4;

@@ -1,9 +1,9 @@
 //! Detection of a leader that is slow but stays below the timeout.
 //!
-//! The average time from the earliest possible proposal to the delivery, over a window of instances, must not be far above
-//! the time that votes take. Over a window eight times as long it only has to exceed what the votes explain, unless other
-//! leaders were no faster. So a slow leader cannot stay just below the first limit, and a group with only slow leaders
-//! tries each once.
+//! The *pace* is the average time from the earliest possible proposal to the delivery. Over a window of instances, the
+//! pace must not be far above the time that votes take. Over a window eight times as long, a leader is slow as soon as
+//! its pace exceeds what the votes explain, unless other leaders were no faster. So a slow leader cannot stay just
+//! below the first limit, and a group with only slow leaders tries each of them once.
 //!
 //! The reference is the *accept time*: from a WRITE certificate to the delivery, as the replicas report it to each
 //! other. The `f + 1`-th smallest report counts, so at least one correct replica measures no less. That is not enough
@@ -28,29 +28,31 @@ pub(super) struct Pace {
     total: Duration,
 }
 
-/// What a leader has done, in thousandths of an instance.
+/// The amount that a leader has ordered, in thousandths of an instance.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::replica) struct Work(u64);
 
-/// What was measured in a regency.
+/// The accept time and the leader's pace, as measured in one regency.
 #[derive(Debug, Default)]
 pub(super) struct Measurement {
     pub(super) accept_time: Duration,
-    /// Average over the last long window.
+    /// The average time of an instance over the last long window.
     pub(super) pace: Option<Duration>,
 }
 
 impl Work {
     pub(in crate::replica) const INSTANCE: Self = Self(1000);
 
-    /// Half a batch counts as an instance, because the members' lanes and offers may take the rest.
+    /// The work of ordering these requests, at most one instance. Half a batch counts as a whole instance, because the
+    /// members' lanes and offers may take the other half.
     pub(in crate::replica) fn of<'a>(requests: impl Iterator<Item = &'a Sealed<Request>>, limits: &Limits) -> Self {
         let (count, bytes) = requests.fold((0, 0), |(count, bytes), it| (count + 1, bytes + it.bytes().len()));
         let part = |amount: usize, most: usize| 2 * Self::INSTANCE.0 * amount as u64 / most.max(1) as u64;
         Self(part(count, limits.batch_requests_max).max(part(bytes, limits.batch_bytes_max)).min(Self::INSTANCE.0))
     }
 
-    /// A batch that has grown counts as several instances, and any other as `self`.
+    /// A batch above `batch_bytes_max` counts in proportion to its size, up to `growth` instances. Never less than
+    /// `self`.
     pub(in crate::replica) fn or_by_size(self, bytes: usize, growth: usize, limits: &Limits) -> Self {
         let batches = Self::INSTANCE.0 * bytes as u64 / limits.batch_bytes_max.max(1) as u64;
         Self(self.0.max(batches.min(Self::INSTANCE.0 * growth as u64)))
@@ -67,8 +69,8 @@ impl Pace {
         self.total += taken;
     }
 
-    /// Returns the average if the window is complete, and starts the next window. It ends early once the leader has lost more
-    /// than `slack` against its `limit`, or the slowest leaders would be judged last.
+    /// If the window is complete, returns the average time of an instance and starts the next window. A window ends
+    /// early once the leader is more than `slack` behind `limit`. Otherwise the slowest leaders would be detected last.
     fn end(&mut self, now: Time, instances: u64, limit: Duration, slack: Duration) -> Option<Duration> {
         let done = u32::try_from(self.work.0 / Work::INSTANCE.0).unwrap_or(u32::MAX);
         let is_complete = u64::from(done) >= instances && now >= self.since.after(PACE_TIME_MIN);
@@ -96,7 +98,8 @@ impl Replica {
         agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNSHOWN_MAX))
     }
 
-    /// The smallest time at which the replicas that report it or less, together with `heard`, include a correct one.
+    /// The smallest of `times` such that the replicas that report at most that time, together with `heard`, must
+    /// include a correct replica.
     fn confirmed(&self, times: impl Iterator<Item = (Duration, ReplicaId)>, mut heard: Voters) -> Option<Duration> {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
@@ -114,7 +117,7 @@ impl Replica {
             .map(|(regency, measured)| (self.view.leader(*regency), measured))
     }
 
-    /// Evaluates the windows that are complete.
+    /// Whether the leader exceeded its limit in a pace window that has just ended. Starts the next window.
     pub(in crate::replica) fn is_leader_slow(&mut self, now: Time) -> bool {
         let (regency, agreed, fine) = (self.regencies.current, self.agreed_accept_time(), self.fine_limit());
         let floor = self.limits.pace_floor.max(self.allowed());
@@ -142,7 +145,8 @@ impl Replica {
         is_slow
     }
 
-    /// The allowance for every leader: a third more than the distance explains, or than the operator says.
+    /// The average instance time that any leader may take: a third more than the round trips explain, or than the
+    /// operator has configured.
     fn allowed(&self) -> Duration {
         self.decision_time() / 3 * 4
     }
@@ -159,13 +163,15 @@ impl Replica {
     }
 }
 
-/// An instance whose leader takes several times what the three phases need is slow.
+/// A leader is slow if its instances average more than this many accept times: several times what the three phases
+/// need.
 const ACCEPT_TIMES_PER_INSTANCE: u32 = 12;
 
-/// The three phases of an instance, plus one for the leader's own delivery, its disk sync and network jitter.
+/// The accept times that an instance may take over a long window: one for each of the three phases, plus one for the
+/// leader's own delivery, its disk sync and network jitter.
 const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 
-/// The stricter limit is averaged over a longer window.
+/// The stricter limit on the leader's pace is averaged over this many ordinary windows.
 const WINDOWS_PER_LONG_WINDOW: u64 = 8;
 
 /// An accept time up to this is trusted under any leader. It suits a group that spans one or two continents.

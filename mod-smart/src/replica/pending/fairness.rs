@@ -9,25 +9,25 @@ use crate::request::Request;
 use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
-/// Where a round of the lanes begins: at this lane or, if it has had its turn, after it.
+/// Where the next round over the lanes begins: at this lane or, if the flag is set, at the lane after it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Cursor(Option<(Lane, bool)>);
 
-/// A request whose turn has come.
+/// A request that is next in line for a batch or an offer.
 pub(crate) struct Candidate {
-    /// Whose turn it is.
+    /// The lane whose turn selects the request.
     pub(crate) lane: Lane,
     pub(crate) name: Client,
     pub(crate) digest: Digest,
     pub(crate) promised_since: Option<Time>,
 }
 
-/// A batch or an offer in the making.
+/// The requests selected so far for a batch or an offer.
 pub(crate) struct Selection<'a> {
     sessions: &'a Sessions,
     limits: &'a Limits,
     members: usize,
-    /// The ids that are selected, here or for an open instance.
+    /// The request ids that are already in this selection or in the batch of an open instance.
     taken: BTreeSet<RequestId>,
     requests: Vec<(RequestId, Digest)>,
     bytes: usize,
@@ -54,7 +54,7 @@ impl<'a> Selection<'a> {
         self.requests.len() >= self.limits.batch_requests_max
     }
 
-    /// Takes a request if it fits. The first always does.
+    /// Adds a request to the selection and returns `true` if it fits. The first request always fits.
     fn take(&mut self, Waiting { request, .. }: &Waiting) -> bool {
         let bytes = self.bytes + request.bytes().len();
         let fits = self.requests.is_empty() || !self.is_full() && bytes <= self.limits.batch_bytes_max;
@@ -66,8 +66,8 @@ impl<'a> Selection<'a> {
         fits
     }
 
-    /// Whether so many requests and bytes are more than a member's part. All members together have a quarter of a
-    /// batch.
+    /// Whether this many requests and bytes exceed one member's part of a batch. All members together get a quarter of
+    /// a batch.
     fn exceeds_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
         let parts = 4 * self.members;
         requests > (self.limits.batch_requests_max / parts).max(1) || bytes > self.limits.batch_bytes_max / parts
@@ -75,7 +75,7 @@ impl<'a> Selection<'a> {
 }
 
 impl Pending {
-    /// Notes a member's offer, as far as one batch holds it.
+    /// Stores a member's offer, truncated to the number of requests in one batch.
     pub(crate) fn note_offer(&mut self, member: ReplicaId, offer: &[(RequestId, Digest)], limits: &Limits) {
         let offer = offer.iter().take(limits.batch_requests_max).copied().collect();
         self.lanes.entry(Lane::Member(member)).or_default().offer = offer;
@@ -91,7 +91,7 @@ impl Pending {
         self.lanes.get(&Lane::Member(member)).into_iter().flat_map(|queue| &queue.offer).map(|(_, digest)| digest)
     }
 
-    /// Forgets what is offered and can no longer be ordered.
+    /// Removes from the members' offers the requests that can no longer be ordered.
     pub(crate) fn trim_offers(&mut self, sessions: &Sessions) {
         self.lanes.retain(|_, queue| {
             queue.offer.retain(|(id, _)| matches!(sessions.state_of(*id), RequestState::Fresh | RequestState::Beyond));
@@ -99,8 +99,8 @@ impl Pending {
         });
     }
 
-    /// The digests of the next batch, of the requests that `admits` lets pass: the offer of the member `first`, and
-    /// then the lanes in turn. Skips requests that an open instance already proposes.
+    /// Selects the digests of the next batch among the requests that `admits` accepts: first the offer of the member
+    /// `first`, and then the lanes in turn. Skips requests that an open instance already proposes.
     pub(crate) fn next_batch(
         &mut self,
         mut batch: Selection<'_>,
@@ -116,14 +116,15 @@ impl Pending {
         }
         let is_mixed = self.lanes.last_key_value().is_some_and(|(lane, _)| !lane.is_promised());
         self.batch_cursor = self.take_turns(self.batch_cursor, &mut batch, admits);
-        // A client's requests may have come by different routes.
+        // Sort by id, because one client's requests may have come through different lanes.
         if is_mixed {
             batch.requests.sort_unstable();
         }
         batch.requests.into_iter().map(|(_, digest)| digest).collect()
     }
 
-    /// What a leader would propose from this pool, of the requests that `admits` lets pass, and its bytes.
+    /// Selects an offer as a leader would select a batch, among the requests that `admits` accepts. Returns the
+    /// requests and their total size.
     pub(crate) fn next_offer(
         &mut self,
         mut offer: Selection<'_>,
@@ -133,9 +134,10 @@ impl Pending {
         (offer.requests, offer.bytes)
     }
 
-    /// Takes one request from each lane, round after round, up to one that `admits` refuses. A member's lane begins
-    /// with its offer, and gets more than its part only if the clients leave capacity, or if it got nothing last time.
-    /// The same holds for a client that [waits among those of its sponsor](Self::crowded).
+    /// Takes one request from each lane, round after round. A lane drops out at the first request that `admits`
+    /// refuses. A member's lane begins with its offer, and gets more than its part only if the clients leave capacity,
+    /// or if it got nothing last time. A client whose sponsor [has more clients than turns](Self::crowded) is deferred
+    /// likewise.
     ///
     /// Returns where to begin next time: at the first lane that got nothing, or else one lane further.
     fn take_turns(
@@ -182,8 +184,8 @@ impl Pending {
         Cursor(passed_over.or(first).or(from))
     }
 
-    /// The lanes whose sponsors have more busy clients than turns, each with whether it has one now. Names cost
-    /// nothing, so a sponsor's turns go to the few that were served longest ago.
+    /// The lanes whose sponsors have more busy clients than turns, each with whether the lane has a turn now. Client
+    /// ids cost nothing, so a sponsor's turns go to the few lanes that were served longest ago.
     pub(crate) fn crowded(&self) -> BTreeMap<Lane, bool> {
         if self.lanes.len() <= TURNS_PER_SPONSOR {
             return BTreeMap::new();

@@ -6,7 +6,8 @@ use crate::request::Request;
 use crate::seal::Sealed;
 
 impl Pending {
-    /// Counts a new mark. Returns the requests to write again: those whose newest record precedes the previous mark.
+    /// Counts a new checkpoint mark. Returns the requests to journal again: those whose newest record precedes the
+    /// previous mark.
     pub(crate) fn mark(&mut self) -> Vec<Sealed<Request>> {
         let previous = self.marks;
         self.marks += 1;
@@ -19,12 +20,13 @@ impl Pending {
         .collect()
     }
 
-    /// Counts a mark during replay.
+    /// Counts a checkpoint mark during the replay of the journal.
     pub(crate) const fn marked(&mut self) {
         self.marks += 1;
     }
 
-    /// Replays the record of a request. The record does not say whether it was promised, so it counts as promised.
+    /// Replays the journal record of a request. The record does not say whether the request was acknowledged, so it
+    /// counts as acknowledged.
     pub(crate) fn renew(&mut self, digest: Digest) {
         if let Some(waiting) = self.bodies.get_mut(&digest) {
             waiting.marks = self.marks;

@@ -11,7 +11,7 @@ use crate::id::{Digest, InstanceId};
 use crate::request::Request;
 use crate::seal::Sealed;
 
-/// The bodies of the last instances.
+/// The request bodies of the last delivered instances.
 #[derive(Debug, Default)]
 pub(crate) struct OrderedBodies {
     bodies: BTreeMap<Digest, (InstanceId, Sealed<Request>)>,

@@ -1,4 +1,4 @@
-//! Orphans: promised requests whose session ended before they were ordered.
+//! Orphans: acknowledged requests whose session ended before they were ordered.
 //!
 //! Their clients cannot resubmit them, so the replica keeps them until its host has resubmitted them under its own id.
 
@@ -9,7 +9,7 @@ use crate::seal::Sealed;
 use crate::sessions::{RequestState, Sessions};
 
 impl Pending {
-    /// Drops requests that can never be ordered under their id. Promised ones of ended sessions become orphans.
+    /// Drops requests that can never be ordered under their id. Acknowledged requests of ended sessions become orphans.
     pub(crate) fn remove_ended(&mut self, sessions: &Sessions) {
         let (mut gone, mut orphans) = (Vec::new(), Vec::new());
         for (digest, Waiting { request, .. }) in &self.bodies {
@@ -41,7 +41,8 @@ impl Pending {
         }
     }
 
-    /// A replica's request counts as that replica's vote, so no other replica may resubmit it.
+    /// Whether this replica may resubmit the orphans of `client`. A replica's request counts as that replica's vote, so
+    /// no other replica may resubmit it.
     fn is_for_us(&self, client: Client) -> bool {
         match client {
             Client::Frontend(_) => true,
@@ -49,7 +50,8 @@ impl Pending {
         }
     }
 
-    /// Releases the orphan with this body: the body is ordered, or waits under this replica's own id.
+    /// Releases the orphan that has this request's body, because the body is ordered or waits under this replica's own
+    /// id.
     pub(crate) fn keep_promise(&mut self, request: &Sealed<Request>) {
         if let Some(promised) = self.promised.remove(&request.value().body) {
             self.orphans.remove(&request.value().body);

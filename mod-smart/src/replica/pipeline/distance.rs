@@ -1,7 +1,7 @@
-//! What follows from the distance between the members: the time that a decision may take, and the size of a batch.
+//! Scales the allowed decision time and the batch size with the round trip between the members.
 //!
-//! The host measures round trips outside the protocol, so no leader has a hand in them. A member can lengthen only its
-//! own. The longest one that a correct member has or exceeds counts.
+//! The host measures round trips outside the protocol, so no leader can influence them. A member can lengthen only its
+//! own round trip. The value used is the longest round trip that a correct member has or exceeds.
 
 use std::time::Duration;
 
@@ -11,12 +11,12 @@ use crate::replica::Replica;
 /// Whether a group has batches above [`crate::Limits::batch_bytes_max`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum LargeBatches {
-    /// They are invalid.
+    /// Large batches are invalid.
     #[default]
     Refused,
-    /// This replica votes for them. Others may not.
+    /// This replica votes for large batches, but other members may not.
     Accepted,
-    /// All members vote for them, so this one proposes them if the group is far apart.
+    /// All members vote for large batches, so this replica proposes them if the round trip is long.
     Proposed,
 }
 
@@ -27,23 +27,23 @@ pub(in crate::replica) struct Distance {
 }
 
 impl Replica {
-    /// Takes the shortest recent round trips to the other members, as far as they are known.
+    /// Sets the group's round trip from the shortest recent round trip to each member that has been measured.
     pub fn set_round_trips(&mut self, measured: impl IntoIterator<Item = (ReplicaId, Duration)>) {
         self.distance.round_trip = self.view.highest_believable(measured).unwrap_or_default().min(ROUND_TRIP_MAX);
     }
 
-    /// Allows more than before; it takes nothing back.
+    /// Raises the permission for large batches to `allowed`. The permission is never lowered.
     pub fn allow_large_batches(&mut self, allowed: LargeBatches) {
         self.distance.large_batches = self.distance.large_batches.max(allowed);
     }
 
-    /// The average time of a decision that never counts as slow: its three message delays and one more.
+    /// The average decision time that never counts as slow: at least a decision's three message delays, plus one.
     pub(in crate::replica) fn decision_time(&self) -> Duration {
         self.limits.decision_time.max(2 * self.distance.round_trip)
     }
 
-    /// How long the bodies of a proposal may still be on their way from their clients. They travel beside the proposal,
-    /// and take longer to verify.
+    /// How long the bodies of a proposal may still be on their way from their clients. The bodies travel in parallel
+    /// with the proposal, and take longer to verify.
     pub(in crate::replica) fn bodies_delay(&self) -> Duration {
         match self.distance.round_trip {
             Duration::ZERO => Duration::ZERO,
@@ -51,13 +51,14 @@ impl Replica {
         }
     }
 
-    /// Most bytes of a valid batch. It must not depend on what a replica has measured.
+    /// Most bytes of a valid batch. All replicas must agree on validity, so the bound must not depend on measurements.
     pub(in crate::replica) fn accepted_bytes_max(&self) -> usize {
         let growth = if self.distance.large_batches >= LargeBatches::Accepted { GROWTH_MAX } else { 1 };
         self.limits.batch_bytes_max.saturating_mul(growth)
     }
 
-    /// How many times the usual bytes a batch may have here. The open instances together follow the round trip.
+    /// The factor by which this replica's batches may exceed `batch_bytes_max`. The bytes of all open instances
+    /// together grow in proportion to the round trip.
     pub(in crate::replica) fn batch_growth(&self) -> usize {
         if self.distance.large_batches < LargeBatches::Proposed {
             return 1;
@@ -67,14 +68,15 @@ impl Replica {
     }
 }
 
-/// Twice the way around the earth.
+/// The cap on a measured round trip: twice the way around the earth.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(1);
 
-/// With batches of 8 MiB, the bound is then at least 175 MB/s up to a round trip of 160 ms.
+/// One more batch of bytes may be in flight for each such span of the round trip. With batches of 8 MiB, that allows at
+/// least 175 MB/s up to a round trip of 160 ms.
 const ROUND_TRIP_PER_BATCH: Duration = Duration::from_millis(16);
 
-/// All members must have the same. The largest batch must fit into a link's queue beside other messages, and be
-/// fetched within two timeouts.
+/// The largest batch as a multiple of `batch_bytes_max`. All members must use the same value. The largest batch must
+/// fit into a link's queue beside other messages, and be fetched within two timeouts.
 const GROWTH_MAX: usize = 5;
 
 const BODIES_DELAY_MIN: Duration = Duration::from_millis(5);

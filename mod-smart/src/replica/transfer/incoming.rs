@@ -19,7 +19,7 @@ pub(super) struct Incoming {
     /// The helper and the deadline of each requested chunk.
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
-    /// Who has been asked for each of the last chunks, if those are asked of several.
+    /// The helpers that have been asked for each of the last chunks. `None` if each chunk is asked of one helper only.
     asked_too: Option<BTreeMap<u32, Voters>>,
     helpers: BTreeMap<ReplicaId, Helper>,
     /// Whether the host is looking for chunks in its own states. No helper is asked meanwhile.
@@ -35,20 +35,20 @@ pub(super) struct Incoming {
 /// A replica that may have the state.
 #[derive(Clone, Copy, Debug, Default)]
 struct Helper {
-    /// Its timeouts since its last valid chunk.
+    /// How many chunk requests to this helper have timed out since its last valid chunk.
     failures: u32,
-    /// It sent a wrong chunk or has moved on to a newer state, so it is not asked again.
+    /// The helper sent a wrong chunk or has moved on to a newer state, so it is not asked again.
     is_useless: bool,
 }
 
 /// The result of checking a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
-    /// It is a duplicate, or a wrong chunk that was not requested from this replica.
+    /// The chunk is a duplicate, or is wrong and was not requested from its sender.
     Unasked,
-    /// It does not match the manifest.
+    /// The chunk does not match the manifest.
     Wrong,
-    /// It matches and was stored.
+    /// The chunk matches the manifest and was stored.
     Right,
 }
 
@@ -78,8 +78,8 @@ impl Incoming {
         self.due
     }
 
-    /// Whether the host is searching, or a chunk arrived recently and a correct helper is left. Faulty ones alone could
-    /// serve an outdated state as slowly as they like.
+    /// Whether the host is searching for chunks, or a chunk arrived recently and a correct helper is left. Faulty
+    /// helpers alone could serve an outdated state as slowly as they like.
     pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
         let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
         self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
@@ -89,7 +89,7 @@ impl Incoming {
         self.chunks.len() == self.manifest.chunks()
     }
 
-    /// Takes the missing chunks that are among these verified ones, wherever they stand in this state.
+    /// Fills in the missing chunks that are among the verified chunks in `known`, whatever their index in this state.
     pub(super) fn reuse(&mut self, known: &BTreeMap<Digest, Bytes>) {
         for (index, digest) in (0..).zip(self.manifest.digests()) {
             if let Some(chunk) = known.get(digest)
@@ -105,13 +105,13 @@ impl Incoming {
         self.chunks.into_iter().filter_map(|(index, chunk)| Some((self.manifest.chunk(index)?, chunk))).collect()
     }
 
-    /// Holds back all requests until [`Self::end_search`]. Returns the digests to look for.
+    /// Holds back all chunk requests until [`Self::end_search`]. Returns the digests that the host should look for.
     pub(super) fn begin_search(&mut self) -> BTreeSet<Digest> {
         self.is_searching = true;
         self.missing.iter().filter_map(|index| self.manifest.chunk(*index)).collect()
     }
 
-    /// Takes what the host has found. However long that took, the helpers get their full time.
+    /// Takes the chunks that the host has found. The time that the search took does not count against the helpers.
     pub(super) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
         self.reuse(found);
         self.is_searching = false;
@@ -174,8 +174,8 @@ impl Incoming {
         self.due = now.after(self.chunk_timeout);
     }
 
-    /// The next chunk requests. The helpers with the fewest timeouts get a few each. Every other gets one, because a
-    /// faulty helper can be slow without a timeout.
+    /// The next chunk requests. The helpers with the fewest timeouts get a few requests each. Every other helper gets
+    /// one, because a faulty helper can be slow without a timeout.
     pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
@@ -192,15 +192,15 @@ impl Incoming {
         questions
     }
 
-    /// Takes the place of a state that went out of date before it was complete.
+    /// Takes over the chunks of an `earlier` download whose state went out of date before it was complete.
     pub(super) fn replace(&mut self, earlier: Self) {
         self.reuse(&earlier.into_received());
         self.ask_several();
     }
 
-    /// Has the last chunks asked of so many helpers that one is correct. Otherwise a faulty one could hold back one
-    /// chunk of each state until that is out of date. A first transfer does without, because it multiplies the bytes of a
-    /// small state.
+    /// From now on, asks enough helpers for each of the last chunks that one of them is correct. Otherwise a faulty
+    /// helper could hold back one chunk of each state until that state is out of date. A first transfer does not do
+    /// this, because the repeated requests multiply the bytes of a small state.
     pub(super) fn ask_several(&mut self) {
         self.asked_too = Some(BTreeMap::new());
     }
