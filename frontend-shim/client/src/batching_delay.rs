@@ -16,27 +16,27 @@ use std::time::{Duration, Instant};
 
 use crate::limits::{BATCH_FOLLOWED_WITHIN, BATCH_WAIT_MAX, BATCHES_APART};
 
-/// The latencies of acknowledgements, and when the last batch was sent.
+/// Computes how long a batch waits for more envelopes, from the latencies of acknowledgements and the last batch's
+/// time.
 #[derive(Debug, Default)]
 pub(crate) struct BatchingDelay {
     acknowledgements: Latencies,
-    /// The fastest ever. A recent one may include a queue that this frontend has built itself.
+    /// The fastest acknowledgement ever seen. A recent minimum may include a queue that this frontend has built itself.
     round_trip: Option<Duration>,
     sent_at: Option<Instant>,
 }
 
-/// The usual and the fastest of recent latencies.
+/// The moving average and the minimum of recent latencies.
 #[derive(Debug, Default)]
 pub(crate) struct Latencies {
     /// The moving average.
     usual: Duration,
-    /// The fastest of the period before and of this one.
+    /// The lowest latency of the previous period and of the current one.
     fastest: [Option<Duration>; 2],
     period_began: Option<Instant>,
 }
 
 impl BatchingDelay {
-    /// Records that a batch was sent.
     pub(crate) fn on_sent(&mut self, now: Instant) {
         self.sent_at = Some(now);
     }
@@ -47,18 +47,20 @@ impl BatchingDelay {
         self.round_trip = Some(self.round_trip.map_or(took, |shortest| shortest.min(took)));
     }
 
-    /// The fastest acknowledgement; zero before the first.
+    /// The latency of the fastest acknowledgement; zero before the first.
     pub(crate) fn round_trip(&self) -> Duration {
         self.round_trip.unwrap_or_default()
     }
 
-    /// Until when a partial batch waits whose first envelope came at `first`; `None` if it does not wait.
+    /// Until when a partial batch waits for more envelopes, if its first envelope came at `first`. `None` if the batch
+    /// should be sent now.
     pub(crate) fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
         let is_alone = first >= self.sent_at? + BATCH_FOLLOWED_WITHIN;
         self.waits_at_least(if is_alone { Duration::ZERO } else { BATCHES_APART }, now)
     }
 
-    /// The same for a batch that waits for `least` after the one before it, or longer if the nodes are overloaded.
+    /// Until when a batch waits: for `least` after the previous batch, or longer if the nodes are overloaded. `None` if
+    /// the batch should be sent now.
     pub(crate) fn waits_at_least(&self, least: Duration, now: Instant) -> Option<Instant> {
         let (fastest, sent_at) = (self.acknowledgements.fastest()?, self.sent_at?);
         let wait = (self.acknowledgements.usual.saturating_sub(fastest) / 2).clamp(least, BATCH_WAIT_MAX);
@@ -88,10 +90,10 @@ impl Latencies {
 /// How long the fastest latency is remembered, at least.
 const PERIOD: Duration = Duration::from_secs(5);
 
-/// The newest latency has this reciprocal weight in the average.
+/// The newest latency has a weight of `1 / SMOOTHING` in the moving average.
 const SMOOTHING: u32 = 8;
 
-/// The resolution of timers.
+/// The resolution of timers. A shorter wait is skipped.
 const WAIT_MIN: Duration = Duration::from_millis(1);
 
 #[cfg(test)]

@@ -1,9 +1,9 @@
 //! Chooses the node to ask for the body of a block whose header is certified.
 //!
-//! The node whose turn it is gets three times the time that bodies have lately taken, so that a slow link does not carry each
-//! of them several times. Then the other signers are asked in rotation, with a growing timeout. A node that failed to
-//! send a body is skipped for a while, so a silent node costs one pause, not one for each turn. The caller passes the
-//! time.
+//! The node whose turn it is gets three times the time that bodies have lately taken, so that a slow link does not
+//! carry each body several times. Then the other signers are asked in rotation, with a growing timeout. A node that
+//! failed to send a body is skipped for a while, so a silent node costs one pause, not one for each turn. The caller
+//! passes the time.
 
 #[cfg(test)]
 mod slow_link;
@@ -14,18 +14,19 @@ use mod_smart::{ReplicaId, View, Voters};
 
 use crate::limits::{BODY_AFTER_MAX, BODY_AFTER_MIN, SILENT_SOURCE_SKIPPED};
 
-/// How long the nodes take to send a body, and which are skipped because they failed to.
+/// How long the nodes take to send a block body, and which nodes are skipped because they failed to send one.
 #[derive(Debug)]
 pub struct Silence {
     skipped_until: Vec<Option<Instant>>,
-    /// How long the bodies of each node's turns were waited for, leaning towards the long waits. Not all nodes take turns.
+    /// For each node, how long its unasked bodies were waited for, as a slowly decaying maximum. `None` for a node that
+    /// has not had a turn.
     waits: Vec<Option<Duration>>,
-    /// For the first node of a search.
+    /// How long to wait for the first node of a search.
     timeout: Duration,
 }
 
 impl Silence {
-    /// Skips none of this many nodes.
+    /// The state for a group of `nodes` nodes, none of which is skipped yet.
     #[must_use]
     pub fn new(nodes: usize) -> Self {
         Self { skipped_until: vec![None; nodes], waits: vec![None; nodes], timeout: BODY_AFTER_MIN }
@@ -33,7 +34,7 @@ impl Silence {
 
     /// Skips a node for a while, because it sent no body or a wrong one.
     pub fn skip(&mut self, replica: ReplicaId, now: Instant) {
-        // The pauses for a silent node take the same share of the time on any link.
+        // The skip time scales with the timeout, so that a silent node costs the same share of the time on any link.
         let factor = self.timeout.div_duration_f64(BODY_AFTER_MIN);
         self.skipped_until[replica.index()] = Some(now + SILENT_SOURCE_SKIPPED.mul_f64(factor));
     }
@@ -42,7 +43,8 @@ impl Silence {
         self.skipped_until[replica.index()].is_some_and(|until| now < until)
     }
 
-    /// The timeout follows the lower median, so that faulty nodes cannot buy time by being slow.
+    /// Records how long a node's body took. The timeout follows the lower median over all nodes, so that faulty nodes
+    /// cannot lengthen it by being slow.
     fn note_wait(&mut self, replica: ReplicaId, wait: Duration) {
         let usual = &mut self.waits[replica.index()];
         *usual = Some((usual.unwrap_or_default() * 7 / 8).max(wait));
@@ -52,27 +54,29 @@ impl Silence {
     }
 }
 
-/// The search for one body.
+/// The search for the body of one block.
 #[derive(Debug)]
 pub struct BodySearch {
     /// The node that is or was last waited for.
     turn: ReplicaId,
-    /// Whether that node is still waited for.
+    /// Whether the node in `turn` is still waited for.
     is_awaited: bool,
     deadline: Instant,
     timeout: Duration,
     /// The node that sends the body unasked.
     source: ReplicaId,
-    /// Whether its push may still be on the way. Not if it is skipped, or has pushed the block without a body.
+    /// Whether the source's push may still be on the way. False if the source is skipped, or has pushed the block
+    /// without a body.
     is_source_due: bool,
     began: Instant,
-    /// Until when a full link holds up further requests. A node may also be busy with other channels, and have dropped
-    /// ours.
+    /// The latest time until which a full link may postpone further requests. The bound is needed because a node that
+    /// seems to be sending may be busy with other channels, and have dropped this one.
     held_until: Instant,
     asked: Voters,
 }
 
-/// Begins with the node whose turn it is, unless that one is skipped.
+/// Starts the search for a block's body by waiting for `source`, the node whose turn it is, unless that node is
+/// skipped.
 #[must_use]
 pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch {
     let (is_awaited, timeout) = (!silence.is_skipped(source, now), silence.timeout);
@@ -92,14 +96,13 @@ pub fn search(source: ReplicaId, silence: &Silence, now: Instant) -> BodySearch 
 }
 
 impl BodySearch {
-    /// When the next node is to be asked.
     #[must_use]
     pub const fn deadline(&self) -> Instant {
         self.deadline
     }
 
     /// Once the deadline has passed, asks the first of the block's holders for which `ask` succeeds. Returns the node
-    /// that missed the deadline, once.
+    /// that missed the deadline, only once for each miss.
     pub fn go_on(
         &mut self,
         holders: Voters,
@@ -121,11 +124,13 @@ impl BodySearch {
         late
     }
 
-    /// The body has come from this node. Returns the source if it was busy at its deadline, and has sent none after all.
+    /// Ends the search, because the body has come from the node `from`. Returns the source if it was busy at its
+    /// deadline, and has sent no body after all.
     pub fn end(&self, from: ReplicaId, silence: &mut Silence, now: Instant) -> Option<ReplicaId> {
-        // Only a body that came unasked tells of the link. Any other wait includes a timeout, which would feed on itself.
+        // Only a body that came unasked measures the link. Any other wait includes a timeout, so measuring it would
+        // make the timeout grow by itself.
         if from == self.source && !self.asked.contains(from) {
-            // One that was here already may lie between two that were dropped.
+            // A body that was here before the search began does not end a skip: it may lie between two dropped bodies.
             silence.skipped_until[from.index()].take_if(|_| now > self.began);
             silence.note_wait(from, now.saturating_duration_since(self.began));
         }
@@ -136,9 +141,10 @@ impl BodySearch {
         is_late.then_some(self.source)
     }
 
-    /// Takes the nodes whose push of the block is here, and at a deadline those from which much has come since the last.
-    /// A node that may be sending the body is not late yet. If a correct one is among them, the link is full, and a
-    /// further copy would only make the next bodies late too.
+    /// Adjusts the deadline to the traffic. `pushed` are the nodes whose push of the block has arrived. `busy` is
+    /// called at a deadline, and gives the nodes that have sent much since the last deadline. A node that may be
+    /// sending the body is not late yet. If a correct node is sending, the link is full, and a further copy would only
+    /// make the next bodies late too.
     pub fn on_traffic(&mut self, view: &View, pushed: Voters, now: Instant, busy: impl FnOnce() -> Voters) {
         if self.is_source_due && pushed.contains(self.source) {
             self.is_source_due = false;
@@ -161,7 +167,7 @@ impl BodySearch {
         }
     }
 
-    /// The node that missed the deadline; returned once.
+    /// The node that missed the deadline. Each miss is returned only once.
     fn overdue(&mut self, now: Instant) -> Option<ReplicaId> {
         let is_overdue = now >= self.deadline && std::mem::take(&mut self.is_awaited);
         is_overdue.then_some(self.turn)
@@ -202,10 +208,10 @@ impl BodySearch {
     }
 }
 
-/// Every link must carry the largest block within a minute (docs/wide-area.md).
+/// The longest timeout for a block body. Every link must carry the largest block within a minute (docs/wide-area.md).
 const TIMEOUT_MAX: Duration = Duration::from_secs(60);
 
-/// A longer timeout is only for a source that keeps sending.
+/// The longest wait for a source that sends nothing. Only a source that keeps sending gets a longer timeout.
 const SILENT_AFTER: Duration = Duration::from_secs(2);
 
 const HELD_TIMEOUTS_MAX: u32 = 16;
@@ -241,7 +247,7 @@ mod tests {
         assert_eq!((search.deadline(), search.overdue(late)), (now, None), "blamed for that, not for silence");
     }
 
-    /// A search that finds its body after this time.
+    /// Runs a search whose body arrives from `source` after `time`.
     fn wait(silence: &mut Silence, source: u16, time: Duration) {
         let now = Instant::now();
         search(ReplicaId(source), silence, now).end(ReplicaId(source), silence, now + time);
@@ -262,8 +268,8 @@ mod tests {
         }
     }
 
-    /// While all nodes are busy and these have pushed, searches until so many are asked, and takes the body from the last.
-    /// Gives the time that this took, and who was late.
+    /// Runs a search while all nodes are busy and those in `pushed` have pushed the block. The body comes from the last
+    /// of `requests` nodes asked. Returns how long the search took, and which nodes were late.
     fn ask_busy_nodes(
         (silence, now): (&mut Silence, &mut Instant),
         source: u16,

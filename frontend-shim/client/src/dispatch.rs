@@ -1,7 +1,7 @@
 //! Chooses the route of each envelope at a frontend that runs inside a member (docs/internals/dispatch.md).
 //!
-//! A request costs every node a seal, a record and an answer, and a gateway sends each envelope to every orderer. So
-//! the frontends of a group let the leader's make the requests where they can:
+//! A request costs every node a signature verification, a journal record and an answer, and a gateway sends each
+//! envelope to every orderer. So the frontends of a group let the leader's frontend make the requests where they can:
 //!
 //! | the envelope | its route |
 //! |---|---|
@@ -11,9 +11,9 @@
 //! | comes at light load, in a group that is near | it is forwarded to the leader, and waits |
 //! | any other | it is submitted, as by a standalone frontend |
 //!
-//! All of this is a guess that only time depends on. An envelope that waits gets SUCCESS when our own node has ordered
-//! it. If that takes too long it is submitted, and from then on the protocol sees to it. Only a node that the group has
-//! left behind gives it up instead.
+//! Every route is a guess, and a wrong guess costs only time. An envelope that waits gets SUCCESS when our own node has
+//! ordered it. If that takes too long the envelope is submitted, and from then on the protocol ensures that it is
+//! ordered. Only a node that lags behind the group gives the envelope up instead.
 
 mod backoff;
 mod forwarding;
@@ -50,54 +50,56 @@ use crate::limits::{
 /// SHA-256 of the bytes of an envelope.
 pub type EnvelopeDigest = [u8; 32];
 
-/// Stands for one connection of a client and one channel. Numbers should be spread like hashes.
+/// Identifies one pair of client connection and channel. The numbers should be spread evenly, like hashes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Source(pub u64);
 
-/// An admitted envelope, with whoever waits for it.
+/// An admitted envelope, together with the client that waits for its answer.
 pub trait Envelope {
-    /// The channel that orders it.
+    /// The channel that the envelope is for.
     fn channel(&self) -> &ChannelId;
-    /// Its length.
+    /// The size of the envelope.
     fn bytes(&self) -> usize;
 }
 
-/// Where envelopes leave the dispatcher. Each that went in leaves once: submitted, acknowledged or given up.
+/// The dispatcher's outputs. Every envelope that enters the dispatcher leaves it exactly once: submitted, acknowledged
+/// or given up.
 pub trait Outlet<E> {
     /// Puts an envelope into a request of this frontend.
     fn submit(&mut self, envelope: E);
 
-    /// The same for a batch that should wait no longer. Each envelope has its digest and the members that hold it.
+    /// Submits a gathered batch, which should wait no longer. Each envelope comes with its digest and the members that
+    /// hold it.
     fn submit_batch(&mut self, batch: Vec<(E, EnvelopeDigest, Voters)>);
 
-    /// Our own node has ordered this envelope.
+    /// Answers SUCCESS, because our own node has ordered this envelope.
     fn acknowledge(&mut self, envelope: E);
 
-    /// Tells its client that no acknowledgement came in time. The envelope may be ordered all the same.
+    /// Tells the envelope's client that no acknowledgement came in time. The envelope may still be ordered.
     fn give_up(&mut self, envelope: E) {
         self.submit(envelope);
     }
 
-    /// Sends a copy to the leader's frontend. It may be lost.
+    /// Sends a copy of the envelope to the leader's frontend. The message may be lost.
     fn forward(&mut self, leader: ReplicaId, envelope: &E);
 
-    /// Tells a member's frontend that its forward was needless. It may be lost.
+    /// Tells a member's frontend that it forwarded an envelope needlessly. The message may be lost.
     fn report_copy(&mut self, member: ReplicaId, digest: EnvelopeDigest);
 
-    /// Tells the leader's frontend that these envelopes wait here. It may be lost.
+    /// Tells the leader's frontend that these envelopes wait here. The message may be lost.
     fn announce(&mut self, leader: ReplicaId, digests: Vec<EnvelopeDigest>);
 }
 
-/// Who leads the group, as far as a frontend can make use of it.
+/// The group's leader, as the dispatcher sees it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Leader {
     /// The node that this frontend runs in.
     Own,
-    /// A node that there is a session with.
+    /// Another node, with which this frontend has a session.
     Other {
-        /// Its place in the view.
+        /// The leader's id in the view.
         replica: ReplicaId,
-        /// Does it take forwarded envelopes and announcements?
+        /// Whether the leader accepts forwarded envelopes and announcements.
         cooperates: bool,
     },
     /// The leader is being replaced, or out of reach.
@@ -107,40 +109,39 @@ pub enum Leader {
 /// A number of envelopes and their size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Amount {
-    /// How many there are.
     pub envelopes: usize,
-    /// Their total length.
     pub bytes: usize,
 }
 
 /// The block that a channel's next envelope will enter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OpenBlock {
-    /// What it holds.
+    /// The envelopes that the block already holds.
     pub content: Amount,
-    /// What completes it.
+    /// The number of envelopes, or the size, at which the block is cut.
     pub capacity: Amount,
     /// The channel's batch timeout.
     pub timeout: Duration,
 }
 
-/// The state of one frontend. It has no clock or task; the caller passes the time.
+/// Chooses the route of each envelope at one frontend. Has no clock or task; the caller passes the time.
 #[derive(Debug)]
 pub struct Dispatcher<E> {
     me: ReplicaId,
     members: usize,
     leader: Leader,
-    /// When we were last told that, or woken.
+    /// When the dispatcher was last told who leads, or was last woken.
     followed_at: Option<Instant>,
-    /// The last leader that we have known, and since when.
+    /// The last known leader, and since when it has led.
     last_leader: Option<(ReplicaId, Instant)>,
     recent: Recent<Seen>,
     bases: BTreeMap<ChannelId, u64>,
-    /// The members that have announced an envelope. Kept apart, so that announcements displace nothing else.
+    /// For each envelope, the members that have announced it. Separate from `recent`, so that announcements cannot
+    /// displace other entries.
     holders: Recent<Voters>,
     /// The members whose announcements are worth waiting for.
     announcers: Voters,
-    /// For each member, the pause after it was awaited in vain.
+    /// For each member, the backoff after its announcement was awaited in vain.
     announcer_backoffs: Vec<Backoff>,
     sources: Sources,
     traffic: Traffic,
@@ -149,26 +150,26 @@ pub struct Dispatcher<E> {
     lag: Lag,
     gathering: Gathering<E>,
     forwarding: Forwarding,
-    /// Envelopes that wait and were not announced, and their bytes.
+    /// The digests of the waiting envelopes that were not announced to the leader yet, and their total size.
     unannounced: (Vec<EnvelopeDigest>, usize),
 }
 
 /// How far a recent envelope has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Seen {
-    /// A client gave it to this frontend, and no other frontend has it from here.
+    /// A client sent the envelope to this frontend, which has not forwarded it.
     FromClient(Source),
-    /// A client gave it to this frontend, which forwarded it.
+    /// A client sent the envelope to this frontend, which forwarded it to the leader.
     Forwarded(Source),
-    /// A member forwarded it to this frontend.
+    /// A member forwarded the envelope to this frontend.
     FromMember(ReplicaId),
-    /// Another frontend has put it into a request.
+    /// Another frontend has put the envelope into a request.
     Requested,
     Ordered,
 }
 
 impl<E: Envelope> Dispatcher<E> {
-    /// The dispatcher at member `me` of so many.
+    /// The dispatcher for member `me` of a group of `members` nodes.
     #[must_use]
     pub fn new(me: ReplicaId, members: usize) -> Self {
         Self {
@@ -193,7 +194,8 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Notes who leads. A new leader submits all that waits at it, so the others submit only what they have forwarded.
+    /// Updates the leader. A new leader's frontend submits all envelopes that wait there, so the other frontends submit
+    /// only what they have forwarded.
     pub fn follow(&mut self, leader: Leader, now: Instant, outlet: &mut impl Outlet<E>) {
         self.followed_at = Some(now);
         if std::mem::replace(&mut self.leader, leader) == leader {
@@ -214,12 +216,13 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Notes the last instance that our node has delivered, and the highest that a gateway's quorum of others has.
+    /// Records the last instance that our node has delivered, and the highest that enough other nodes have delivered to
+    /// satisfy a gateway.
     pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
         self.lag.on_progress((ours, theirs), now);
     }
 
-    /// Submits every envelope that is here, so that nothing which is submitted later overtakes one.
+    /// Submits every gathered or waiting envelope, so that no later submission overtakes one of them.
     pub fn flush(&mut self, now: Instant, outlet: &mut impl Outlet<E>) {
         self.submit_gathered(now, outlet);
         self.forwarding.deferred.clear();
@@ -249,7 +252,8 @@ impl<E: Envelope> Dispatcher<E> {
         match (seen, self.leader) {
             (Some(Seen::Ordered), _) => outlet.acknowledge(envelope),
             (_, Leader::Unknown) if !sends_to_all => self.submit(envelope, (digest, source), now, outlet),
-            // The leader relies on no other frontend's request: a faulty one could have any envelope wait.
+            // The leader does not rely on another frontend's request: a faulty frontend could then make any envelope
+            // wait.
             (None | Some(Seen::Requested), Leader::Own) => {
                 self.recent.insert(digest, Seen::FromClient(source));
                 if self.holders.get(&digest).is_some() {
@@ -303,7 +307,7 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// The leader had an envelope that this frontend forwarded.
+    /// Handles the leader's report that it already had an envelope which this frontend forwarded.
     pub fn on_copy_reported(&mut self, (digest, member): (EnvelopeDigest, ReplicaId), now: Instant) {
         if self.is_led_by(member)
             && let Some(waiting) = self.waiting.get(&digest).filter(|it| it.reason == Reason::Forwarded)
@@ -312,7 +316,7 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// These envelopes wait at a member, which therefore needs only their digests.
+    /// Handles a member's announcement that these envelopes wait there. That member then needs only their digests.
     pub fn on_announced(
         &mut self,
         (digests, member): (&[EnvelopeDigest], ReplicaId),
@@ -341,8 +345,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// A valid request has reached our node with so much for this channel. `digests` are those of its envelopes, or
-    /// none if it is this frontend's own.
+    /// Handles a valid request that has reached our node and carries `amount` for `channel`. `digests` are the digests
+    /// of its envelopes, or empty if the request is this frontend's own.
     pub fn on_request(
         &mut self,
         (request, channel, amount): (Digest, &ChannelId, Amount),
@@ -361,7 +365,7 @@ impl<E: Envelope> Dispatcher<E> {
             if let Some(Seen::FromClient(source)) = seen {
                 self.sources.on_copy(source, now);
             }
-            // What the leader has taken stays marked so, or the next copy would be gathered again.
+            // The leader keeps its own mark on an envelope that it has taken, or the next copy would be gathered again.
             if seen.is_none() || (seen != Some(Seen::Ordered) && self.leader != Leader::Own) {
                 self.recent.insert(*digest, Seen::Requested);
             }
@@ -372,8 +376,9 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// Our node has executed a decision of these requests. `ordered` are the envelopes that are in a block or an open
-    /// cut because of it, or were before. `changed` are the channels that it touched; a closed one has no open block.
+    /// Handles a decision of `requests` that our node has executed. `ordered` are their envelopes that are in a block
+    /// or an open block, through this decision or an earlier one. `changed` are the channels that the decision touched;
+    /// a closed channel has no open block.
     pub fn on_decision(
         &mut self,
         (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
@@ -400,7 +405,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.submit_gathered_if_due(None, now, outlet);
     }
 
-    /// Our node has taken over a state instead of executing the decisions that led to it. `is_ordered` asks that state.
+    /// Handles a state transfer, which skips the decisions that led to the state. `is_ordered` looks an envelope up in
+    /// the new state.
     pub fn on_restored(
         &mut self,
         is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool,
@@ -411,22 +417,23 @@ impl<E: Envelope> Dispatcher<E> {
         self.look_up(is_ordered, outlet);
     }
 
-    /// Asks the group's state for the envelopes that have begun to wait since the last call. It knows of more than we have
-    /// seen: a client's copy may come after the state transfer that skipped its decision.
+    /// Looks up in the group's state the envelopes that have begun to wait since the last call. The state knows more
+    /// than the dispatcher has seen: a client's copy may come after the state transfer that skipped its decision.
     pub fn look_up(&mut self, is_ordered: impl Fn(&ChannelId, &EnvelopeDigest) -> bool, outlet: &mut impl Outlet<E>) {
         let ordered = self.waiting.take_new(|digest, waiting| is_ordered(waiting.envelope.channel(), digest));
         ordered.iter().for_each(|digest| self.on_ordered(digest, outlet));
     }
 
-    /// The group's state has this base for a name. It rises when a chain is closed, and what that has ordered is new to
-    /// the next.
+    /// Records the base that the group's state has for a channel name. The base rises when a chain is closed. The cache
+    /// of recent envelopes is then cleared, because what the closed chain ordered is new to the next chain.
     pub fn on_base(&mut self, channel: &ChannelId, base: u64) {
         if self.bases.insert(channel.clone(), base).unwrap_or(0) != base {
             self.recent = Recent::new(RECENT_ENVELOPES);
         }
     }
 
-    /// An envelope that waits here, if this member may refer to it: only the leader may, and only once.
+    /// The waiting envelope that an abridged request of `member` refers to by digest. Only the leader may refer to an
+    /// envelope, and only once.
     pub fn refer_to(&mut self, (digest, member): (&EnvelopeDigest, ReplicaId)) -> Option<&E> {
         if self.is_led_by(member) { self.waiting.refer_to(digest) } else { None }
     }
@@ -456,7 +463,7 @@ impl<E: Envelope> Dispatcher<E> {
                     .for_each(|it| outlet.give_up(it));
                 continue;
             }
-            // If a request holds it, the guess was right and the group is slow.
+            // If another request holds the envelope, the guess was right and the group is slow.
             let is_unseen = reason == Reason::Expected && self.recent.get(&digest) != Some(Seen::Requested);
             let is_overtaken = self.probe.has_overtaken(self.overdue_at(oldest));
             self.stop_waiting(Some(digest), now, outlet);
@@ -479,23 +486,27 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// The leader's frontend has not submitted an envelope of this source, so we no longer count on it.
+    /// Stops relying on the leader for this source, because the leader's frontend has not submitted one of its
+    /// envelopes.
     fn on_missed(&mut self, source: Source, now: Instant, outlet: &mut impl Outlet<E>) {
         self.sources.on_missed(source, now);
         self.flush_source(source, now, outlet);
     }
 
-    /// An overdue envelope waits for the [`Probe`] that is under way, but not so long that its client gives up.
+    /// When a waiting envelope will be submitted. An overdue envelope waits for the [`Probe`] that is under way, but
+    /// not so long that its client gives up.
     fn submitted_at(&self, waiting: &Waiting<E>) -> Instant {
         let overdue = self.overdue_at(waiting);
-        // Forwards are few, and no other frontend has them from their client.
+        // Forwarded envelopes do not wait for the probe: they are few, and no other frontend has them from their
+        // client.
         let is_free = waiting.reason == Reason::Forwarded || self.probe.has_overtaken(overdue);
         let expiry = self.probe.expiry().filter(|_| !is_free);
         expiry.map_or(overdue, |expiry| expiry.max(overdue)).min(latest(waiting))
     }
 
-    /// Has its client got a quorum of answers without ours? A copy would then only add to what our node has to catch up with.
-    /// It still becomes the probe if none is under way.
+    /// Whether an overdue envelope may be given up, because its client has a quorum of answers without ours. A copy
+    /// would only add to what our lagging node has to catch up with. If no probe is under way, the envelope becomes the
+    /// probe instead.
     fn is_dispensable(&self, waiting: &Waiting<E>, now: Instant) -> bool {
         self.lag.is_lagging()
             && now >= latest(waiting)
@@ -503,7 +514,8 @@ impl<E: Envelope> Dispatcher<E> {
             && self.probe.expiry().is_some_and(|expiry| now < expiry)
     }
 
-    /// Followers submit in turn, so that the request of the first spares the others theirs. A new leader has the whole time.
+    /// When a waiting envelope becomes overdue. Followers time out in turn, so that the first follower's request spares
+    /// the others theirs. A new leader gets the full timeout.
     fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
         let timeout = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
         let turn = match self.leader {
@@ -522,7 +534,7 @@ impl<E: Envelope> Dispatcher<E> {
         self.waiting.insert(digest, Waiting::new(envelope, (source, previous), reason, now));
     }
 
-    /// Submits an envelope that waits, after those that its source sent before it.
+    /// Submits the waiting envelope `last`, after the waiting envelopes that its source sent before it.
     fn stop_waiting(&mut self, last: Option<EnvelopeDigest>, now: Instant, outlet: &mut impl Outlet<E>) {
         for (digest, waiting) in self.waiting.remove_up_to(last) {
             if waiting.reason == Reason::Forwarded && now >= waiting.since + 2 * GATHER_MAX {
@@ -544,7 +556,8 @@ impl<E: Envelope> Dispatcher<E> {
         self.stop_waiting(last, now, outlet);
     }
 
-    /// Earlier envelopes of the source go first, so that those of one stream keep their order.
+    /// Submits an envelope. The source's earlier envelopes go first, so that the envelopes of one stream keep their
+    /// order.
     fn submit(
         &mut self,
         envelope: E,
@@ -567,7 +580,8 @@ impl<E: Envelope> Dispatcher<E> {
         }
     }
 
-    /// An announcement costs more than a few small envelopes do.
+    /// Queues a digest to be announced to the leader, and announces the queue once it is large enough. An announcement
+    /// costs more than a few small envelopes do.
     fn announce(&mut self, leader: ReplicaId, (digest, bytes): (EnvelopeDigest, usize), outlet: &mut impl Outlet<E>) {
         self.unannounced.0.push(digest);
         self.unannounced.1 += bytes;
@@ -655,5 +669,6 @@ fn patience_for_size(envelope: &impl Envelope) -> Duration {
 /// How often a frontend with waiting envelopes asks who leads, while that is unknown.
 const LEADER_POLL: Duration = Duration::from_millis(5);
 
-/// The follower with the last turn waits twice as long as the one with the first.
+/// The most steps by which the followers' timeouts are staggered. The follower with the last turn waits twice as long
+/// as the follower with the first.
 const TURNS: u32 = 4;

@@ -1,10 +1,10 @@
 //! Decides which block signatures count together.
 //!
-//! A decided block stays. A tentative one was written by a quorum in one regency and stays unless that regency ends too
-//! early; it is final once a quorum of nodes has signed it in *the same* regency, for then a quorum holds the
-//! certificate that binds its instance (docs/internals/weights.md#tentative-blocks). A signature marked as decided
-//! counts with those of any regency: a correct node marks only final blocks so, and a malicious node could as well
-//! claim that regency.
+//! A decided block is final. A tentative block was written by a quorum in one regency, and is rolled back if that
+//! regency ends too early. It is final once a quorum of nodes has signed it in *the same* regency, because a quorum
+//! then holds the certificate that binds its instance (docs/internals/weights.md#tentative-blocks). A signature marked
+//! as decided counts with those of any regency: a correct node marks only final blocks so, and a malicious node could
+//! as well claim that regency.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,9 +13,9 @@ use mod_smart::{Regency, ReplicaId, Voters};
 /// The state of a block at the node that signs it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Finality {
-    /// A quorum wrote it in this regency.
+    /// A quorum wrote the block's batch in this regency, but the batch is not decided yet.
     Tentative(Regency),
-    /// It is decided.
+    /// The block's batch is decided.
     Decided,
 }
 
@@ -30,7 +30,7 @@ impl Support {
         *known = finality.max(*known);
     }
 
-    /// All signers.
+    /// All nodes that have signed the header.
     #[must_use]
     pub fn all(&self) -> Voters {
         self.of(|_| true)

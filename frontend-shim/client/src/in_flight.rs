@@ -1,12 +1,12 @@
 //! Tracks a frontend's requests until the nodes hold them.
 //!
 //! A request goes to every node at once. It is *held* when [enough](View::holders_needed) nodes report it durable
-//! (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged
-//! it, or some time after it is held. A request that a node could not take, being disconnected, behind or overloaded,
-//! is *owed* to it and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to
-//! that node; ending a session takes `f + 1` nodes, and so does raising the next session's number.
+//! (docs/internals/protocol.md#normal-phase). It leaves the table when every node has acknowledged it, or some time
+//! after it is held. A request that a node could not take, being disconnected, behind or overloaded, is *owed* to that
+//! node and sent later. Nothing is dropped silently. A single node's answer affects only what is sent to that node;
+//! ending a session takes `f + 1` nodes, and so does raising the next session's number.
 //!
-//! Nodes do not answer a request that they refuse, and it would in the end block all others. So the table
+//! Nodes do not answer a request that they refuse, and such a request would in the end block all others. So the table
 //! gives up requests whose clients have timed out, and [`lanes`] keeps their channels out of the way of the others.
 //!
 //! The table has no clock or task. The relay passes the time, and so does the simulator.
@@ -33,7 +33,8 @@ use crate::limits::{
 use crate::link::{Link, Observation};
 use crate::message::RequestAnswer;
 
-/// The table of requests. `W` is a waiter, which is returned when its request is held. `K` is the key that seals.
+/// The requests that a frontend has sent to the nodes. `W` is a waiter, which is returned when enough nodes hold its
+/// request. `K` is the key that signs requests, and `L` the link to a node.
 #[derive(Debug)]
 pub struct InFlight<W, K, L> {
     view: View,
@@ -47,9 +48,9 @@ pub struct InFlight<W, K, L> {
     /// How many of the numbers before `next` belong to requests that are being sealed.
     sealing: u64,
     requests: BTreeMap<Sequence, Outstanding<W>>,
-    /// The requests that are not held yet.
+    /// The requests that too few nodes have acknowledged so far.
     unheld: BTreeSet<Sequence>,
-    /// Requests that are held, oldest first; some may have left the table since.
+    /// The requests that enough nodes have acknowledged, oldest first. Some may have left the table since.
     settled: VecDeque<(Sequence, Instant)>,
     settled_bytes: usize,
     /// The nodes that report the session as ended.
@@ -57,11 +58,12 @@ pub struct InFlight<W, K, L> {
     /// The lowest session that each node has last reported as open.
     lowest_open: Vec<SessionId>,
     resend_due: Option<Instant>,
-    /// When the session began, unless it is the first.
+    /// When the current session began. `None` in the first session.
     renumbered_at: Option<Instant>,
     /// The latest requests that were dropped as [ignored](Dropped::is_ignored), oldest first.
     ignored: VecDeque<Digest>,
-    /// The nodes that have answered one of them after all, or connected anew, since the last one was dropped.
+    /// The nodes that, since the last ignored request was dropped, have answered such a request after all or have
+    /// connected anew.
     returned: Voters,
     delay: BatchingDelay,
     counters: Arc<RequestCounters>,
@@ -72,13 +74,13 @@ pub struct InFlight<W, K, L> {
 pub struct RequestSender<K> {
     /// The group that orders the requests.
     pub view: View,
-    /// The client id in its requests.
+    /// The client id in the frontend's requests.
     pub frontend: FrontendId,
-    /// Seals its requests.
+    /// The key that signs the frontend's requests.
     pub key: Arc<K>,
-    /// The number of its first session.
+    /// The number of the frontend's first session.
     pub session: SessionId,
-    /// How far sequence numbers may run ahead of the lowest request that is not held.
+    /// How far sequence numbers may run ahead of the lowest unacknowledged request.
     pub session_window: u64,
 }
 
@@ -87,9 +89,9 @@ pub struct RequestSender<K> {
 pub struct RequestCounters {
     /// Requests without enough acknowledgements.
     pub in_flight: AtomicU64,
-    /// Requests sent.
+    /// How many requests were sent, not counting repeats to single nodes.
     pub sent: AtomicU64,
-    /// Requests sent again to one node.
+    /// How many times a request was sent again to one node.
     pub resent: AtomicU64,
 }
 
@@ -100,10 +102,10 @@ struct Outstanding<W> {
     /// Where the sealed request begins in the frame.
     request_at: usize,
     held: Voters,
-    /// The nodes that had no room for it, and so do not refuse it.
+    /// The nodes that answered that they had no room for the request. They are busy rather than refusing it.
     busy: Voters,
     is_settled: bool,
-    /// In any session.
+    /// When the request was first sent, in this session or an earlier one.
     first_sent_at: Instant,
     sent_at: Instant,
     waiters: Vec<W>,
@@ -113,14 +115,14 @@ struct Outstanding<W> {
 #[derive(Debug)]
 struct NodeState {
     is_connected: bool,
-    /// The requests that it was not sent, or could not take.
+    /// The requests that this node was not sent, or could not take.
     owed: BTreeSet<Sequence>,
     retry_at: Option<Instant>,
     retry_after: Duration,
 }
 
 impl<W, K: Signer, L: Link> InFlight<W, K, L> {
-    /// An empty table. `nodes` are the links to the view's replicas, in its order.
+    /// An empty table. `nodes` are the links to the replicas, in the order of the view.
     #[must_use]
     pub fn new(origin: RequestSender<K>, nodes: Vec<L>, counters: Arc<RequestCounters>) -> Self {
         let states = nodes.iter().map(|_| NodeState::new()).collect();
@@ -157,8 +159,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.has_room_among(REQUESTS_UNHELD_MAX)
     }
 
-    /// The same for a full request. So many bytes may be in flight that a long round trip does not bound the rate,
-    /// while the links to a quorum take them. `aside` requests do not count.
+    /// Whether another full request may go out now. Enough full requests may be in flight that a long round trip does
+    /// not bound the rate, as long as the links to a quorum keep up. `aside` requests do not count against the limit.
     fn has_room_for_full(&self, aside: usize) -> bool {
         let by_distance = self.delay.round_trip().as_micros() / ROUND_TRIP_PER_REQUEST.as_micros();
         let nodes = self.view.replicas().zip(&self.states);
@@ -178,17 +180,19 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.next.0 - lowest < self.session_window
     }
 
-    /// Until when a batch that is not full, whose first envelope came at `first`, should wait for more, if it should.
+    /// Until when a partial batch, whose first envelope came at `first`, should wait for more. `None` if it should not
+    /// wait.
     pub fn waits_until(&self, first: Instant, now: Instant) -> Option<Instant> {
         self.delay.waits_until(first, now)
     }
 
-    /// The same for a batch that was gathered already. It waits only for overloaded nodes.
+    /// Until when a batch that the dispatcher has already gathered should wait. Such a batch waits only for overloaded
+    /// nodes.
     pub fn gathered_waits_until(&self, now: Instant) -> Option<Instant> {
         self.delay.waits_at_least(Duration::ZERO, now)
     }
 
-    /// The requests that are not held yet, in the order of their numbers.
+    /// The requests that too few nodes have acknowledged, in the order of their numbers.
     pub fn unheld(&self) -> impl DoubleEndedIterator<Item = Sealed<Request>> + ExactSizeIterator {
         self.unheld.iter().map(|sequence| self.requests[sequence].sealed())
     }
@@ -198,7 +202,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.submit_abridged(body, waiters, now, |_, _| None);
     }
 
-    /// The same, where `abridge` may give a shorter frame for a node. A request that is sent again is whole.
+    /// Numbers a body, seals it and sends it to every node. `abridge` may give a shorter frame for a node. A request
+    /// that is sent again is never abridged.
     pub fn submit_abridged(
         &mut self,
         body: Bytes,
@@ -210,8 +215,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.send_sealed((L::frame(sealed.bytes()), &sealed), waiters, now, |replica| abridge(replica, &sealed));
     }
 
-    /// Numbers a request that the caller seals. It must [send](Self::send_sealed) such requests in this order, and before
-    /// another session begins.
+    /// Assigns the id of a request that the caller seals. The caller must [send](Self::send_sealed) such requests in
+    /// the order of their numbers, and before another session begins.
     pub fn number(&mut self, now: Instant) -> RequestId {
         self.delay.on_sent(now);
         self.next_id()
@@ -260,7 +265,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.count();
     }
 
-    /// Starts a session with a node, which may lack every request.
+    /// Handles a new connection to a node. The node may lack every request, so all are sent again.
     pub fn on_connected(&mut self, replica: ReplicaId, now: Instant) {
         self.forget_acknowledgements_of(replica);
         let Some(state) = self.states.get_mut(replica.index()) else { return };
@@ -269,7 +274,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.send_owed(replica, now);
     }
 
-    /// Ends the session with a node.
+    /// Handles the loss of the connection to a node.
     pub fn on_disconnected(&mut self, replica: ReplicaId) {
         self.forget_acknowledgements_of(replica);
         if let Some(state) = self.states.get_mut(replica.index()) {
@@ -277,15 +282,16 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
     }
 
-    /// A node may come back without its disk, and other replicas can give it only what they hold themselves by then. So
-    /// its acknowledgements do not outlast its session.
+    /// Discards a node's acknowledgements when its connection changes. The node may come back without its disk, and
+    /// other replicas can then give it only what they hold themselves.
     fn forget_acknowledgements_of(&mut self, replica: ReplicaId) {
         for request in self.requests.values_mut() {
             request.held = request.held.iter().filter(|holder| *holder != replica).collect();
         }
     }
 
-    /// Handles a node's answer. Returns the waiters of a request that is now held, or that a new session must begin.
+    /// Handles a node's answer. Returns the waiters of a request that enough nodes now hold, or the news that a new
+    /// session must begin.
     pub fn on_answer(&mut self, replica: ReplicaId, answer: &RequestAnswer, now: Instant) -> Answered<W> {
         if !self.view.has(replica) {
             return Answered::Nothing;
@@ -327,8 +333,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         }
     }
 
-    /// Begins a new session, with the wanted number or the next above it that is open: everything that is not held is
-    /// numbered and sent anew. The nodes leave out what was ordered under the old number after all.
+    /// Begins a new session, numbered `wanted` or the next open number above it. Every unacknowledged request is
+    /// numbered and sent anew. If one was ordered under its old number after all, the nodes skip the duplicate.
     pub fn begin_session(&mut self, wanted: SessionId, now: Instant) {
         self.session = wanted.max(self.session.next()).max(self.lowest_open());
         self.renumbered_at = Some(now);
@@ -352,9 +358,10 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 
     /// When to call [`Self::give_up`] next. `deadline` tells when the client of a waiter times out.
     ///
-    /// A new session sends all other requests again, which a slow link cannot afford. So it waits until nobody waits
-    /// for any request, unless the nodes hold a later one than the oldest, which shows that the link is not the cause.
-    /// If those later ones have used up the session's window, the oldest needs a new number although it is awaited.
+    /// Giving up begins a new session, which sends all other requests again, and a slow link cannot afford that. So the
+    /// table waits until no client waits for any request. If the nodes hold a later request than the oldest, the link
+    /// is not the cause, and only the oldest request's clients are waited for. If the later requests have used up the
+    /// session's window, the oldest needs a new number even though its clients still wait.
     pub fn gives_up_at(&self, deadline: impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
         let oldest = self.unheld.first().filter(|_| !self.is_in_last_session())?;
         let is_overtaken = self.next.0 - self.sealing - oldest.0 > self.unheld.len() as u64;
@@ -369,8 +376,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         Some(end.unwrap_or_else(|| session_has_lasted(UNANSWERED_MIN)))
     }
 
-    /// If that is due, drops the requests that are not held and no longer awaited, and
-    /// [begins a session](Self::begin_session), because the nodes wait for their numbers. `None` if it was not due.
+    /// If [`Self::gives_up_at`] has passed, drops the unacknowledged requests that no client waits for. Then [begins a
+    /// session](Self::begin_session), because the nodes wait for the dropped numbers. `None` if it is too early.
     #[must_use]
     pub fn give_up(
         &mut self,
@@ -412,7 +419,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         self.session.next() == self.session
     }
 
-    /// Sends again what is due, forgets what has been kept long enough.
+    /// Resends the requests that are due, and forgets acknowledged requests that have been kept long enough.
     pub fn on_wake(&mut self, now: Instant) {
         if self.resend_due.is_some_and(|due| due <= now) {
             self.owe_unanswered(now);
@@ -471,7 +478,8 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
         if waiters.is_empty() { Answered::Nothing } else { Answered::Held(waiters) }
     }
 
-    /// Correct nodes answer every request, so this is for answers that a node has forgotten.
+    /// Schedules resending the requests that have been unanswered for too long. Correct nodes answer every request, so
+    /// this is for answers that a node has forgotten.
     fn owe_unanswered(&mut self, now: Instant) {
         let mut earliest: Option<Instant> = None;
         for sequence in &self.unheld {
@@ -545,7 +553,7 @@ impl<W, K: Signer, L: Link> InFlight<W, K, L> {
 pub enum Answered<W> {
     /// The caller has nothing to do.
     Nothing,
-    /// A request is held; these waited for it.
+    /// Enough nodes hold a request. These waiters can be answered.
     Held(Vec<W>),
     /// A correct node reports that this session has ended.
     SessionEnded,
@@ -554,14 +562,14 @@ pub enum Answered<W> {
 /// A request that the table has given up.
 #[derive(Debug)]
 pub struct Dropped<W> {
-    /// All of them have timed out.
+    /// The request's waiters, all of which have timed out.
     pub waiters: Vec<W>,
-    /// Has a correct node that is in reach left it without an answer?
+    /// Whether a correct, connected node has left the request without an answer.
     pub is_ignored: bool,
 }
 
 impl<W> Outstanding<W> {
-    /// A time after `now` until which it is awaited at least, if there is one.
+    /// A time after `now` until which this request is certainly still awaited. `None` if nobody waits for it any more.
     fn awaited_until(&self, deadline: &impl Fn(&W) -> Instant, now: Instant) -> Option<Instant> {
         self.waiters.iter().rev().map(deadline).chain([self.first_sent_at + UNANSWERED_MIN]).find(|end| *end > now)
     }
@@ -585,10 +593,12 @@ impl NodeState {
     }
 }
 
-/// The time that nodes get for a request, even if its clients had less left. Only a used-up window ends a session sooner.
+/// The least time that nodes get to answer a request, even if its clients had less left. Only a used-up window ends a
+/// session sooner.
 const UNANSWERED_MIN: Duration = Duration::from_secs(5);
 
-/// How many ignored requests are remembered. Nodes that catch up answer the latest ones too.
+/// How many ignored requests are remembered. Keeping the latest is enough, because nodes that catch up answer those
+/// too.
 const IGNORED_KEPT: usize = 256;
 
 #[cfg(test)]

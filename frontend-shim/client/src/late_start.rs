@@ -1,4 +1,6 @@
-//! Decides where a ledger goes on whose next block the orderers have pruned (docs/internals/pruning.md#fast-forward).
+//! Decides at which block a ledger continues if the orderers have pruned its next one.
+//!
+//! See docs/internals/pruning.md#fast-forward.
 //!
 //! The caller asks the sources for their first blocks, and passes the answers and the time. It then fetches the starts
 //! that the [`Attempt`] names, until one is confirmed. Up to `f` sources may lie.
@@ -13,43 +15,43 @@ use std::time::{Duration, Instant};
 
 pub use self::witnesses::Witnesses;
 
-/// The search of a ledger that waits for one block.
+/// The search for a later first block, for a ledger whose next block the sources may have pruned.
 #[derive(Debug)]
 pub struct LateStart {
     next: u64,
-    /// Since when a correct source has been among those that claim to have pruned the block. An outage before that
-    /// does not use up the wait for a source that has it.
+    /// Since when a correct source has been among those that claim to have pruned the next block. An outage before that
+    /// does not use up the wait for a source that has the block.
     pruned_since: Option<Instant>,
     pause: Duration,
 }
 
-/// The address of a source, and the first block that it names; `None` if it has not answered.
+/// The address of a source, and the first block that the source claims to have; `None` if it has not answered.
 pub type Claim<'a> = (&'a str, Option<u64>);
 
-/// What follows from one round of claims.
+/// One attempt to fast-forward a ledger: the first blocks to try, after one round of claims by the sources.
 #[derive(Debug)]
 pub struct Attempt<'a> {
     witnesses: &'a Witnesses,
-    /// Lowest first.
+    /// The first blocks to try, lowest first, each with its source.
     starts: VecDeque<(u64, &'a str)>,
     obstacles: Vec<String>,
 }
 
 impl LateStart {
-    /// For a ledger that waits for block `next`.
+    /// Starts the search for a ledger whose next block is `next`.
     #[must_use]
     pub const fn new(next: u64) -> Self {
         Self { next, pruned_since: None, pause: PAUSE_MIN }
     }
 
-    /// How long to wait before the sources are asked. It grows with each call.
+    /// How long to wait before the sources are asked. The pause doubles with each call, up to a limit.
     pub fn pause(&mut self) -> Duration {
         let pause = self.pause;
         self.pause = (pause * 2).min(PAUSE_MAX);
         pause
     }
 
-    /// Takes one claim for each source.
+    /// Evaluates a round of claims, one from each source.
     pub fn on_claims<'a>(&mut self, now: Instant, witnesses: &'a Witnesses, claims: &[Claim<'a>]) -> Attempt<'a> {
         let (starts, obstacles) = match self.starts(now, witnesses, claims) {
             Ok(starts) => (starts, Vec::new()),
@@ -94,12 +96,13 @@ impl<'a> Attempt<'a> {
         self.starts.pop_front()
     }
 
-    /// The source has not given kept blocks that verify.
+    /// Records that `source` has not supplied kept blocks that verify.
     pub fn on_failed(&mut self, source: &str, why: impl Display) {
         self.obstacles.push(format!("{source}: {why}"));
     }
 
-    /// May the ledger begin with the kept blocks of this source? `confirming` are the sources that have the same.
+    /// Whether the ledger may begin with the kept blocks of `source`. `confirming` are the sources that have equal
+    /// blocks.
     pub fn may_begin<'b>(&mut self, source: &str, confirming: impl IntoIterator<Item = &'b str>) -> bool {
         let is_confirmed = self.witnesses.include_correct(confirming);
         if !is_confirmed {
@@ -108,16 +111,16 @@ impl<'a> Attempt<'a> {
         is_confirmed
     }
 
-    /// Why the ledger has not begun anywhere. `None` if no source claims to have pruned the block.
+    /// Why the ledger could not be fast-forwarded. `None` if no source claims to have pruned the block.
     #[must_use]
     pub fn obstacle(&self) -> Option<String> {
         (!self.obstacles.is_empty()).then(|| self.obstacles.join("; "))
     }
 }
 
-/// The pauses between attempts.
+/// The first pause between attempts to fast-forward. Later pauses double, up to [`PAUSE_MAX`].
 const PAUSE_MIN: Duration = Duration::from_secs(2);
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// How long a source that may have the block, or has the lowest start, is waited for.
+/// How long to wait for a source that may still have the next block, or that has the lowest first block.
 const TIMEOUT: Duration = Duration::from_secs(60);

@@ -1,8 +1,9 @@
-//! The bounds of a frontend's side towards the nodes.
+//! The limits and timeouts of a frontend's communication with the nodes.
 
 use std::time::Duration;
 
-/// Bytes of envelopes that are taken and not yet acknowledged, over all clients. Beyond: `Overloaded` at once.
+/// Most bytes of envelopes that are accepted and not yet acknowledged, over all clients. A further envelope is answered
+/// `Overloaded` at once.
 pub const SUBMITTED_BYTES_MAX: usize = 64 << 20;
 
 /// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
@@ -17,90 +18,98 @@ pub const BATCH_BYTES_MAX: usize = 1 << 20;
 /// Longest time that a batch waits for more envelopes while the nodes are slow to acknowledge.
 pub const BATCH_WAIT_MAX: Duration = Duration::from_millis(20);
 
-/// An envelope within this time of a batch is no client's reaction to an acknowledgement. That takes longer, because
-/// nodes batch bodies for as long before they sync them.
+/// An envelope that comes within this time after a batch cannot be a client's reaction to an acknowledgement. An
+/// acknowledgement takes longer, because nodes collect bodies for this long before they sync them.
 pub const BATCH_FOLLOWED_WITHIN: Duration = Duration::from_millis(2);
 
-/// The interval between batches while envelopes come that closely.
+/// The interval between batches while envelopes follow each batch within [`BATCH_FOLLOWED_WITHIN`].
 pub const BATCHES_APART: Duration = Duration::from_millis(6);
 
-/// The longest time that the leader's frontend gathers envelopes for a block, and a pause between them that ends it.
+/// The longest time that the leader's frontend gathers envelopes for a block.
 pub const GATHER_MAX: Duration = Duration::from_millis(25);
-/// See [`GATHER_MAX`].
+/// The leader's frontend stops gathering envelopes when none has come for this long.
 pub const GATHER_QUIET: Duration = Duration::from_millis(3);
 
-/// An envelope waits for another frontend's request for this time plus [`DECISIONS_PER_PATIENCE`] usual decisions, up
-/// to [`PATIENCE_MAX`]. The leader timeout lets a leader take about as long.
+/// The base of the dispatch timeout: how long an envelope waits for another frontend's request to order it. The timeout
+/// adds [`DECISIONS_PER_PATIENCE`] usual decision times, up to [`PATIENCE_MAX`]. The leader timeout lets a leader take
+/// about as long.
 pub const PATIENCE_MIN: Duration = Duration::from_millis(100);
-/// See [`PATIENCE_MIN`].
+/// How many usual decision times the dispatch timeout adds to [`PATIENCE_MIN`].
 pub const DECISIONS_PER_PATIENCE: u32 = 4;
-/// See [`PATIENCE_MIN`].
+/// The cap on the dispatch timeout, before it is extended for a follower's turn and an envelope's size.
 pub const PATIENCE_MAX: Duration = Duration::from_secs(2);
 
 /// The longest that a small envelope waits: at the follower with the last turn, or for a probe.
 pub(crate) const WAIT_MAX: Duration = PATIENCE_MAX.saturating_mul(2);
 
-/// A node lags if it has not delivered what it has known for so long to be decided. That must show before [`WAIT_MAX`].
+/// A node lags if it has not delivered an instance that it has known for this long to be decided. The lag must show
+/// before [`WAIT_MAX`].
 pub(crate) const LAG_MIN: Duration = Duration::from_secs(2);
 
-/// A large envelope may reach the leader later than a follower. So it waits longer, up to [`PATIENCE_FOR_SIZE_MAX`].
+/// What each MiB of an envelope adds to its dispatch timeout. A large envelope may reach the leader later than a
+/// follower.
 pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
-/// See [`PATIENCE_PER_MIB`].
+/// The most that an envelope's size adds to its dispatch timeout.
 pub const PATIENCE_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
 
-/// Envelopes are forwarded only if the fastest of this frontend's recent requests took no longer: the leader is near.
+/// Envelopes are forwarded only if the fastest of this frontend's recent requests was decided within this time, which
+/// shows that the leader is near.
 pub const FORWARD_DECISION_MAX: Duration = Duration::from_millis(15);
 
-/// The most that forwarding adds to what the leader sends.
+/// The most that forwarded envelopes may add to the leader's outgoing traffic.
 pub const FORWARD_LEADER_BYTES_PER_S: usize = 24 << 20;
 
-/// A larger envelope is worth a request of its own.
+/// The largest envelope that is forwarded to the leader. A larger envelope is worth a request of its own.
 pub const FORWARDED_ENVELOPE_BYTES_MAX: usize = 64 << 10;
 
-/// Bytes of one member's forwarded envelopes that the leader's frontend holds unacknowledged. It drops further ones.
+/// Most bytes of one member's forwarded envelopes that the leader's frontend holds unacknowledged. Further envelopes
+/// are dropped.
 pub const FORWARDED_BYTES_MAX: usize = 2 << 20;
 
-/// Envelopes that wait are announced to the leader when they have so many bytes, or are [`ANNOUNCED_ENVELOPES_MAX`].
+/// Waiting envelopes are announced to the leader once they total this many bytes, or number
+/// [`ANNOUNCED_ENVELOPES_MAX`].
 pub const ANNOUNCED_BYTES_MIN: usize = 64 << 10;
-/// See [`ANNOUNCED_BYTES_MIN`].
+/// Waiting envelopes are announced to the leader once there are this many, whatever their size.
 pub const ANNOUNCED_ENVELOPES_MAX: usize = 512;
 
-/// Envelopes whose copies a frontend recognises. They take 2 MiB.
+/// How many recent envelopes a frontend remembers, to recognise their copies. The cache takes 2 MiB.
 pub const RECENT_ENVELOPES: usize = 1 << 15;
 
-/// Pairs of connection and channel of which a frontend remembers whether they send to all orderers. They take 0.5 MiB.
+/// For how many pairs of connection and channel a frontend remembers whether they send to all orderers. The table takes
+/// 0.5 MiB.
 pub const SOURCES_MAX: usize = 4096;
 
-/// Requests of all frontends that one of them follows to their decision. They take 0.1 MiB.
+/// How many requests, of all frontends, one frontend tracks until their decision. The table takes 0.1 MiB.
 pub const UNDER_WAY_MAX: usize = 1024;
 
 /// Requests that may be in flight at a time without an acknowledgement. What arrives meanwhile is batched, so the
 /// batches grow with the load and an idle frontend adds no delay.
 pub const REQUESTS_UNHELD_MAX: usize = 16;
 
-/// Far from the nodes, one full request may be in flight for each such part of the round trip, which allows 400 MiB/s.
+/// Far from the nodes, one full request may be in flight for each such span of the round trip. That allows 400 MiB/s.
 pub(crate) const ROUND_TRIP_PER_REQUEST: Duration = Duration::from_micros(2500);
 
 /// How long after the arrival of a small envelope its client is told that no acknowledgement came. A gateway waits 10 s
 /// for an orderer unless it is configured otherwise (fabric-channel/CONTRACT.md#gateway).
 pub const SUBMIT_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// The same for the largest envelopes.
+/// The longest time that a client waits for an acknowledgement, however large its envelope is.
 pub const SUBMIT_TIMEOUT_MAX: Duration = Duration::from_secs(25);
 
-/// The same for an envelope of this size. Each MiB adds a second, in which 25 Mbit/s carry it to three nodes.
+/// How long the client of an envelope of this size waits for an acknowledgement. Each MiB adds a second, in which 25
+/// Mbit/s carry it to three nodes.
 #[must_use]
 pub fn submit_timeout(bytes: usize) -> Duration {
     let allowance = Duration::from_millis((bytes as u64).saturating_mul(1000) >> 20);
     (SUBMIT_TIMEOUT + allowance).min(SUBMIT_TIMEOUT_MAX)
 }
 
-/// The first and the longest pause before an overloaded node is sent a request again.
+/// The first pause before an overloaded node is sent a request again. Later pauses double.
 pub const RETRY_AFTER_MIN: Duration = Duration::from_millis(50);
-/// See [`RETRY_AFTER_MIN`].
+/// The longest pause before an overloaded node is sent a request again.
 pub const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
-/// Most bytes sent to one node in one round of sending again, unless a single request is larger.
+/// Most bytes resent to one node in one round, unless a single request is larger.
 pub const RETRY_BYTES_MAX: usize = 4 << 20;
 
 /// A request without enough acknowledgements is sent again after this long to the nodes that did not answer.
@@ -108,15 +117,16 @@ pub const RESEND_AFTER: Duration = Duration::from_secs(5);
 
 /// Acknowledged requests are kept this long for nodes that were away, up to [`SETTLED_BYTES_MAX`].
 pub const SETTLED_KEPT: Duration = Duration::from_secs(10);
-/// See [`SETTLED_KEPT`].
+/// Most bytes of acknowledged requests that are kept for nodes that were away.
 pub const SETTLED_BYTES_MAX: usize = 16 << 20;
 
 /// The least interval between the starts of two sessions.
 pub const SESSIONS_APART: Duration = Duration::from_secs(1);
 
-/// Bytes and frames that may wait for one node. Past the bound the node is lagging: it is sent what it lacks later.
+/// Most bytes that may be queued for one node. Past the bound the node counts as lagging, and is sent what it lacks
+/// later.
 pub const OUTBOX_BYTES_MAX: usize = 16 << 20;
-/// See [`OUTBOX_BYTES_MAX`].
+/// Most frames that may be queued for one node, besides the bound [`OUTBOX_BYTES_MAX`].
 pub const OUTBOX_FRAMES_MAX: usize = 20_000;
 
 /// Bytes of the answer to Hello: a list of up to `frontend_shim::links::frame::CHANNELS_MAX` channels.
@@ -125,9 +135,9 @@ pub const WELCOME_BYTES_MAX: usize = 2 << 20;
 /// How long a node may take to answer Hello.
 pub const WELCOME_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// How long after a failed connection the next is tried, at first and at most.
+/// The first pause after a failed connection to a node, before the next attempt.
 pub const RECONNECT_AFTER_MIN: Duration = Duration::from_millis(50);
-/// See [`RECONNECT_AFTER_MIN`].
+/// The longest pause after a failed connection to a node, before the next attempt.
 pub const RECONNECT_AFTER_MAX: Duration = Duration::from_secs(2);
 
 /// The interval between pings to a node.
@@ -136,24 +146,25 @@ pub const PING_INTERVAL: Duration = Duration::from_secs(5);
 /// A node that has sent nothing for this long counts as disconnected.
 pub const SILENCE_MAX: Duration = Duration::from_secs(15);
 
-/// Answers of nodes that wait for the relay; at this bound, links are not read.
+/// Most answers of nodes that wait for the relay. At this bound, the links are not read.
 pub const ANSWERS_WAITING_MAX: usize = 4096;
 
-/// Blocks of a channel that nodes may push beyond the last certified one: at most, and at least however large they are.
+/// Most blocks of a channel that nodes may push beyond the last certified block.
 pub const WINDOW_BLOCKS_MAX: u64 = 256;
-/// See [`WINDOW_BLOCKS_MAX`].
+/// Nodes may always push this many blocks of a channel beyond the last certified block, however large they are.
 pub const WINDOW_BLOCKS_MIN: u64 = 4;
 
-/// Bytes of bodies that a window is meant to hold; it narrows when blocks are large.
+/// The bytes of block bodies that the window of pushed blocks is meant to hold. The window narrows when blocks are
+/// large.
 pub const WINDOW_BYTES: usize = 32 << 20;
 
 /// Bytes of bodies that one node can make a channel's collector hold, unless a single body is larger.
 pub const BODY_BYTES_PER_NODE_MAX: usize = 32 << 20;
 
-/// How long a body may be missing from a block that is otherwise complete before another node is asked; doubles with
-/// each node asked, up to `BODY_AFTER_MAX`. Both are longer on a slow link.
+/// How long the body of an otherwise complete block may be missing before another node is asked. The wait doubles with
+/// each node asked, up to [`BODY_AFTER_MAX`], and is longer on a slow link.
 pub const BODY_AFTER_MIN: Duration = Duration::from_millis(250);
-/// See [`BODY_AFTER_MIN`].
+/// The longest wait for a block body from a node that is asked for the first time, except on a slow link.
 pub const BODY_AFTER_MAX: Duration = Duration::from_secs(8);
 
 /// A node that owed a body and did not send it is not waited for during this time, or longer on a slow link.
@@ -162,7 +173,7 @@ pub const SILENT_SOURCE_SKIPPED: Duration = Duration::from_secs(10);
 /// How long a collector waits before it uses a ledger again that has failed.
 pub const LEDGER_RETRY_AFTER: Duration = Duration::from_secs(1);
 
-/// One line at most per node and kind of misbehaviour in this time; the counters count all.
+/// At most one log line per node and kind of misbehaviour is written in this time. The counters count every case.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 
 // A request that waits for its turn must be in flight before its client gives up.

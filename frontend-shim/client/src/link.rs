@@ -14,20 +14,20 @@ pub trait Link {
     /// Queues a frame. Returns `false` if there is no session or the queue is full; the frame is offered again later.
     fn send(&self, frame: Bytes) -> bool;
 
-    /// Reports what the node did, for counters and the log. No decision depends on it.
+    /// Reports what the node did, for counters and the log. No decision depends on these reports.
     fn observe(&self, _what: Observation) {}
 }
 
 /// What a node did with requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Observation {
-    /// It acknowledged one.
+    /// The node acknowledged a request.
     Held,
-    /// It had no capacity for one.
+    /// The node had no capacity for a request.
     Overloaded,
-    /// Whether requests wait that it has not taken.
+    /// Whether requests are waiting that the node has not taken.
     Lagging(bool),
-    /// It sent an answer that no correct node sends.
+    /// The node sent an answer that no correct node sends.
     Garbage(&'static str),
 }
 
@@ -45,8 +45,8 @@ impl<L: Link> Link for Arc<L> {
     }
 }
 
-/// A link without a socket: its owner takes the sealed requests out. It has no bound, so the owner empties it after
-/// every call that may send.
+/// A link without a socket, from which its owner takes the sealed requests. The queue is unbounded, so the owner
+/// empties it after every call that may send.
 #[derive(Clone, Debug, Default)]
 pub struct Mailbox(Rc<RefCell<Vec<Bytes>>>);
 

@@ -10,9 +10,9 @@ use crate::finality::Finality;
 /// How a frontend gets the bodies of blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Bodies {
-    /// One node pushes each, see [`body_source`].
+    /// One node pushes the body of each block: see [`body_source`].
     Pushed,
-    /// It shares the ledger of a node in its own process and needs none.
+    /// The frontend shares the ledger of a node in its own process, and needs no bodies.
     SharedLedger,
 }
 
@@ -24,9 +24,8 @@ pub enum Bodies {
 pub struct RequestAnswer {
     /// The frontend's session.
     pub session: SessionId,
-    /// The request's number in it.
+    /// The request's sequence number in that session.
     pub sequence: Sequence,
-    /// Digest of the request.
     pub digest: Digest,
     /// Whether the node holds the request, or why not.
     pub answer: Answer,
@@ -35,15 +34,14 @@ pub struct RequestAnswer {
 /// A block with one node's signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Push {
-    /// The channel it belongs to.
     pub channel: ChannelId,
-    /// Its number; never 0.
+    /// The block number; never 0.
     pub number: u64,
     /// Whether the block is decided or tentative at the node.
     pub finality: Finality,
-    /// Header hash of the block before it.
+    /// The header hash of the previous block.
     pub previous_hash: [u8; 32],
-    /// Hash of its data.
+    /// The hash of the block's data.
     pub data_hash: [u8; 32],
     /// `Metadata.value` of the signatures slot: what the signature covers besides the header.
     pub metadata_value: Bytes,
@@ -54,7 +52,7 @@ pub struct Push {
 }
 
 impl Push {
-    /// Whether a signature of one would do for the other.
+    /// Whether both pushes have the same header and metadata value, so that a signature of one is valid for the other.
     pub(crate) fn has_header_of(&self, other: &Self) -> bool {
         (self.previous_hash, self.data_hash) == (other.previous_hash, other.data_hash)
             && self.metadata_value == other.metadata_value
@@ -62,8 +60,8 @@ impl Push {
 }
 
 /// The node that sends a block's body to a frontend; both sides compute it. Nodes take turns, starting at different
-/// ones for different frontends. Where weights differ, only the heaviest take turns: they are in every fast quorum, so
-/// a body seldom comes from farther away than the signatures.
+/// nodes for different frontends. Where weights differ, only the heaviest nodes take turns: they are in every fast
+/// quorum, so a body seldom comes from farther away than the signatures.
 #[must_use]
 pub fn body_source(frontend: FrontendId, number: u64, view: &View) -> ReplicaId {
     let greatest = view.replicas().map(|replica| view.weight(replica)).max();

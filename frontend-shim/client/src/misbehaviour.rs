@@ -9,7 +9,7 @@ pub enum Misbehaviour {
     WrongHeader,
     /// A body that does not belong to its header.
     WrongBody,
-    /// It was its turn to send a body, or it was asked for one, and none came.
+    /// The node sent no block body, although it had the turn or was asked.
     SilentBody,
     /// A block that was not asked for.
     BeyondCredit,

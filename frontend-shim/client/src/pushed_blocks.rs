@@ -15,7 +15,7 @@ use crate::limits::{BODY_BYTES_PER_NODE_MAX, WINDOW_BLOCKS_MAX};
 use crate::message::{Bodies, Push, body_source};
 use crate::misbehaviour::Misbehaviour;
 
-/// The pushes from the lowest uncertified block on.
+/// The blocks of one channel that nodes have pushed, from the lowest uncertified block on.
 #[derive(Debug)]
 pub struct PushedBlocks {
     frontend: FrontendId,
@@ -34,7 +34,7 @@ pub struct PushedBlocks {
     refuted: Voters,
 }
 
-/// The sender of a push, and whether the block is decided.
+/// The key of a push among those of one block: its sender, and whether the sender reports the block as decided.
 type Place = (ReplicaId, bool);
 
 /// The misbehaviour of a push's sender, with details for the log.
@@ -61,14 +61,14 @@ impl PushedBlocks {
         self.until
     }
 
-    /// Takes a block from a node.
+    /// Stores a block that a node has pushed.
     ///
     /// # Errors
     /// The node has misbehaved.
     pub fn put(&mut self, replica: ReplicaId, mut push: Push) -> Result<(), MisbehaviourReport> {
         let number = push.number;
         if number < self.next {
-            // Slower than the quorum, or repeated after a reconnect.
+            // The node is slower than the quorum, or repeats the block after a reconnect.
             return Ok(());
         }
         if number >= self.until {
@@ -82,7 +82,7 @@ impl PushedBlocks {
             Some((Ordering::Equal, false, _)) => {
                 return Err((Misbehaviour::WrongHeader, "two headers under one number".to_owned()));
             }
-            // The node may have got another certificate.
+            // The node may have signed the header anew, with a renewed certificate.
             Some((Ordering::Equal, true, known)) => known.signature = Bytes::copy_from_slice(&push.signature),
             None | Some((Ordering::Greater, ..)) => {
                 self.take_body(number, place);
@@ -107,8 +107,8 @@ impl PushedBlocks {
         self.refuted = self.refuted.iter().filter(|other| *other != replica).collect();
     }
 
-    /// Drops a node's body of the next block, which has proved wrong. No other is taken from it until it is asked, or
-    /// it could keep the search from ever turning to another node.
+    /// Drops a node's body of the next block, which has proved wrong. No further body is accepted from that node until
+    /// it is asked. Otherwise the node could keep the search from ever turning to another one.
     pub fn drop_body(&mut self, replica: ReplicaId) {
         self.refuted.insert(replica);
         [false, true].into_iter().for_each(|is_decided| self.take_body(self.next, (replica, is_decided)));
@@ -124,11 +124,11 @@ impl PushedBlocks {
         self.pushes.remove(&done);
         self.next += 1;
         (self.asked, self.refuted) = (Voters::NONE, Voters::NONE);
-        // Credit that was given is not taken back.
+        // The window's end never moves back: nodes may already have been told that they can push that far.
         self.until = self.until.max(self.next + window_blocks);
     }
 
-    /// Takes the body out of a push, and says whether it is one that this node may send.
+    /// Takes the body out of a push. Fails if this node was not entitled to send the body.
     fn wanted_body(&self, replica: ReplicaId, push: &mut Push) -> Result<Option<Bytes>, MisbehaviourReport> {
         let Some(body) = push.body.take() else { return Ok(None) };
         let is_its_turn = body_source(self.frontend, push.number, &self.view) == replica;
@@ -139,8 +139,8 @@ impl PushedBlocks {
         Err((Misbehaviour::BeyondCredit, "a body that was not asked for".to_owned()))
     }
 
-    /// A body beyond the bound is dropped, and fetched when its block is next. One body always fits, and so does that
-    /// of the next block.
+    /// Stores a block body, unless that exceeds its sender's bound. A dropped body is fetched when its block is next. A
+    /// node's only body always fits, and so does the body of the next block.
     fn keep_body(&mut self, number: u64, place: Place, body: Bytes) {
         if number == self.next && self.refuted.contains(place.0) {
             return;

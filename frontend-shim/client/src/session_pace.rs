@@ -21,12 +21,12 @@ impl SessionPace {
         self.due.get_or_insert(earliest);
     }
 
-    /// When the next one begins, if the last has ended.
+    /// When the next session begins, if the current one has ended.
     pub const fn due(&self) -> Option<Instant> {
         self.due
     }
 
-    /// True, once, when the next session is due.
+    /// Returns `true`, once, when the next session is due to begin.
     pub fn begins(&mut self, now: Instant) -> bool {
         let begins = self.due.is_some_and(|due| due <= now);
         if begins {

@@ -22,14 +22,14 @@ pub trait SignatureVerifier {
     /// A verified signature.
     type Signed: Clone;
 
-    /// Verifies the signature of a pushed block whose header has this DER.
+    /// Verifies the signature of a pushed block. `header_der` is the DER encoding of the block's header.
     ///
     /// # Errors
     /// The signature is invalid, or another node's.
     fn verify(&self, replica: ReplicaId, header_der: &[u8], push: &Push) -> Result<Self::Signed, String>;
 
-    /// Has the signature failed only because the block's configuration does not know its signer? A correct node signs old
-    /// blocks with a renewed certificate, of an authority that may have come later.
+    /// Whether the signature failed only because the block's configuration does not know its signer. A correct node
+    /// signs old blocks with a renewed certificate, whose authority may have joined the channel later.
     fn is_of_unknown_signer(&self, _replica: ReplicaId, _push: &Push) -> bool {
         false
     }
@@ -40,12 +40,12 @@ pub trait SignatureVerifier {
         Self::Signed: 'a;
 }
 
-/// The signatures under one block number.
+/// Collects the nodes' signatures for one block number, until one header is certified.
 #[derive(Debug)]
 pub struct Tally<S> {
     number: u64,
     previous_hash: [u8; 32],
-    /// The pushes of each node that were examined, without bodies. Bounded, for a node whose regency keeps changing.
+    /// The pushes of each node that were examined, without bodies. Bounded, because a node's regency may keep changing.
     examined: BTreeMap<ReplicaId, Vec<Push>>,
     candidates: Vec<Candidate<S>>,
 }
@@ -63,9 +63,9 @@ struct Candidate<S> {
 /// A header with enough signatures.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Certified<S> {
-    /// Header hash of the block before it.
+    /// The header hash of the previous block.
     pub previous_hash: [u8; 32],
-    /// Hash of its data.
+    /// The hash of the block's data.
     pub data_hash: [u8; 32],
     /// `Metadata.value` of the signatures slot.
     pub value: Bytes,
@@ -111,7 +111,8 @@ impl<S: Clone> Tally<S> {
         None
     }
 
-    /// Examines a node's push, once for each finality. A decided header is examined again with a few other signatures.
+    /// Examines a node's push, once for each finality. A decided header is examined again if it has a new signature, a
+    /// few times at most.
     ///
     /// # Errors
     /// The node has misbehaved.
@@ -140,7 +141,7 @@ impl<S: Clone> Tally<S> {
                 Finality::Decided => {
                     Err((Misbehaviour::WrongHeader, "it does not follow the block before it".to_owned()))
                 }
-                // The node may have had to take back the block before it.
+                // The node may have had to roll back the previous block.
                 Finality::Tentative(_) => Ok(()),
             };
         }
@@ -181,7 +182,7 @@ impl<S: Clone> Tally<S> {
         })
     }
 
-    /// The nodes that report another header as decided than the certified one.
+    /// The nodes that report as decided a header other than the certified one.
     #[must_use]
     pub fn dissenters(&self, certified: &Certified<S>) -> Voters {
         let others = self.candidates.iter().filter(|candidate| !candidate.says(&certified.data_hash, &certified.value));
@@ -214,7 +215,7 @@ impl<S> Candidate<S> {
         self.data_hash == *data_hash && self.value == *value
     }
 
-    /// The signers that make it final, if any: their signatures count together and certify it.
+    /// The signers that make this header final, if any: their signatures count together and certify it.
     fn final_by(&self, verifier: &impl SignatureVerifier<Signed = S>) -> Option<Voters> {
         let is_final = |voters: &Voters| {
             let signed = self.signatures.iter().filter(|(replica, _)| voters.contains(**replica));

@@ -1,5 +1,5 @@
-//! Four correct nodes that share one slow link to a frontend. A needless copy delays the next bodies, which are then asked
-//! for too, so a frontend that is too hasty never recovers.
+//! Tests with four correct nodes that share one slow link to a frontend. A needless copy delays the next bodies, which
+//! are then asked for too, so a frontend that is too hasty never recovers.
 #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 use std::collections::VecDeque;
@@ -9,7 +9,7 @@ use mod_smart::{GroupId, ReplicaId, View, Voters};
 
 use super::{BodySearch, Silence, search};
 
-/// A push, with the time of the link that it still needs.
+/// A pushed block, with the time that the link still needs to carry it.
 struct Frame {
     number: usize,
     has_body: bool,
@@ -43,7 +43,7 @@ impl Link {
     }
 }
 
-/// The requests for bodies that need about `usual` each, and take two thirds of the link.
+/// How many bodies the frontend requests, if each body takes about `usual` and the bodies fill two thirds of the link.
 fn requests(usual: Duration) -> usize {
     let (view, start, step) = (View::flat(GroupId([0; 32]), 4).unwrap(), Instant::now(), usual / 100);
     let time_of = |number: usize| usual * [10, 6, 14, 9, 13, 7, 11][number % 7] / 10;

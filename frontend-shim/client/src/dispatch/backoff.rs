@@ -1,4 +1,4 @@
-//! Exponential backoff for a shortcut that has failed.
+//! Exponential backoff for a dispatch shortcut, such as forwarding, that has failed.
 
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,7 @@ impl Backoff {
         self.until.is_none_or(|until| now >= until)
     }
 
-    /// Begins a pause, unless one is running. It is twice as long as the last, if that ended recently.
+    /// Begins a pause, unless one is running. The pause is twice as long as the previous one, if that ended recently.
     pub(super) fn on_failed(&mut self, now: Instant) {
         if !self.is_over(now) {
             return;

@@ -1,7 +1,7 @@
-//! Decides whether a follower's frontend forwards its envelopes to the leader's.
+//! Decides whether a follower's frontend forwards its envelopes to the leader's frontend.
 //!
-//! That saves a request and often a decision for each envelope. But it adds a hop, and the leader then sends the
-//! envelope to every member. So it is done only where members are near each other and the load is light.
+//! Forwarding saves a request and often a decision for each envelope. But it adds a hop, and the leader then sends the
+//! envelope to every member. So frontends forward only where members are near each other and the load is light.
 
 use std::time::{Duration, Instant};
 
@@ -19,15 +19,16 @@ use crate::limits::{
 pub(super) struct Forwarding {
     /// Bytes that a frontend may forward in a period.
     allowance: usize,
-    /// The envelopes that this frontend could have forwarded.
+    /// The bytes of the envelopes that this frontend could have forwarded in the current period.
     own: Meter,
     heavy_until: Option<Instant>,
-    /// What each member has forwarded to this frontend.
+    /// The bytes that each member has forwarded to this frontend in the current period.
     members: Vec<Meter>,
     pub(super) backoff: Backoff,
-    /// The last envelope that this frontend submitted itself. Forwarded ones could overtake it until it is ordered.
+    /// The last envelope that this frontend submitted itself. Forwarded envelopes could overtake it until it is
+    /// ordered.
     submitted: Option<(EnvelopeDigest, Instant)>,
-    /// The envelopes that wait for that, in their order.
+    /// The envelopes that will be forwarded, in this order, once the `submitted` envelope is ordered.
     pub(super) deferred: Vec<EnvelopeDigest>,
 }
 
@@ -50,7 +51,7 @@ impl Meter {
 
 impl Forwarding {
     pub(super) fn new(members: usize) -> Self {
-        // Each of the others may forward as much, and the leader sends it to each of them.
+        // Every other member may forward its allowance, and the leader sends each envelope on to every other member.
         let others = members.saturating_sub(1).max(1);
         Self {
             allowance: FORWARD_LEADER_BYTES_PER_S / PERIODS_PER_S as usize / (others * others),
@@ -65,7 +66,7 @@ impl Forwarding {
 
     /// Counts an envelope, and says whether to forward it.
     pub(super) fn pays_for(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
-        // Each change to submitting repeats the envelopes that wait, so it must be rare.
+        // Each switch from forwarding to submitting repeats the waiting envelopes, so switches must be rare.
         if self.own.add(bytes, now) > self.allowance {
             self.heavy_until = Some(now + HEAVY_FOR);
         }
@@ -76,8 +77,8 @@ impl Forwarding {
             && traffic.own_decisions.fastest().is_some_and(|fastest| fastest <= FORWARD_DECISION_MAX)
     }
 
-    /// Counts a member's envelope, and says whether a correct member could have forwarded it. Its periods are not ours,
-    /// so one of ours may hold two of its allowances.
+    /// Counts an envelope that a member has forwarded, and returns whether a correct member could have forwarded it.
+    /// The member's periods are not aligned with ours, so one of our periods may hold two of its allowances.
     pub(super) fn admits(&mut self, member: ReplicaId, bytes: usize, now: Instant) -> bool {
         let total = self.members.get_mut(member.index()).map(|meter| meter.add(bytes, now));
         bytes <= FORWARDED_ENVELOPE_BYTES_MAX && total.is_some_and(|total| total <= 2 * self.allowance)
@@ -91,7 +92,8 @@ impl Forwarding {
         self.submitted.take_if(|(submitted, _)| submitted == digest);
     }
 
-    /// The envelopes that may be forwarded now. The wait is bounded, because the submitted one may have been skipped.
+    /// Takes the envelopes that may be forwarded now. They wait only a bounded time for the last submitted envelope,
+    /// because that one may have been skipped.
     pub(super) fn take_ready(&mut self, now: Instant) -> Vec<EnvelopeDigest> {
         self.submitted.take_if(|(_, at)| now >= *at + PATIENCE_MIN);
         if self.submitted.is_some() { Vec::new() } else { std::mem::take(&mut self.deferred) }

@@ -1,8 +1,8 @@
 //! The batch that the leader's frontend gathers.
 //!
-//! An envelope that completes no block gains nothing from an early decision but an early SUCCESS. So a batch leaves
+//! An envelope that completes no block gains nothing from an early decision but an early SUCCESS. So a batch is sent
 //! when it completes a block, when no more envelopes come, or after a short time. That makes about one decision for
-//! each block, on processors that are idle when it begins.
+//! each block, on processors that are idle when the decision begins.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -18,11 +18,11 @@ pub(super) struct Gathering<E> {
     envelopes: Vec<(E, EnvelopeDigest)>,
     channels: BTreeMap<ChannelId, Amount>,
     total: Amount,
-    /// The latest time for the batch, and when its last envelope came.
+    /// The latest time at which the batch must be sent, and when its last envelope came.
     times: Option<(Instant, Instant)>,
     /// Large envelopes that the other members are about to announce.
     pub(super) awaited: Vec<(EnvelopeDigest, Source)>,
-    /// Until when the last batch counts as a sign of several clients.
+    /// Set if the previous batch held several envelopes: until when that counts as a sign of several clients.
     shared_until: Option<Instant>,
 }
 
@@ -51,7 +51,8 @@ impl<E: Envelope> Gathering<E> {
         Some(if self.awaited.is_empty() { latest.min(last_came + GATHER_QUIET) } else { latest })
     }
 
-    /// Should the batch leave now? Only `changed` is examined for a complete block, or else every channel.
+    /// Whether the batch should be sent now. Only the channel `changed` is checked for a complete block; `None` checks
+    /// all.
     pub(super) fn is_due(&self, changed: Option<&ChannelId>, traffic: &Traffic, now: Instant) -> bool {
         let Some(deadline) = self.deadline() else { return false };
         if now >= deadline || self.total.envelopes >= BATCH_ENVELOPES_MAX {

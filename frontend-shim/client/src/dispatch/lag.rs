@@ -1,6 +1,6 @@
-//! Tells whether the group decides without our node.
+//! Detects that our node lags behind the rest of its group.
 //!
-//! A number of instances would not tell: under overload they are large and few. So it goes by time.
+//! Lag is measured in time. A number of instances would mislead, because under overload instances are large and few.
 
 use std::time::Instant;
 
@@ -10,13 +10,14 @@ use crate::limits::LAG_MIN;
 
 #[derive(Debug, Default)]
 pub(super) struct Lag {
-    /// An instance that the others have delivered and our node has not, and since when we know that.
+    /// An instance that the others have delivered and our node has not, and since when that has been known.
     goal: Option<(InstanceId, Instant)>,
     is_lagging: bool,
 }
 
 impl Lag {
-    /// From when a goal is late until one is met in time, or the others are no longer ahead.
+    /// True from when our node is late in reaching an instance that the others have delivered, until it reaches such an
+    /// instance in time or the others are no longer ahead.
     pub(super) const fn is_lagging(&self) -> bool {
         self.is_lagging
     }
@@ -29,7 +30,8 @@ impl Lag {
         let (goal, since) = *self.goal.get_or_insert((theirs, now));
         let is_late = now >= since + LAG_MIN;
         if goal <= ours {
-            // We may have looked too seldom to tell when it was met.
+            // A goal that is found met late starts no lag: progress may have been checked too seldom to tell when it
+            // was met.
             (self.goal, self.is_lagging) = (Some((theirs, now)), self.is_lagging && is_late);
         } else {
             self.is_lagging |= is_late;

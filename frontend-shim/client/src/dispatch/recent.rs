@@ -1,7 +1,7 @@
 //! A cache of values under envelope digests, of fixed size.
 //!
-//! It is set-associative, and a full set forgets its oldest entry. So it may forget anything, and a client that grinds
-//! digests can make it do so. Its users lose only time then.
+//! The cache is set-associative, and a full set evicts its oldest entry. So any entry may be lost, and a client that
+//! grinds digests can force that. A lost entry costs the cache's users only time.
 
 use super::EnvelopeDigest;
 
@@ -14,7 +14,7 @@ pub(super) struct Recent<V> {
 
 #[derive(Clone, Debug)]
 struct Set<V> {
-    /// Bits of each digest, so that a miss reads one cache line.
+    /// Sixteen bits of each entry's digest, so that a miss reads only one cache line.
     tags: [u16; WAYS],
     oldest: u8,
     entries: [Option<(EnvelopeDigest, V)>; WAYS],

@@ -1,7 +1,7 @@
 //! Learns which clients send their envelopes to the other orderers too.
 //!
-//! A gateway does so for every envelope of a `BFT` channel, and never on an `etcdraft` channel. Nothing in a call says
-//! which it is, but the copies show it.
+//! A gateway sends every envelope of a `BFT` channel to all orderers, and never does so on an `etcdraft` channel.
+//! Nothing in a call says which kind of client it comes from, but the copies in other frontends' requests show it.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -13,20 +13,21 @@ use crate::limits::SOURCES_MAX;
 #[derive(Debug, Default)]
 pub(super) struct Sources(BTreeMap<Source, History>);
 
-/// What is known of one source.
+/// What a frontend has learnt about one pair of client connection and channel.
 #[derive(Debug, Default)]
 pub(super) struct History {
-    /// Its recent envelopes, and how many of them another orderer had too.
+    /// How many envelopes the source has sent recently. `copies` counts those that another orderer had too.
     envelopes: u16,
     copies: u16,
     sends_to_all: bool,
     backoff: Backoff,
-    /// Its last envelope that had to wait.
+    /// The source's last envelope that had to wait.
     pub(super) last_waiting: Option<EnvelopeDigest>,
 }
 
 impl Sources {
-    /// Counts an envelope. A new source may take the place of another one, which is then learnt again.
+    /// Counts an envelope of this source. If the table is full, a new source evicts another, whose history is then
+    /// lost.
     pub(super) fn on_envelope(&mut self, source: Source) -> &mut History {
         if self.0.len() >= SOURCES_MAX && !self.0.contains_key(&source) {
             let next = self.0.range(source..).chain(&self.0).next().map(|(other, _)| *other);
@@ -48,7 +49,7 @@ impl Sources {
         self.0.get(&source).is_some_and(History::sends_to_all)
     }
 
-    /// Another orderer had an envelope of this source too.
+    /// Records that another orderer also had an envelope of this source.
     pub(super) fn on_copy(&mut self, source: Source, now: Instant) {
         let Some(history) = self.0.get_mut(&source) else { return };
         history.copies = (history.copies + 1).min(history.envelopes);
@@ -56,7 +57,7 @@ impl Sources {
             history.copies >= COPIES_MIN && 2 * history.copies >= history.envelopes && history.backoff.is_over(now);
     }
 
-    /// A copy was expected and did not come.
+    /// Stops treating this source as one that sends to all, because an expected copy did not come.
     pub(super) fn on_missed(&mut self, source: Source, now: Instant) {
         let Some(history) = self.0.get_mut(&source) else { return };
         (history.envelopes, history.copies, history.sends_to_all) = (0, 0, false);
@@ -70,8 +71,8 @@ impl History {
     }
 }
 
-/// Fewer copies may be retries.
+/// The fewest copies that show that a client sends to all orderers. Fewer copies may be retries.
 const COPIES_MIN: u16 = 3;
 
-/// At this count both counts are halved, so that recent envelopes weigh more.
+/// At this many envelopes a source's counts of envelopes and copies are halved, so that recent envelopes weigh more.
 const ENVELOPES_COUNTED: u16 = 256;

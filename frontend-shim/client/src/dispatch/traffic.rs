@@ -12,12 +12,14 @@ use crate::limits::{GATHER_MAX, PATIENCE_MAX, PATIENCE_MIN, UNDER_WAY_MAX};
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
-    /// The requests that have reached our node and are not delivered, oldest first. One entry for each channel.
+    /// The requests that have reached our node and are not delivered, oldest first. A request has one entry for each of
+    /// its channels.
     in_flight: VecDeque<InFlight>,
     channels: BTreeMap<ChannelId, Channel>,
-    /// From a request's arrival to its delivery.
+    /// The times from a request's arrival at our node to its delivery.
     pub(super) decisions: Latencies,
-    /// The same for this frontend's requests. They include the path to the leader, and the leader timeout bounds them.
+    /// The times from arrival to delivery for this frontend's own requests. They include the path to the leader, and
+    /// the leader timeout bounds them.
     pub(super) own_decisions: Latencies,
     /// When two envelopes were last in flight at the same time.
     overlapped_at: Option<Instant>,
@@ -46,7 +48,8 @@ impl Traffic {
         amount: Amount,
         now: Instant,
     ) {
-        // A request may never be delivered, or have been delivered before it came this way.
+        // Old entries are dropped: a request may never be delivered, or may have been delivered before it was reported
+        // here.
         while self.in_flight.len() >= UNDER_WAY_MAX
             || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
         {
@@ -91,7 +94,7 @@ impl Traffic {
         self.overlapped_at.is_some_and(|at| now < at + BUSY_FOR)
     }
 
-    /// Would these envelopes complete a block, after those that are in flight? Yes if that is not known.
+    /// Whether `more` envelopes would complete a block, on top of the envelopes in flight. True if that is not known.
     pub(super) fn completes_block(&self, channel: &ChannelId, more: Amount) -> bool {
         let Some(Channel { open: Some(open), in_flight }) = self.channels.get(channel) else { return true };
         let before = (open.content.envelopes + in_flight.envelopes) % open.capacity.envelopes.max(1);
@@ -103,7 +106,8 @@ impl Traffic {
         before + more.envelopes >= open.capacity.envelopes || bytes_before + more.bytes > open.capacity.bytes
     }
 
-    /// How long an envelope may wait for others. A channel's batch timer starts only when the envelope is ordered.
+    /// How long an envelope may wait to be batched with others. At most a quarter of the channel's batch timeout,
+    /// because the batch timer starts only when the envelope is ordered.
     pub(super) fn gather_max(&self, channel: &ChannelId) -> Duration {
         let open = self.channels.get(channel).and_then(|channel| channel.open);
         open.map_or(Duration::ZERO, |open| (open.timeout / 4).min(GATHER_MAX))

@@ -6,13 +6,14 @@ use std::time::Instant;
 
 use super::{EnvelopeDigest, Source};
 
-/// The envelopes by digest and by age. Their owner bounds their bytes.
+/// The waiting envelopes, indexed by digest and by age. The owner of this table must bound their total size.
 #[derive(Debug)]
 pub(super) struct WaitingEnvelopes<E> {
     by_digest: BTreeMap<EnvelopeDigest, Waiting<E>>,
-    /// Oldest first, with the time of arrival. Any but the first may have left, or have left and come again.
+    /// The digests with their arrival times, oldest first. Any entry but the first may be stale: its envelope may have
+    /// left, or have left and come again.
     by_age: VecDeque<(EnvelopeDigest, Instant)>,
-    /// How many entries were added at its end since the last [`Self::take_new`].
+    /// How many entries were appended to `by_age` since the last [`Self::take_new`].
     new: usize,
 }
 
@@ -24,20 +25,20 @@ pub(super) struct Waiting<E> {
     pub(super) source: Source,
     pub(super) reason: Reason,
     pub(super) since: Instant,
-    /// The envelope of the same source that waited before it.
+    /// The previous waiting envelope of the same source.
     previous: Option<EnvelopeDigest>,
-    /// Has a request referred to it?
+    /// Whether an abridged request has already referred to this envelope.
     is_referred_to: bool,
 }
 
 /// Why an envelope is not submitted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Reason {
-    /// Its client has probably sent it to the leader too.
+    /// The client has probably sent the envelope to the leader too.
     Expected,
-    /// It is forwarded to the leader.
+    /// The envelope is forwarded to the leader.
     Forwarded,
-    /// A copy is in flight.
+    /// A copy of the envelope is already on its way to being ordered.
     InFlight,
 }
 
@@ -76,7 +77,7 @@ impl<E> WaitingEnvelopes<E> {
         self.by_digest.get(digest)
     }
 
-    /// Gives an envelope once, so that short references cannot make a node copy it again and again.
+    /// Returns an envelope at most once, so that short references cannot make a node copy it again and again.
     pub(super) fn refer_to(&mut self, digest: &EnvelopeDigest) -> Option<&E> {
         let waiting = self.by_digest.get_mut(digest)?;
         (!std::mem::replace(&mut waiting.is_referred_to, true)).then_some(&waiting.envelope)
@@ -87,13 +88,13 @@ impl<E> WaitingEnvelopes<E> {
         Some((*digest, self.by_digest.get(digest)?))
     }
 
-    /// The digests of the envelopes that are wanted, oldest first.
+    /// The digests of the envelopes that `is_wanted` accepts, oldest first.
     pub(super) fn by_age(&self, is_wanted: impl Fn(&Waiting<E>) -> bool) -> Vec<EnvelopeDigest> {
         let digests = self.by_age.iter().map(|(digest, _)| *digest);
         digests.filter(|digest| self.get(digest).is_some_and(&is_wanted)).collect()
     }
 
-    /// The same among those that have come since the last call.
+    /// The digests of the envelopes that have come since the last call and that `is_wanted` accepts, oldest first.
     pub(super) fn take_new(&mut self, is_wanted: impl Fn(&EnvelopeDigest, &Waiting<E>) -> bool) -> Vec<EnvelopeDigest> {
         let first = self.by_age.len().saturating_sub(std::mem::take(&mut self.new));
         let digests = self.by_age.range(first..).map(|(digest, _)| *digest);

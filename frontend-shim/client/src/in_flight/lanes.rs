@@ -1,14 +1,14 @@
 //! Decides which waiting envelopes go into the next request, so that one channel's trouble stops no other.
 //!
-//! Channels share requests, because each costs every node a signature verification. But nodes refuse a request as a
-//! whole, and do not say so. So every channel of a request that they have ignored is set *apart* for a while. It has a
-//! bounded queue and requests of its own, which take no room from the others.
+//! Channels share requests, because each request costs every node a signature verification. But nodes refuse a request
+//! as a whole, and do not say so. So every channel of a request that the nodes have ignored is set *apart* for a while.
+//! Such a channel has a bounded queue and requests of its own, which take no room from the other channels.
 //!
-//! A channel whose requests keep failing is *blocked*. One request at a time goes out as a probe, and other envelopes are
-//! turned away. Probes are new envelopes, because the nodes may refuse an old one for ever.
+//! A channel whose requests keep failing is *blocked*. One request at a time goes out as a probe, and other envelopes
+//! are turned away. Probes are new envelopes, because the nodes may refuse an old one for ever.
 //!
-//! Nodes that are paused, or behind a slow link, are just as silent. When they turn out to have been so, all channels
-//! return at once.
+//! Nodes that are paused, or behind a slow link, are as silent as nodes that refuse. When the nodes turn out to have
+//! been only slow, all channels return to the shared queue at once.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
@@ -28,48 +28,48 @@ pub struct Lanes<E> {
     /// Until when the shared queue waits to become a larger batch.
     delayed_until: Option<Instant>,
     apart: BTreeMap<ChannelId, Lane<E>>,
-    /// The channels of each request that is neither held nor dropped.
+    /// The channels of each request that is neither acknowledged nor dropped.
     sent: BTreeMap<Ticket, BTreeSet<ChannelId>>,
-    /// Those of these requests that take no room from the shared queue.
+    /// The requests in `sent` that do not count against the shared queue's limit on requests in flight.
     aside: BTreeSet<Ticket>,
     next: Ticket,
 }
 
 /// An envelope that waits for a request.
 pub trait Queued: Envelope {
-    /// When it came.
+    /// When the envelope arrived at the frontend.
     fn since(&self) -> Instant;
-    /// When its client times out.
+    /// When the envelope's client times out.
     fn deadline(&self) -> Instant;
-    /// Has it waited for others already?
+    /// Whether the dispatcher has already held the envelope back to batch it with others.
     fn is_gathered(&self) -> bool;
 }
 
-/// The name of a request, which outlasts a change of session.
+/// Identifies a request. Unlike its id, a ticket stays the same when the session changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Ticket(u64);
 
 /// What the caller seals and [sends](InFlight::send_sealed) as one request.
 #[derive(Debug)]
 pub struct Batch<E> {
-    /// Its number in the table.
+    /// The id that the table of requests in flight has assigned.
     pub id: RequestId,
-    /// For [`Lanes::on_held`] or [`Lanes::on_dropped`], one of which must follow.
+    /// The caller must later pass this ticket to [`Lanes::on_held`] or [`Lanes::on_dropped`].
     pub ticket: Ticket,
-    /// In the order in which they came.
+    /// The envelopes, in the order of their arrival.
     pub envelopes: Vec<E>,
 }
 
-/// A channel that is set apart.
+/// The separate queue of a channel whose request the nodes have ignored.
 #[derive(Debug)]
 struct Lane<E> {
     queue: Queue<E>,
-    /// Its own requests that are neither held nor dropped.
+    /// This channel's own requests that are neither acknowledged nor dropped.
     sent: BTreeSet<Ticket>,
     /// How many tries in a row the nodes have ignored.
     failures: u8,
     failed_at: Instant,
-    /// Earlier requests belong to a try that is counted already.
+    /// Requests with a lower ticket belong to a try whose failure is counted already.
     counts_from: Ticket,
 }
 
@@ -80,7 +80,7 @@ struct Queue<E> {
 }
 
 impl<E: Queued> Lanes<E> {
-    /// Takes an envelope. Those of one channel leave in the order in which they came.
+    /// Queues an envelope. The envelopes of one channel leave in the order in which they came.
     pub fn push(&mut self, envelope: E) {
         match self.apart.get_mut(envelope.channel()) {
             Some(lane) => lane.queue.push(envelope),
@@ -88,7 +88,8 @@ impl<E: Queued> Lanes<E> {
         }
     }
 
-    /// Forgets the envelopes whose clients have timed out, and lets channels return whose time apart is over.
+    /// Drops the envelopes whose clients have timed out, and returns channels to the shared queue when their time apart
+    /// is over.
     pub fn expire(&mut self, now: Instant) {
         let shared = &mut self.shared;
         shared.forget_timed_out(now);
@@ -102,7 +103,8 @@ impl<E: Queued> Lanes<E> {
         });
     }
 
-    /// The next request, if one may go out now. `add` is offered envelopes until it declines one, and must take the first.
+    /// The next request, if one may go out now. `add` is offered envelopes until it declines one, and must take the
+    /// first.
     pub fn take<W, K: Signer, L: Link>(
         &mut self,
         table: &mut InFlight<W, K, L>,
@@ -122,7 +124,7 @@ impl<E: Queued> Lanes<E> {
         let (id, envelopes) = if let Some(lane) = self.apart.values_mut().find(|lane| lane.is_ready()) {
             lane.sent.insert(ticket);
             self.aside.insert(ticket);
-            // The batching delay does not hear of it, or a busy lane would put the shared queue off for ever.
+            // The batching delay is not told of this request, or a busy lane would put the shared queue off for ever.
             (table.next_id(), lane.queue.take(add))
         } else {
             let (first, last) = self.shared.envelopes.front().zip(self.shared.envelopes.back())?;
@@ -152,8 +154,8 @@ impl<E: Queued> Lanes<E> {
         Some(Batch { id, ticket, envelopes })
     }
 
-    /// The envelopes that may not wait, because they would use up the quota of all channels. Call it when
-    /// [`Self::take`] gives no more.
+    /// Removes the envelopes of set-apart channels that may not wait, because they would use up the quota of all
+    /// channels. Call this method when [`Self::take`] gives no more.
     pub fn turn_away(&mut self) -> Vec<E> {
         let mut excess = Vec::new();
         for lane in self.apart.values_mut() {
@@ -167,7 +169,8 @@ impl<E: Queued> Lanes<E> {
         excess
     }
 
-    /// The nodes hold a request. Its channels stay apart, since the nodes may refuse only some of their envelopes.
+    /// Records that enough nodes hold a request. Its channels stay apart, since the nodes may refuse only some of their
+    /// envelopes.
     pub fn on_held(&mut self, ticket: Ticket) {
         for channel in self.finish(ticket) {
             if let Some(lane) = self.apart.get_mut(&channel) {
@@ -176,7 +179,8 @@ impl<E: Queued> Lanes<E> {
         }
     }
 
-    /// The table has [given up](InFlight::give_up) a request, which a correct node has or has not ignored.
+    /// Records that the table has [given up](InFlight::give_up) a request. If a correct node ignored the request, its
+    /// channels are set apart.
     pub fn on_dropped(&mut self, ticket: Ticket, is_ignored: bool, now: Instant) {
         let (channels, lanes_before) = (self.finish(ticket), self.apart.len());
         if !is_ignored {
@@ -198,7 +202,7 @@ impl<E: Queued> Lanes<E> {
         self.aside.extend(suspect.map(|(ticket, _)| *ticket));
     }
 
-    /// The channels that the frontend does not serve, in the order of their names.
+    /// The channels whose requests keep failing, so that the frontend does not serve them, in the order of their names.
     pub fn blocked(&self) -> impl Iterator<Item = &ChannelId> {
         self.apart.iter().filter(|(_, lane)| lane.is_blocked()).map(|(channel, _)| channel)
     }
@@ -240,7 +244,8 @@ impl<E: Queued> Lane<E> {
         Self { queue: Queue::new(), sent: BTreeSet::new(), failures: 0, failed_at: now, counts_from: Ticket(0) }
     }
 
-    /// Waiting for the last request makes the batches grow with the load. A full batch cannot grow.
+    /// Whether this lane may send a request. Waiting for the previous request makes batches grow with the load, but a
+    /// full batch cannot grow, and so need not wait.
     fn is_ready(&self) -> bool {
         let sent_max = if self.failures == 0 && self.queue.is_full() { REQUESTS_UNHELD_MAX } else { 1 };
         !self.queue.envelopes.is_empty() && self.sent.len() < sent_max
@@ -250,7 +255,7 @@ impl<E: Queued> Lane<E> {
         self.failures >= FAILURES_UNTIL_BLOCKED
     }
 
-    /// The outcome of a probe is awaited.
+    /// When the channel returns to the shared queue. `None` while the outcome of a probe is awaited.
     fn ends_at(&self) -> Option<Instant> {
         (self.failures == 0 || self.sent.is_empty()).then_some(self.failed_at + APART_FOR)
     }
@@ -283,19 +288,19 @@ impl<E: Queued> Queue<E> {
         self.envelopes.len() >= BATCH_ENVELOPES_MAX || self.bytes >= BATCH_BYTES_MAX
     }
 
-    /// One envelope may wait whatever its size.
+    /// Whether the queue exceeds the bound for a set-apart channel. A single envelope may wait whatever its size.
     fn is_too_long(&self) -> bool {
         self.envelopes.len() > 1 && self.bytes + self.envelopes.len() * ENVELOPE_OVERHEAD_BYTES > LANE_BYTES_MAX
     }
 }
 
-/// How long a channel stays apart after its last failure. Without envelopes nothing can show that the cause has gone,
-/// and a load balancer sends none to a blocked channel, so that ends then too.
+/// How long a channel stays set apart after its last failure. A blocked channel is unblocked then too: a load balancer
+/// sends it no envelopes, and without envelopes nothing can show that the cause has gone.
 pub(super) const APART_FOR: Duration = Duration::from_secs(60);
 
-/// What may wait for a channel that is set apart.
+/// Most bytes that may wait for one channel that is set apart.
 pub(super) const LANE_BYTES_MAX: usize = 8 << 20;
 
-/// The first failure may be another channel's fault, and the second may be of envelopes that came before the nodes'
-/// reports closed the channel.
+/// How many ignored tries in a row block a channel. The first failure may be another channel's fault, and the second
+/// may be of envelopes that came before the nodes' reports closed the channel.
 const FAILURES_UNTIL_BLOCKED: u8 = 3;

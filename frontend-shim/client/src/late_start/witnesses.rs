@@ -1,4 +1,4 @@
-//! Tells which consenters stand behind the addresses of a channel's orderers.
+//! Maps the addresses of a channel's orderers to its consenters, to tell whether a correct one has answered.
 
 use std::collections::BTreeSet;
 
@@ -16,8 +16,8 @@ pub struct Witnesses {
 }
 
 impl Witnesses {
-    /// Takes the host of each replica of the view, with its MSP if that is known, and each address, with the MSP that
-    /// lists it if one does. The first entry of an address counts.
+    /// `consenters` has the host of each replica of the view, with its MSP if that is known. `addresses` has each
+    /// address, with the MSP that lists it, if one does. If an address is listed twice, the first entry counts.
     #[must_use]
     pub const fn new(
         view: View,
@@ -55,11 +55,12 @@ impl Witnesses {
         self.view.is_any_correct(counted)
     }
 
-    /// The same, or do more than `f` of them lie on no consenter's host? An organisation counts for no more of those
-    /// than it has consenters.
+    /// A weaker test than [`Self::include_correct`]: also true if more than `f` of the addresses are on no consenter's
+    /// host. An organisation counts for no more such addresses than it has consenters.
     ///
-    /// They may all lead to one node. But if an organisation lists only frontends, or its nodes under other names, a
-    /// follower has nobody else to learn from that it is behind, misled or locked out. Nothing may be stored on this.
+    /// Such addresses may all lead to one node. But if an organisation lists only frontends, or its nodes under other
+    /// names, a follower has nobody else to learn from that it is behind, misled or locked out. Nothing may be stored
+    /// on the strength of this test.
     #[must_use]
     pub fn seem_to_include_correct(&self, addresses: &[&str]) -> bool {
         let is_elsewhere = |host: &str| !self.consenters.iter().any(|(its, _)| its.eq_ignore_ascii_case(host));
