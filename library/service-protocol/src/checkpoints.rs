@@ -1,5 +1,4 @@
-//! How members find that their states differ, at checkpoints and between them, and which copy fills a storage that is
-//! behind one.
+//! Detects members whose states differ, at and between checkpoints, and chooses the copy that fills a lagging storage.
 
 pub mod aim;
 pub mod camps;

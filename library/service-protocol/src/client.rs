@@ -1,4 +1,4 @@
-//! The client's side of the protocol: it sends to the members, and believes what enough of them answer alike.
+//! The client's side of the protocol: sends operations to the members, and accepts a result that enough of them return.
 
 mod calls;
 mod pinned_reads;
@@ -22,14 +22,14 @@ use crate::pinned;
 use crate::succession::Successor;
 use crate::tally::Tally;
 
-/// The host's name for an operation. No two that are in flight may share one, and a query's is never used again.
-/// It is below 2^63.
+/// The host's id for an operation, below 2^63. Operations in flight must have distinct tickets, and a query's ticket
+/// must never be used again.
 pub type Ticket = u64;
 
 /// What the host must do for a client.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Output {
-    /// Send this to these members. It may be lost.
+    /// Send the message to these members. The message may be lost.
     Send(Voters, ToMember),
     /// An operation has ended.
     Done(Ticket, Result<Bytes, Failure>),
@@ -41,33 +41,33 @@ pub enum Output {
 pub struct Client {
     membership: Membership,
     successor: Successor,
-    /// The members that have said that they serve, over a link that still stands.
+    /// The members that have reported that they serve, over a link that is still up.
     serving: Voters,
     /// How many calls each member has executed.
     progress: Tally<u64>,
     calls: Calls,
     queries: Queries,
     ping_due: Time,
-    /// The call that was in flight when a ping was last due, and how many pings were left out in a row.
+    /// The number of the call that was in flight when a ping was last due.
     awaited_before: Option<u64>,
     pings_spared: u32,
     outputs: Vec<Output>,
 }
 
-/// What a client signs with.
+/// The keys and the session number with which a client signs its requests.
 pub struct Credentials {
     /// The public half of `key`, which no other client may ever have used.
     pub caller: Caller,
-    /// Seals requests.
+    /// The private key that signs requests.
     pub key: Box<dyn Signer + Send>,
-    /// The client's statement for this caller.
+    /// The client's signed statement that this caller acts for it.
     pub introduction: Introduction,
-    /// The number of its first session: the microseconds since 1970.
+    /// The number of the caller's first session: the microseconds since 1970.
     pub session: SessionId,
 }
 
 impl Client {
-    /// A client that goes by this membership until it learns of a later one.
+    /// A client that uses this membership until it learns of a later one.
     #[must_use]
     pub fn new(membership: Membership, credentials: Credentials) -> Self {
         Self {
@@ -84,19 +84,20 @@ impl Client {
         }
     }
 
-    /// The membership that it goes by.
+    /// The newest membership that this client knows.
     #[must_use]
     pub const fn membership(&self) -> &Membership {
         &self.membership
     }
 
-    /// The members that serve it at present.
+    /// The members that currently serve this client.
     #[must_use]
     pub const fn serving(&self) -> Voters {
         self.serving
     }
 
-    /// Orders an operation. Those of one client are executed in the order of these calls. The host bounds their size.
+    /// Orders an operation. One client's operations are executed in the order of its `invoke` calls. The host must
+    /// bound their total size.
     pub fn invoke(&mut self, ticket: Ticket, operation: Operation) {
         match &operation {
             Operation::Execute(bytes) | Operation::Query(bytes) if bytes.len() > OPERATION_BYTES_MAX => {
@@ -106,7 +107,7 @@ impl Client {
         }
     }
 
-    /// Reads without ordering. If no quorum answers alike, the read gets the place of the next call in the order.
+    /// Reads without ordering. If no quorum gives equal answers, the read is pinned to the next ordered call.
     pub fn query(&mut self, now: Time, ticket: Ticket, operation: Bytes) {
         if operation.len() > OPERATION_BYTES_MAX {
             return self.outputs.push(Output::Done(ticket, Err(Failure::OperationTooLarge)));
@@ -172,7 +173,8 @@ impl Client {
         [self.calls.deadline(), self.queries.deadline()].into_iter().flatten().fold(self.ping_due, Time::min)
     }
 
-    /// A member announces changes by itself. So one that serves is seldom pinged, unless a call is stuck.
+    /// Pings the members that are due. A member announces changes of its status by itself, so a serving member is
+    /// seldom pinged, unless a call is stuck.
     fn ping_if_needed(&mut self) {
         let awaited = self.calls.awaited();
         let is_stuck = std::mem::replace(&mut self.awaited_before, awaited) == awaited && awaited.is_some();
@@ -207,7 +209,7 @@ impl Client {
         (self.successor, self.serving, self.progress) = (Successor::of(next.clone()), Voters::NONE, Tally::default());
         self.membership = next.clone();
         self.calls.on_moved(now, next.view());
-        // Their answers were those of other members.
+        // The open queries start again, because their answers so far came from the old members.
         let queries = std::mem::replace(&mut self.queries, Queries::new(next.view(), self.calls.caller()));
         for (ticket, operation) in queries.into_open() {
             self.calls.push_read(ticket, operation);
@@ -222,8 +224,9 @@ impl std::fmt::Debug for Client {
     }
 }
 
-/// How often a client asks a member for its status, if that does not serve or a call is stuck.
+/// How often a client asks a member for its status, if the member does not serve or a call is stuck.
 pub const PING_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Otherwise it leaves out so many pings after each. A link that stays silent much longer is broken.
+/// How many pings to a serving member are skipped after each one that is sent. A link that stays silent much longer is
+/// broken.
 const PINGS_SPARED_MAX: u32 = 4;

@@ -12,7 +12,7 @@ use crate::identity::{Caller, Introduction};
 use crate::limits::{CALL_OPERATIONS_MAX, MESSAGE_BYTES_MAX, OPERATION_BYTES_MAX};
 use crate::membership::Membership;
 
-/// What a request asks for.
+/// The decoded body of an ordered request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
     /// Operations of a client.
@@ -21,25 +21,26 @@ pub enum Command {
     Reading(Reading),
 }
 
-/// The operations that a caller sends under one signature. It has one call in flight at a time.
+/// The operations that a caller sends under one signature. A caller has one call in flight at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Call {
-    /// For whom the caller acts.
+    /// Proves which client the caller acts for.
     pub introduction: Introduction,
     /// Counts the calls of this caller, from 1.
     pub number: u64,
-    /// Set if the call was sent before, in another request: how many calls the service had executed by then at least.
+    /// Set if the call was sent before, in another request: a lower bound on how many calls the service had executed by
+    /// then.
     pub repeated_since: Option<u64>,
-    /// In the order of their execution.
+    /// The operations, in the order of their execution.
     pub operations: Vec<Operation>,
 }
 
-/// One thing that a client has ordered.
+/// One ordered operation of a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Operation {
-    /// For [`crate::service::Service::execute`].
+    /// An operation for [`crate::service::Service::execute`].
     Execute(Bytes),
-    /// For [`crate::service::Service::query`].
+    /// An ordered read, for [`crate::service::Service::query`].
     Query(Bytes),
     /// Replaces the membership.
     Change(Change),
@@ -48,16 +49,17 @@ pub enum Operation {
 /// An administrator's request for another membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// That membership.
+    /// The membership that is to replace the current one.
     pub next: Membership,
-    /// What its members have told the administrator just before.
+    /// The ids of their data folders that the next members reported to the administrator just before the change.
     pub folders: Folders,
 }
 
-/// A member's clock. It has a signature of its own, because members resubmit each other's bodies in their own names.
+/// A reading of a member's clock. The reading has a signature of its own, because members resubmit each other's request
+/// bodies in their own names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reading {
-    /// Whose clock it is.
+    /// The member whose clock was read.
     pub member: ReplicaId,
     /// Microseconds since 1970.
     pub micros: u64,
@@ -68,10 +70,10 @@ pub struct Reading {
     signature: Signature,
 }
 
-/// Why no member may hold a request.
+/// Why a request is invalid, so that no member may hold it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Invalid {
-    /// It is too long, or does not decode.
+    /// The body is too long, or does not decode.
     #[error("its body is malformed: {0}")]
     Malformed(#[from] CodecError),
     /// The introduction or the reading is forged.
@@ -117,7 +119,7 @@ pub fn validate(
 }
 
 impl Reading {
-    /// Signs with `key`, the long-term key of that member.
+    /// Signs a clock reading with `key`, the member's long-term key.
     #[must_use]
     pub fn sign(
         group: GroupId,
@@ -141,7 +143,7 @@ impl Reading {
 }
 
 impl Operation {
-    /// How many bytes of a call it takes, or a few more.
+    /// How many bytes this operation takes in an encoded call, or a few more.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {
@@ -164,7 +166,8 @@ impl Operation {
         }
     }
 
-    /// A change fills a call, so nothing follows it. A call of thousands would take seconds to check.
+    /// Reads the operations of a call. Nothing may follow a membership change: a call with thousands of changes would
+    /// take seconds to check.
     fn read_all(reader: &mut Reader) -> Result<Vec<Self>, CodecError> {
         reader.list(CALL_OPERATIONS_MAX, 1, |reader| match Self::read(reader)? {
             Self::Change(_) if reader.left() > 0 => Err(CodecError::Trailing(reader.left())),
@@ -189,7 +192,7 @@ pub(crate) fn read_operation(reader: &mut Reader) -> Result<Bytes, CodecError> {
 }
 
 impl Call {
-    /// The body of a request for it.
+    /// Encodes the call as the body of a request.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(128 + self.operations.iter().map(Operation::bytes).sum::<usize>());
@@ -205,7 +208,7 @@ impl Call {
 }
 
 impl Reading {
-    /// The body of a request for it.
+    /// Encodes the reading as the body of a request.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(160);
@@ -221,9 +224,6 @@ impl Reading {
 
 impl Command {
     /// Decodes the body of a request.
-    ///
-    /// # Errors
-    /// It is too long, or no command.
     pub fn decode(body: Bytes) -> Result<Self, CodecError> {
         if body.len() > MESSAGE_BYTES_MAX {
             return Err(CodecError::Count(body.len() as u64));

@@ -85,7 +85,8 @@ impl<S: Service> Executor<S> {
         Image::new(self.head.clone(), self.service.snapshot())
     }
 
-    /// The seed is a hash of the random bytes of all readings so far, so no other history has it.
+    /// A cheap digest of the state. It covers the seed, which hashes the random bytes of all clock readings so far, so
+    /// no other history has the same digest.
     ///
     /// Neighbouring releases compare the digest, so what it covers must stay.
     pub(crate) fn footprint(&self) -> Footprint {
@@ -102,20 +103,21 @@ impl<S: Service> Executor<S> {
         Ok(())
     }
 
-    /// Takes the image's place in the order, and leaves the service as it is.
+    /// Restores everything from the image except the service's own state.
     pub(crate) fn restore_head(&mut self, image: Image) {
         self.head = image.into_parts().0;
     }
 
-    /// Passes a decision without executing it.
+    /// Advances past a decision without executing it.
     pub(crate) const fn skip(&mut self, instance: InstanceId) {
         self.head.delivered = instance;
     }
 
-    /// Executes the requests of the next decision, up to one that changes the membership. The state is then the one
-    /// with which the next membership begins, and the callers of the other requests repeat them there.
+    /// Executes the requests of the next decision, and stops after a request that changes the membership. The next
+    /// membership begins with the state at that point, and the callers of the remaining requests repeat them there.
     ///
-    /// `on_reading` gets the key of the reading's member, unless another has submitted it, who may repeat an old one.
+    /// `on_reading` is called for each clock reading, with the key of the reading's member. The key is `None` if
+    /// another member submitted the reading, because that member may be repeating an old one.
     pub(crate) fn deliver<'a>(
         &mut self,
         instance: InstanceId,

@@ -2,12 +2,12 @@
 //!
 //! An empty journal may be a lost one, so a replica does not vote until the others have vouched for it. That can take
 //! for ever if a Byzantine member refuses. So each data folder has a random id, and a founding state names the folder
-//! that each member had before the change. That folder was never lost since, and so it knows whether it has begun the
-//! group.
+//! that each member had before the change. A member that still has the named folder has lost nothing since, and so
+//! knows whether it has begun to vote in the group.
 //!
-//! The replicated state has each member's last id. It comes with the readings of that member's clock, and with the
-//! change, for which the administrator asks all new members. The named members vouch for nobody, and do not wait for a
-//! member that is not named.
+//! The replicated state holds each member's last folder id. The id comes with that member's clock readings, and with
+//! the membership change, for which the administrator asks all new members. Members whose folders are named vouch for
+//! nobody, and do not wait for a member whose folder is not named.
 
 use std::collections::BTreeMap;
 
@@ -17,30 +17,30 @@ use mod_smart::quorum::REPLICAS_MAX;
 
 use crate::identity::PublicKey;
 
-/// Random bytes that are made with a data folder, and lost with it.
+/// The id of a data folder: random bytes that are created with the folder, and lost with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FolderId(pub [u8; 32]);
 
-/// The folders of members, by their keys.
+/// The ids of the members' data folders, by the members' keys.
 pub type Folders = BTreeMap<PublicKey, FolderId>;
 
 /// What a data folder stores about itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Folder {
-    /// Its id.
     pub id: FolderId,
-    /// The last membership in whose group it has begun to vote at once. It must not do so twice.
+    /// The number of the last membership in which this node began to vote without being vouched for. The node must not
+    /// do so twice in one membership.
     pub begun: u64,
 }
 
 impl Folder {
-    /// A folder that was just made. No founding state names it for the first membership.
+    /// The record of a folder that was just created. The first membership has no founding state that could name the
+    /// folder.
     #[must_use]
     pub const fn new(id: FolderId) -> Self {
         Self { id, begun: 0 }
     }
 
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(40);
@@ -49,10 +49,6 @@ impl Folder {
         writer.finish()
     }
 
-    /// Decodes it.
-    ///
-    /// # Errors
-    /// The bytes are too few or too many.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let folder = Self { id: FolderId(reader.array()?), begun: reader.u64()? };

@@ -12,23 +12,25 @@ use serde::{Deserialize, Serialize};
 #[serde(try_from = "String", into = "String")]
 pub struct PublicKey(pub [u8; 32]);
 
-/// One connected client. It makes a key of its own, so any number of programs can share a [`PublicKey`].
+/// The public key of one connected client. Each makes a key of its own, so any number of programs can share a
+/// [`PublicKey`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Caller(pub [u8; 32]);
 
-/// Where an answer goes. The client is part of it, so that nobody draws the answers of another by naming its caller.
+/// The recipient of an answer. It includes the client's key, so that nobody can draw another client's answers by naming
+/// its caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Peer {
-    /// The key that signs its requests.
+    /// The per-connection key that signs the requests.
     pub caller: Caller,
-    /// The key that has its rights.
+    /// The long-term key whose rights apply.
     pub client: PublicKey,
 }
 
 /// A client's signed statement that a caller acts for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Introduction {
-    /// Who says so.
+    /// The client that signed the statement.
     pub client: PublicKey,
     signature: Signature,
 }

@@ -8,13 +8,14 @@ pub const OPERATION_BYTES_MAX: usize = 16 << 20;
 /// Most operations in one call.
 pub const CALL_OPERATIONS_MAX: usize = 4096;
 
-/// A call takes no further operation once it has this many bytes. Its execution pauses at as many bytes of results.
+/// A call takes no further operation once it has this many bytes. Its execution also pauses once its results have this
+/// many.
 pub const CALL_BYTES_FULL: usize = 1 << 20;
 
 /// Most bytes of a message: a full call or reply, one more operation or result, and their framing.
 pub const MESSAGE_BYTES_MAX: usize = CALL_BYTES_FULL + OPERATION_BYTES_MAX + (64 << 10);
 
-/// Most callers whose last call is remembered. Another one evicts the caller that has been silent longest.
+/// Most callers whose last call is remembered. A further caller evicts the one that has been silent longest.
 pub const CALLERS_MAX: usize = 16 << 10;
 
 /// Most connections of clients to a member.
@@ -22,7 +23,7 @@ pub const CONNECTIONS_MAX: usize = 4096;
 
 /// Most callers and members whose sessions the consensus keeps open, so that no caller that stays busy loses its own.
 ///
-/// It shapes the replicated state, so it must stay as it is even if [`CONNECTIONS_MAX`] changes.
+/// The number shapes the replicated state, so it must stay as it is even if [`CONNECTIONS_MAX`] changes.
 pub const OPEN_SESSIONS_MAX: usize = 4352;
 
 /// Most bytes of remembered results. The oldest are forgotten first.
@@ -43,7 +44,7 @@ pub const MEMBERSHIPS_KEPT_MAX: usize = 64;
 /// Most bytes of the replicated state at a change of members, which stores it as a checkpoint. The rest of a checkpoint
 /// is left for what the change adds: the reply to its call, and the next membership.
 ///
-/// It decides the result of a change, so all members must have the same.
+/// The limit decides the result of a change, so all members must use the same value.
 pub(crate) const FOUNDING_BYTES_MAX: u64 = STATE_CHUNKS_MAX as u64 * STATE_CHUNK_BYTES as u64 - CHANGE_BYTES_MAX as u64;
 
 const CHANGE_BYTES_MAX: usize = 18 << 20;

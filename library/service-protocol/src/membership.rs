@@ -17,15 +17,16 @@ use crate::limits::{KEYS_MAX, NAME_BYTES_MAX, OPEN_SESSIONS_MAX};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Member {
-    /// The number by which people and settings name it.
+    /// The number by which people and settings name the member.
     pub id: u32,
-    /// `host:port`, at which the other members and the clients reach it.
+    /// The `host:port` at which the other members and the clients reach the member.
     pub address: String,
-    /// Its long-term key.
+    /// The member's long-term public key.
     pub key: PublicKey,
 }
 
-/// The members of a service with their settings, administrators and clients. It is public, and cheap to clone.
+/// The members of a service with their settings, administrators and clients. A membership holds no secret, and is cheap
+/// to clone.
 ///
 /// Memberships are numbered from 0. An administrator replaces one by the [next](Membership::next).
 ///
@@ -91,7 +92,7 @@ impl Membership {
         }
     }
 
-    /// Begins the membership after this one, as a copy of it.
+    /// Begins the next membership, as a copy of this one.
     pub fn next(&self) -> MembershipBuilder {
         MembershipBuilder { number: self.number().saturating_add(1), ..self.terms().clone() }
     }
@@ -114,18 +115,18 @@ impl Membership {
         &self.terms().members
     }
 
-    /// The quorums of the members. Its replicas are numbered as [`Self::members`] lists them.
+    /// The view that defines the members' quorums. Its replicas are numbered as [`Self::members`] lists them.
     #[must_use]
     pub fn view(&self) -> &View {
         &self.0.1
     }
 
-    /// The members, with their places in the view.
+    /// The members, with their replica ids in the view.
     pub fn places(&self) -> impl Iterator<Item = (ReplicaId, &Member)> {
         self.view().replicas().zip(self.members())
     }
 
-    /// The place in the view of the member with this key.
+    /// The replica id of the member with this key.
     #[must_use]
     pub fn replica_of(&self, key: PublicKey) -> Option<ReplicaId> {
         self.places().find(|(_, member)| member.key == key).map(|(replica, _)| replica)
@@ -137,7 +138,8 @@ impl Membership {
         self.terms().administrators.contains(&key)
     }
 
-    /// Whether this key may use the service. Administrators always may. Members do not: one may be malicious.
+    /// Whether this key may use the service. Administrators always may. Being a member gives no such right, because a
+    /// member may be malicious.
     #[must_use]
     pub fn admits(&self, key: PublicKey) -> bool {
         let terms = self.terms();
@@ -174,7 +176,7 @@ impl Membership {
             clients: keys(reader)?.into_iter().collect(),
             any_client: reader.bool()?,
             checkpoint_interval: reader.u64()?,
-            // Decoding alone does not check them.
+            // Decoding alone does not validate the settings.
             ordering: WrittenSettings::from(GroupSettings::decode(reader)?).try_into().map_err(|_| INVALID)?,
             members: reader.list(REPLICAS_MAX, 40, member)?,
         };
@@ -186,7 +188,8 @@ impl Membership {
     }
 }
 
-/// No correct program encodes a membership that does not build, so the reason is of no use.
+/// The error for any decoded membership that is invalid. No correct program encodes one, so the exact reason is of no
+/// use.
 const INVALID: CodecError = CodecError::Order;
 
 impl MembershipBuilder {
@@ -246,10 +249,10 @@ impl MembershipBuilder {
         self
     }
 
-    /// Checks it.
+    /// Validates the membership and builds it.
     ///
     /// # Errors
-    /// It has no members, two of them share an id, address or key, or the settings do not fit them.
+    /// There are no members, two members share an id, address or key, or the settings do not fit the members.
     pub fn build(mut self) -> Result<Membership, BadMembership> {
         self.members.sort_by_key(|member| member.id);
         self.check().map_err(BadMembership)?;

@@ -10,7 +10,8 @@ use crate::folder::FolderId;
 use crate::identity::Caller;
 use crate::membership::Membership;
 
-/// A message of a client, or of a node that acts as one. A `membership` is the number that the sender goes by.
+/// A message to a member from a client, or from a node that acts as one. Each `membership` field is the number of the
+/// membership that the sender uses.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToMember {
     /// Begins a connection.
@@ -21,22 +22,23 @@ pub enum ToMember {
     Request { membership: u64, request: Bytes },
     /// A read that is not ordered.
     Query { membership: u64, id: u64, operation: Bytes },
-    /// A question for this member alone.
+    /// A question that this member answers alone, without ordering or a quorum.
     Ask { id: u64, question: Bytes },
     /// Asks for the manifest of the state with which a membership begins.
     FetchManifest { membership: u64 },
-    /// Asks for a chunk of that state.
+    /// Asks for a chunk of the state with which a membership begins.
     FetchChunk { membership: u64, index: u32 },
     /// Asks the member to send replies on this connection only when they are asked for.
     Unsubscribe,
-    /// Asks it to send each reply again, beginning with that to the call `awaited`, which may have been executed.
+    /// Asks the member to resume sending every reply, beginning with the reply to the call `awaited`, which may have
+    /// been executed already.
     Subscribe { awaited: u64 },
 }
 
-/// A message of a member.
+/// A message from a member to a client.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToClient {
-    /// Answers a ping, and comes by itself when it changes.
+    /// Answers a ping. The member also sends its status unasked when the status changes.
     Status(Status),
     /// The encoded [`crate::outcome::Outcome`] of a call.
     Reply { number: u64, outcome: Bytes },
@@ -50,29 +52,28 @@ pub enum ToClient {
     Chunk(Option<Bytes>),
 }
 
-/// What a member says of the membership that a client has named.
+/// A member's status under the membership that a client has named.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// The number of that membership.
+    /// The number of the membership that the client asked about.
     pub membership: u64,
-    /// Whether this member takes requests and queries under it.
+    /// Whether the member takes requests and queries under that membership.
     pub is_serving: bool,
-    /// How many calls it has executed.
+    /// How many calls the member has executed.
     pub calls: u64,
-    /// The id of its data folder.
+    /// The id of the member's data folder.
     pub folder: FolderId,
-    /// The membership that has replaced it. See also [`Self::NEWEST`].
+    /// The membership that has replaced the one asked about. See also [`Self::NEWEST`].
     pub next: Option<Membership>,
 }
 
 impl Status {
-    /// No membership has this number. A node that is asked about it names its newest as `next`, even one that it only
-    /// has from its file. One of release 23865a62 names none.
+    /// A number that no membership has. A node that is asked about this number names its newest membership as `next`,
+    /// even one that it only has from its file. A node of release 23865a62 names none.
     pub const NEWEST: u64 = u64::MAX;
 }
 
 impl ToMember {
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(64);
@@ -113,7 +114,7 @@ impl ToMember {
         writer.finish()
     }
 
-    /// Decodes it.
+    /// Decodes a client's message.
     ///
     /// # Errors
     /// The bytes are no such message, or of another version of the protocol.
@@ -136,7 +137,6 @@ impl ToMember {
 }
 
 impl ToClient {
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(64);
@@ -181,10 +181,6 @@ impl ToClient {
         writer.finish()
     }
 
-    /// Decodes it.
-    ///
-    /// # Errors
-    /// The bytes are no such message.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let reader = &mut Reader::new(bytes);
         let manifest = |reader: &mut Reader| {

@@ -6,53 +6,55 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use crate::command::read_operation;
 use crate::limits::{CALL_OPERATIONS_MAX, OPERATION_BYTES_MAX};
 
-/// What the members answer to a call. Clients compare its bytes.
+/// The members' answer to a call. Clients compare the encoded bytes of the members' answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The results of its first operations. The others were not executed, and go into the next call.
+    /// The results of the call's first operations. The remaining operations were not executed, and go into the next
+    /// call.
     Results(Vec<Result<Bytes, Failure>>),
-    /// It may have been executed, in whole or in part, and the members no longer know how.
+    /// The call may have been executed, in whole or in part, and the members no longer know the results.
     Forgotten,
 }
 
 /// Why an operation has no result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Failure {
-    /// It was not sent.
+    /// The operation is too large, and was not sent.
     #[error("an operation has at most {OPERATION_BYTES_MAX} bytes")]
     OperationTooLarge,
-    /// It was executed.
+    /// The operation was executed, but its result is too large to be sent.
     #[error(
         "the operation was executed, and its result has more than the {OPERATION_BYTES_MAX} bytes that can be sent"
     )]
     ResultTooLarge,
-    /// It was not sent.
+    /// The membership does not admit this client, so the operation was not sent.
     #[error("the membership does not name this key as a client")]
     NotAdmitted,
-    /// The membership stays as it is.
+    /// A key that is not an administrator asked for a change. The membership stays as it is.
     #[error("the membership does not name this key as an administrator")]
     NotAdministrator,
-    /// The membership stays as it is.
+    /// The requested membership does not follow the present one, which stays as it is.
     #[error("the new membership does not follow the present one: somebody else has changed it, or it has another name")]
     NotNext,
-    /// It was executed once or not at all. This takes a long interruption in which many other clients were served.
+    /// The operation was executed once or not at all, and the members no longer know which. This takes a long
+    /// interruption in which many other clients were served.
     #[error("the members no longer know whether the operation was executed, or with which result")]
     Forgotten,
-    /// Correct members give different results. A read has changed nothing. Another operation was executed once or not
+    /// Correct members give different results. A read has changed nothing. Any other operation was executed once or not
     /// at all.
     #[error("the members give different results: the service is not deterministic, or is not the same at all members")]
     Disagreement,
-    /// The membership stays as it is.
+    /// The state in memory is too large for a change of members. The membership stays as it is.
     #[error("the state in memory is too large for a change of members: shrink it to well below 4 GiB first")]
     StateTooLarge,
 }
 
-/// The failures that members report, by their tag from 1.
+/// The failures that members can report. A failure's tag on the wire is its index here plus one.
 const REPORTED: [Failure; 4] =
     [Failure::ResultTooLarge, Failure::NotAdministrator, Failure::NotNext, Failure::StateTooLarge];
 
 impl Outcome {
-    /// Its bytes, which are none for [`Self::Forgotten`].
+    /// Encodes the outcome. [`Self::Forgotten`] is encoded as no bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let Self::Results(results) = self else { return Bytes::new() };
@@ -70,10 +72,6 @@ impl Outcome {
         writer.finish()
     }
 
-    /// Decodes it.
-    ///
-    /// # Errors
-    /// The bytes are no outcome.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         if bytes.is_empty() {
             return Ok(Self::Forgotten);

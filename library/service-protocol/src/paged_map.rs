@@ -1,11 +1,11 @@
 //! An ordered map that keeps its entries in the pages of a [`State`].
 //!
-//! Each page holds a range of keys, and begins at its first key. A page that outgrows the limit is split, and two
-//! neighbours that fill at most three quarters of it are merged. So whatever the keys are, no page is large unless a
-//! single entry is, and there are many pages only if there is much data. Hashing would promise neither.
+//! Each page holds a range of keys, and begins at its first key. A page that outgrows the size limit is split, and two
+//! neighbours that together fill at most three quarters of the limit are merged. So whatever the keys are, no page is
+//! large unless a single entry is, and there are many pages only if there is much data. Hashing would promise neither.
 //!
-//! Splits and merges depend only on the writes, and the pages alone determine all later ones. They never depend on when
-//! a page was encoded, because members take their snapshots at different times.
+//! Splits and merges depend only on the writes, and the pages alone determine all later splits and merges. When a page
+//! was encoded must not matter, because members take their snapshots at different times.
 
 mod page;
 #[cfg(test)]
@@ -22,14 +22,15 @@ use mod_smart::limits::STATE_CHUNK_BYTES;
 use self::page::Page;
 use crate::service::{BadState, State};
 
-/// A map from bytes to bytes, ordered by key, for a [`Service`](crate::service::Service) whose state is too large to copy.
+/// A map from bytes to bytes, ordered by key, for a [`Service`](crate::service::Service) whose state is too large to
+/// copy.
 ///
 /// Its pages are the memory of the map itself. A snapshot encodes only the pages that were written since the last one,
 /// and only those are hashed, stored and sent to a member that lags. The same writes give the same pages on every
 /// member, with any snapshots and restores between them.
 ///
-/// Pages hold up to 16 KiB in a small map, and up to 256 KiB from 32 MiB on. Whatever its keys, a map of up to 1 GiB has
-/// few enough of them for a [`State`]. An entry takes 8 bytes besides its key and value.
+/// Pages hold up to 16 KiB in a small map, and up to 256 KiB from 32 MiB on. Whatever its keys, a map of up to 1 GiB
+/// has few enough of them for a [`State`]. An entry takes 8 bytes besides its key and value.
 ///
 /// ```
 /// # use bytes::Bytes;
@@ -62,7 +63,8 @@ use crate::service::{BadState, State};
 /// ```
 #[derive(Clone, Default)]
 pub struct PagedMap {
-    /// In the order of their keys; none is empty. A snapshot encodes them in place, and has only `&self`.
+    /// The pages in the order of their keys; none is empty. A `RefCell`, because a snapshot encodes pages in place and
+    /// has only `&self`.
     pages: RefCell<Vec<Page>>,
     len: usize,
     bytes: usize,
@@ -100,7 +102,8 @@ impl PagedMap {
         pages.get(position(&pages, key))?.get(key)
     }
 
-    /// Sets the value of a key, and returns the one that it had. Both are copied, so they keep no request in memory.
+    /// Sets the value of a key, and returns the previous value. Key and value are copied, so they keep no request in
+    /// memory.
     ///
     /// ```
     /// # use crate::paged_map::PagedMap;
@@ -127,7 +130,7 @@ impl PagedMap {
         self.iter_from([])
     }
 
-    /// Like [`Self::iter`], from the first key that is not below `start`.
+    /// The keys with their values in ascending order, from the first key that is not below `start`.
     ///
     /// ```
     /// # use crate::paged_map::PagedMap;
@@ -143,7 +146,8 @@ impl PagedMap {
         pages.flat_map(move |index| self.pages.borrow()[index].entries_from(start.as_ref()))
     }
 
-    /// The pages. One that was not written since the last snapshot or restore is the same memory as then.
+    /// The map's pages as a snapshot. A page that was not written since the last snapshot or restore keeps the same
+    /// memory.
     #[must_use]
     pub fn snapshot(&self) -> State {
         State::from_pages(self.pages.borrow_mut().iter_mut().map(Page::encoded).collect())
@@ -174,7 +178,7 @@ impl PagedMap {
         if old.as_deref() == value {
             return old;
         }
-        // A huge entry stays alone. Otherwise each small write beside it would copy it.
+        // A huge entry keeps its page to itself. Otherwise each small write beside the entry would copy it.
         if old.is_none() && pages.get(index).is_none_or(|page| page.bytes() > PAGE_BYTES_MAX) {
             index += usize::from(pages.get(index).is_some_and(|page| page.first() < key));
             pages.insert(index, Page::default());
@@ -198,12 +202,13 @@ impl fmt::Debug for PagedMap {
     }
 }
 
-/// The page whose range has this key. The first page also takes the keys below its own.
+/// The index of the page whose range has this key. The first page also takes the keys below its own.
 fn position(pages: &[Page], key: &[u8]) -> usize {
     pages.partition_point(|page| page.first() <= key).saturating_sub(1)
 }
 
-/// Splits a page that is above the limit, and drops an empty one. Returns the pages that stand in its place.
+/// Splits the page at `index` if it is above the limit, or drops it if it is empty. Returns the indices of the
+/// resulting pages.
 fn split(pages: &mut Vec<Page>, index: usize, limit: usize) -> Range<usize> {
     if (1..=limit).contains(&pages[index].bytes()) {
         return index..index + 1;
@@ -214,7 +219,8 @@ fn split(pages: &mut Vec<Page>, index: usize, limit: usize) -> Range<usize> {
     index..end
 }
 
-/// Merges the written pages with each other and with their neighbours, while two together have at most so many bytes.
+/// Merges the written pages with each other and with their neighbours, while two together have at most `bytes_max`
+/// bytes.
 fn merge(pages: &mut Vec<Page>, written: Range<usize>, bytes_max: usize) {
     let mut left = written.start.saturating_sub(1);
     for _ in written.start.saturating_sub(1)..written.end {
@@ -228,8 +234,9 @@ fn merge(pages: &mut Vec<Page>, written: Range<usize>, bytes_max: usize) {
     }
 }
 
-/// The limit of a page grows with the map. Small pages make a write cheap to store and to transfer, and large ones keep
-/// their number within that of a state's chunks. Members must agree on these three numbers.
+/// The size limit of a page is the map's size divided by this, within `PAGE_BYTES_MIN..=PAGE_BYTES_MAX`. Small pages
+/// make a write cheap to store and to transfer, and large pages keep their number within a state's limit of chunks.
+/// Members must agree on all three numbers.
 const PAGES_WHILE_GROWING: usize = 128;
 const PAGE_BYTES_MIN: usize = 16 << 10;
 const PAGE_BYTES_MAX: usize = STATE_CHUNK_BYTES;

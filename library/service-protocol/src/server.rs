@@ -1,8 +1,9 @@
 //! One member's side of the protocol: it executes decisions, and answers queries without ordering them.
 //!
 //! A query waits until this member has executed every instance in which it has sent an ACCEPT. A decision takes the
-//! ACCEPTs of a quorum, and a client takes the equal answers of a quorum. The two share a correct member, so the answer
-//! reflects all that was decided before the query began. That is why an ordered call needs only `f + 1` equal replies.
+//! ACCEPTs of a quorum, and a client takes the equal answers of a quorum. The two quorums share a correct member, so
+//! the answer reflects all that was decided before the query began. That is why an ordered call needs only `f + 1`
+//! equal replies.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -19,32 +20,34 @@ use crate::message::ToClient;
 use crate::pinned;
 use crate::service::{BadState, Service, Storage};
 
-/// A member's service. It outlives memberships, so each input names the one that it belongs to by its number.
+/// Runs a service at one member. A server outlives memberships, so each input carries the number of its membership.
 #[derive(Debug)]
 pub struct Server<S> {
     executor: Executor<S>,
     stage: Stage,
-    /// Set once the replica has recovered: it has sent no ACCEPT beyond this instance in an earlier run.
+    /// Set once the replica has recovered: an upper bound on the instances in which it sent an ACCEPT before the
+    /// restart.
     accepted_before: Option<InstanceId>,
-    /// The members whose clocks were ordered since then.
+    /// The members whose clock readings were ordered since the replica recovered.
     clocks: Voters,
-    /// The state keeps the highest of each member, which hides a lag once a clock has been ahead.
+    /// Each member's last clock reading. The replicated state keeps only the highest, which hides a lag once a clock
+    /// has been ahead.
     readings: BTreeMap<PublicKey, u64>,
     waiting: VecDeque<(InstanceId, Query)>,
-    /// Each with the last instance for which it waits.
+    /// The pinned reads, each with the last instance until which it waits for its call.
     pinned: Vec<(InstanceId, Query)>,
-    /// Of both.
+    /// The total size of the queries in `waiting` and `pinned`.
     waiting_bytes: usize,
 }
 
-/// What the service has.
+/// Whether the service holds a usable state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stage {
     /// Nothing was restored since the process started.
     New,
-    /// The state after the last decision.
+    /// The service holds the state after the last decision.
     Current,
-    /// No state of use. Decisions are skipped until one is restored.
+    /// The service holds no usable state. Decisions are skipped until a state is restored.
     Stateless,
 }
 
@@ -54,20 +57,20 @@ const PINNED_DECISIONS_MAX: u64 = 1024;
 /// A read that is not ordered.
 #[derive(Debug)]
 pub struct Query {
-    /// Who asks.
+    /// The client that asks.
     pub peer: Peer,
     /// The number of the membership whose quorum the client counts.
     pub membership: u64,
-    /// The client's name for it.
+    /// The id that the client chose, which the answer repeats.
     pub id: u64,
-    /// For [`Service::query`].
+    /// The argument for [`Service::query`].
     pub operation: Bytes,
 }
 
-/// A message for a client. One decision can release thousands of large ones, so a host should send each as it comes.
+/// A message for a client. One decision can release thousands of large messages, so a host should send each as it
+/// comes.
 pub type Message = (Peer, ToClient);
 
-/// Messages for clients.
 pub type Messages = Vec<Message>;
 
 impl<S: Service> Server<S> {
@@ -86,25 +89,25 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// The membership that its state has reached.
+    /// The membership that the server's state has reached.
     #[must_use]
     pub const fn membership(&self) -> &Membership {
         self.executor.membership()
     }
 
-    /// How many calls its state includes.
+    /// How many calls the server's state includes.
     #[must_use]
     pub const fn calls(&self) -> u64 {
         self.executor.calls()
     }
 
-    /// The last reading of this member's clock that it has executed, in microseconds since 1970.
+    /// The last clock reading of `member` that this server has executed, in microseconds since 1970.
     #[must_use]
     pub fn reading_of(&self, member: PublicKey) -> Option<u64> {
         self.readings.get(&member).copied()
     }
 
-    /// How many microseconds that reading is before or after the agreed time.
+    /// By how many microseconds the last clock reading of `member` differs from the agreed time, in either direction.
     #[must_use]
     pub fn clock_offset_of(&self, member: PublicKey) -> Option<u64> {
         Some(self.reading_of(member)?.abs_diff(self.executor.micros()))
@@ -115,20 +118,21 @@ impl<S: Service> Server<S> {
         self.executor.storage()
     }
 
-    /// The whole state. That of a new server begins the first membership, and that after a change the next.
+    /// The whole replicated state. A new server's image begins the first membership, and the image after a change
+    /// begins the next.
     #[must_use]
     pub fn image(&self) -> Image {
         self.executor.image()
     }
 
-    /// That of its state, if it has one.
+    /// The footprint of the server's state. `None` while the server has no usable state.
     #[must_use]
     pub fn footprint(&self) -> Option<Footprint> {
         (self.stage == Stage::Current).then(|| self.executor.footprint())
     }
 
-    /// Whether its state is one of this membership. Otherwise that group's decisions are skipped, and it must take no
-    /// checkpoint.
+    /// Whether the server's state belongs to this membership. If not, the decisions of that membership's group are
+    /// skipped, and the group's replica must take no checkpoint.
     #[must_use]
     pub fn is_in(&self, membership: u64) -> bool {
         self.stage == Stage::Current && self.membership().number() == membership
@@ -138,18 +142,19 @@ impl<S: Service> Server<S> {
         self.stage == Stage::Stateless && self.membership().number() == membership
     }
 
-    /// Whether it takes requests: it has recovered, and has the time from clocks that were read since.
+    /// Whether the server takes requests: it has recovered, and a quorum of clock readings was ordered since.
     ///
-    /// Those of `f + 1` members are too few: the time is then the lowest of them, which a Byzantine member chooses.
+    /// The readings of `f + 1` members are too few: the time is then the lowest of them, which a Byzantine member
+    /// chooses.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.membership().view().is_quorum(self.clocks)
     }
 
-    /// Goes on from an image, unless that is of an earlier membership.
+    /// Continues from an image, unless the image is of an earlier membership.
     ///
     /// # Errors
-    /// The service cannot read it.
+    /// The service cannot read the image's state.
     pub fn restore(&mut self, image: Image, messages: &mut impl Extend<Message>) -> Result<(), BadState> {
         if self.needs(&image) {
             let before = self.membership().number();
@@ -159,7 +164,7 @@ impl<S: Service> Server<S> {
         Ok(())
     }
 
-    /// Whether [`Self::restore`] would go on from this image.
+    /// Whether [`Self::restore`] would load this image.
     #[must_use]
     pub fn needs(&self, image: &Image) -> bool {
         let (here, there) = (self.membership().number(), image.membership().number());
@@ -167,8 +172,8 @@ impl<S: Service> Server<S> {
         self.stage == Stage::New || (there >= here && !is_same)
     }
 
-    /// In place of [`Self::restore`], if the storage cannot be filled for the image. It then skips the decisions that
-    /// follow, so that its replica goes on to a later state, and serves nobody until that is restored.
+    /// Replaces [`Self::restore`] when the storage cannot be filled for the image. The server then skips the following
+    /// decisions, so that its replica goes on to a later state, and serves nobody until a later state is restored.
     pub fn forgo(&mut self, image: Image, messages: &mut impl Extend<Message>) {
         if self.needs(&image) {
             let before = self.membership().number();
@@ -177,23 +182,25 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// The last decision that it has skipped, if it could go on from the state after that.
+    /// The last decision that the server has skipped for lack of a state, if it could continue from the state after
+    /// that decision.
     ///
-    /// A replica saves no checkpoint while it recovers, and the storage must not be filled for an unsaved one.
+    /// `None` during recovery: a replica saves no checkpoint then, and the storage must not be filled for an unsaved
+    /// checkpoint.
     #[must_use]
     pub fn lacks_state_after(&self, membership: u64) -> Option<InstanceId> {
         (self.is_stateless_in(membership) && self.accepted_before.is_some()).then(|| self.executor.delivered())
     }
 
-    /// The state of the membership with the number `before` has been replaced.
+    /// Enters `stage` after the state was replaced. `before` is the number of the old state's membership.
     fn enter(&mut self, stage: Stage, before: u64, messages: &mut impl Extend<Message>) {
         self.stage = stage;
-        // The state may have passed their calls.
+        // Pinned reads are dropped, because the new state may be past their calls.
         self.waiting_bytes -= self.pinned.drain(..).map(|(_, query)| query.bytes()).sum::<usize>();
         self.advance(before, messages);
     }
 
-    /// The replica of this membership has delivered what its journal holds, and begins to vote.
+    /// Called when the replica of this membership has delivered what its journal holds, and begins to vote.
     pub fn on_recovered(&mut self, membership: u64) {
         if self.is_in(membership) || self.is_stateless_in(membership) {
             let window = self.membership().limits().instances_open_max;
@@ -235,8 +242,8 @@ impl<S: Service> Server<S> {
 
     /// Answers a query, now or after a later decision.
     ///
-    /// `accepted` is [`last_accepted`] of that membership's replica when the query arrived, or `None` if it does not
-    /// run.
+    /// `accepted` is [`last_accepted`] of the replica of the query's membership when the query arrived, or `None` if
+    /// that replica does not run.
     pub fn query(&mut self, query: Query, accepted: Option<InstanceId>, messages: &mut impl Extend<Message>) {
         let is_admitted = self.membership().admits(query.peer.client);
         let has_capacity = self.waiting_bytes + query.bytes() <= WAITING_QUERIES_BYTES_MAX;
@@ -254,7 +261,8 @@ impl<S: Service> Server<S> {
         }
     }
 
-    /// One that comes after its call gets no answer, and its client pins it to another.
+    /// Keeps a pinned read until its call is executed. A read that comes after its call gets no answer, and its client
+    /// pins it to another call.
     fn pin(&mut self, query: Query) {
         if !self.has_executed_call_of(&query) {
             self.waiting_bytes += query.bytes();
@@ -278,7 +286,8 @@ impl<S: Service> Server<S> {
         self.executor.last_call(query.peer.caller) >= pinned::unmarked(query.membership)
     }
 
-    /// Answers the queries whose wait is over, after the state has moved on from one of this membership.
+    /// Answers the queries whose wait is over, after the state has changed. `membership` is the membership of the state
+    /// before.
     fn advance(&mut self, membership: u64, messages: &mut impl Extend<Message>) {
         if self.membership().number() != membership {
             self.accepted_before = None;
@@ -301,17 +310,18 @@ impl<S: Service> Server<S> {
     }
 }
 
-/// The highest instance that a query must wait for at a replica, unless that has lost its votes with its disk.
+/// The highest instance that a query must wait for at a replica. `None` if the replica has lost its votes with its
+/// disk.
 ///
-/// `sent` is its highest ACCEPT in this run. A readmitted replica covers those that it has forgotten by what it has
-/// `delivered`, and those decisions may still be on their way to the service.
+/// `sent` is the replica's highest ACCEPT since it started. For a readmitted replica, `delivered` covers the ACCEPTs
+/// that it has forgotten, and those decisions may still be on their way to the service.
 #[must_use]
 pub fn last_accepted(is_silent: bool, delivered: InstanceId, sent: InstanceId) -> Option<InstanceId> {
     (!is_silent).then_some(sent.max(delivered))
 }
 
 impl Query {
-    /// What it takes in memory, roughly.
+    /// Roughly how much memory the query takes.
     fn bytes(&self) -> usize {
         self.operation.len() + 256
     }

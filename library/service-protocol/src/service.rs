@@ -26,7 +26,7 @@ pub trait Service: Send + 'static {
 
     /// The whole state. Equal histories must give equal pages, also across a [`Service::restore`].
     ///
-    /// It may be called between any two operations, and not every snapshot becomes a checkpoint.
+    /// This method may be called between any two operations, and not every snapshot becomes a checkpoint.
     fn snapshot(&self) -> State;
 
     /// Replaces the state by a snapshot, after which the operations since then are executed. This happens at every
@@ -36,9 +36,9 @@ pub trait Service: Send + 'static {
     /// This version of the application cannot read the snapshot. The member stops.
     fn restore(&mut self, state: State) -> Result<(), BadState>;
 
-    /// Whether [`Service::query`] always returns within microseconds, as a look-up in memory does. It is then called on
-    /// the threads of the node's runtime while the service is idle, which saves two changes of thread. A slow
-    /// query would then hold up the member's votes and other connections.
+    /// Whether [`Service::query`] always returns within microseconds, as a look-up in memory does. If so, queries run
+    /// on the threads of the node's runtime while the service is idle, which saves two thread switches. A slow query
+    /// would then hold up the member's votes and other connections.
     fn has_quick_queries(&self) -> bool {
         false
     }
@@ -48,14 +48,15 @@ pub trait Service: Send + 'static {
         None
     }
 
-    /// A few bytes that follow from the snapshot, and cost next to nothing. Members compare them between checkpoints,
-    /// so all builds of a service must give the same.
+    /// A few bytes that are determined by the snapshot, and cost next to nothing to compute. Members compare their
+    /// stamps between checkpoints, so all builds of a service must give equal stamps for equal states.
     fn state_stamp(&self) -> Bytes {
         Bytes::new()
     }
 }
 
-/// State on a service's own disk, such as a database. It has no bound, and a start does not read it.
+/// State on a service's own disk, such as a database. Its size has no bound, and a node does not read it when it
+/// starts.
 ///
 /// The disk has a *version*: a number that rises with each operation that changes it, and is stored in the same atomic
 /// write. [`At::position`] serves. A snapshot holds the version in place of the data. Two rules follow:
@@ -66,34 +67,34 @@ pub trait Service: Send + 'static {
 ///   needs. A copy lacks the results before its checkpoint. If that checkpoint is lost and one of them is needed,
 ///   panic: the member then stops, and its folder must be emptied.
 ///
-/// If the disk is behind a snapshot, the node fills it from the other members before [`Service::restore`]. It passes on
-/// only bytes that `f + 1` of them give alike, so equal versions must give equal bytes.
+/// If the disk is behind a snapshot, the node fills the disk from the other members before [`Service::restore`]. The
+/// node passes on only bytes on which `f + 1` members agree, so equal versions must give equal bytes.
 ///
-/// The methods run on the service's thread, between operations. The readers that they return run on another, while
-/// later operations are executed. Those that they are given block, so do not read them inside a future.
+/// The methods run on the service's thread, between operations. The readers that they return run on another thread,
+/// while later operations are executed. The readers that they are given block, so do not read those inside a future.
 pub trait Storage {
-    /// The version that the disk holds. That of an empty one is 0.
+    /// The version that the disk holds. An empty disk has version 0.
     fn version(&self) -> u64;
 
     /// The version that the disk had when this snapshot was taken.
     fn version_of(&self, snapshot: &State) -> u64;
 
-    /// All of the present version, for a member that will execute the operations after the version `since`.
+    /// A full copy of the present version, for a member that will execute the operations after the version `since`.
     ///
     /// # Errors
     /// The disk fails, or no longer has the results of those operations. This member then offers nothing.
     fn copy(&mut self, since: u64) -> io::Result<Box<dyn Read + Send>>;
 
-    /// Replaces what the disk holds by a [`Storage::copy`]. It should keep what it has until the copy is whole and
-    /// durable.
+    /// Replaces the disk's content by a [`Storage::copy`]. The old content should be kept until the copy is complete
+    /// and durable.
     ///
     /// # Errors
     /// The reader fails, and the node tries again. Or the disk fails, and the member stops.
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()>;
 
-    /// What leads from one version to a later one, if the service keeps that. It spares a member that lags a whole
-    /// copy. Without it, one that copies more slowly than the group takes checkpoints catches up only when the writes
-    /// pause.
+    /// The changes that lead from one version to a later one, if the service keeps them. They spare a lagging member a
+    /// full copy. Without them, a member that copies more slowly than the group takes checkpoints catches up only when
+    /// the writes pause.
     ///
     /// # Errors
     /// The disk fails. This member then offers nothing.
@@ -101,10 +102,10 @@ pub trait Storage {
         Ok(None)
     }
 
-    /// Applies [`Storage::changes`] durably. It may keep the versions that it has reached when the reader fails.
+    /// Applies [`Storage::changes`] durably. If the reader fails, the disk may keep the versions that it has reached.
     ///
     /// # Errors
-    /// As for [`Storage::replace`].
+    /// The reader fails, and the node tries again. Or the disk fails, and the member stops.
     fn apply(&mut self, _changes: &mut dyn Read) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
@@ -121,10 +122,11 @@ pub struct At<'a> {
 }
 
 impl At<'_> {
-    /// The time, from the clocks of the members. It never goes back, and is never ahead of all correct clocks.
+    /// The agreed time, from the clocks of the members. The time never goes back, and is never ahead of all correct
+    /// clocks.
     ///
-    /// It advances about twice a second, so many operations have the same time. Operations that waited while the group
-    /// could not order may get the time at which it stalled.
+    /// The time advances about twice a second, so many operations have the same time. Operations that waited while the
+    /// group could not order may get the time at which the group stalled.
     #[must_use]
     pub fn time(&self) -> SystemTime {
         SystemTime::UNIX_EPOCH + Duration::from_micros(self.micros)
@@ -144,7 +146,7 @@ impl At<'_> {
         self.peer.client
     }
 
-    /// Which of that client's connections sent it.
+    /// Which of the client's connections sent the operation.
     #[must_use]
     pub const fn caller(&self) -> Caller {
         self.peer.caller
@@ -156,7 +158,7 @@ impl At<'_> {
         self.position
     }
 
-    /// The members that execute it.
+    /// The members that execute the operation.
     #[must_use]
     pub const fn membership(&self) -> &Membership {
         self.membership
@@ -165,8 +167,9 @@ impl At<'_> {
 
 /// A snapshot of a service, as one or more pages.
 ///
-/// A small service converts its bytes with `into()`. A large one keeps its data in pages of up to 256 KiB and replaces
-/// those that change. A page that is the same memory as in the last snapshot is not copied or hashed again.
+/// A small service converts its bytes with `into()`. A large service keeps its data in pages of up to 256 KiB and
+/// replaces the pages that change. A page that has the same memory as in the last snapshot is not copied or hashed
+/// again.
 ///
 /// ```
 /// # use crate::service::State;
@@ -220,12 +223,12 @@ impl From<Vec<u8>> for State {
     }
 }
 
-/// Why a service cannot go on from a snapshot. The operator `?` makes one of any error.
+/// Why a service cannot restore a snapshot. The operator `?` converts any error into this type.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct BadState(String);
 
 impl BadState {
-    /// With this reason.
+    /// An error with this reason as its message.
     pub fn new(reason: impl fmt::Display) -> Self {
         Self(reason.to_string())
     }

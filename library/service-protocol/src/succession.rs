@@ -4,9 +4,9 @@
 //! the state at that point: its *founding state*. Whoever has not executed the change believes what `f + 1` members of
 //! the old group say.
 //!
-//! A node stores the last memberships also because it would otherwise take a group whose folder it has removed for a
-//! new one. It keeps a founding state until the next change, because a member that has lost its disk may have to replay
-//! from it.
+//! A node stores the last memberships, also because it would otherwise mistake a group whose folder it has removed for
+//! a new group. It keeps a founding state until the next change, because a member that has lost its disk may have to
+//! replay from that state.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -27,7 +27,8 @@ use crate::tally::Tally;
 pub struct Lineage {
     earlier: VecDeque<Membership>,
     newest: Membership,
-    /// Only the file with which the node was started says that the newest was ordered.
+    /// Whether the newest membership is known only from the file that the node was started with, and so may never have
+    /// been ordered.
     is_presumed: bool,
 }
 
@@ -37,17 +38,18 @@ pub struct Lineage {
 pub struct Contradiction(u64);
 
 impl Lineage {
-    /// One that begins with this membership.
+    /// A lineage that holds only this membership.
     #[must_use]
     pub const fn new(newest: Membership) -> Self {
         Self { earlier: VecDeque::new(), newest, is_presumed: false }
     }
 
-    /// The lineage of a node that has `stored` one and is started with `given`. A newer membership becomes the newest,
-    /// but may be an operator's mistake. So the node neither stores it nor tells of it until the supervisor says so.
+    /// The lineage of a node that has a `stored` lineage and is started with the membership `given`. A newer `given`
+    /// becomes the newest, but may be an operator's mistake. So the node neither stores nor reports that membership
+    /// until the supervisor confirms it.
     ///
     /// # Errors
-    /// The two contradict each other.
+    /// `given` contradicts the stored lineage.
     pub fn resume(stored: Option<Self>, given: &Membership) -> Result<Self, Contradiction> {
         let is_presumed = given.number() > stored.as_ref().map_or(0, |stored| stored.newest.number());
         let mut lineage = stored.unwrap_or_else(|| Self::new(given.clone()));
@@ -60,7 +62,7 @@ impl Lineage {
         Ok(Self { is_presumed, ..lineage })
     }
 
-    /// The newest membership has turned out to be ordered. Returns the lineage to store.
+    /// Marks the newest membership as really ordered. Returns the lineage to store.
     pub(crate) fn confirm(&mut self) -> Self {
         self.is_presumed = false;
         self.clone()
@@ -99,7 +101,8 @@ impl Lineage {
         follows
     }
 
-    /// What a node says to a client that goes by `membership`. `serving` is the one under which it serves, if any.
+    /// A node's status for a client that uses `membership`. `serving` is the membership under which the node serves, if
+    /// any.
     #[must_use]
     pub fn status(&self, membership: u64, serving: Option<u64>, calls: u64, folder: FolderId) -> Status {
         if membership == Status::NEWEST {
@@ -107,12 +110,14 @@ impl Lineage {
         }
         let next = self.get(membership + 1);
         let is_serving = serving == Some(membership) && next.is_none();
-        // Whoever believed a mistaken file would leave a group that still runs, and nodes would store that.
+        // An unconfirmed membership is not reported. Whoever believed a mistaken file would leave a group that still
+        // runs, and nodes would store the mistake.
         let next = next.filter(|next| !self.is_presumed || next.number() < self.newest.number());
         Status { membership, is_serving, calls, folder, next: next.cloned() }
     }
 
-    /// The manifest of the newest membership's founding state, if enough members of it or of the one before name it.
+    /// The manifest of the newest membership's founding state, if enough members of the newest or the previous
+    /// membership claim that manifest.
     #[must_use]
     pub fn believed_manifest<'a>(&self, claims: &'a [(PublicKey, Manifest)]) -> Option<&'a Manifest> {
         claims.iter().map(|(_, manifest)| manifest).find(|manifest| {
@@ -123,7 +128,6 @@ impl Lineage {
         })
     }
 
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::with_capacity(4096);
@@ -132,10 +136,6 @@ impl Lineage {
         writer.finish()
     }
 
-    /// Decodes it.
-    ///
-    /// # Errors
-    /// The bytes are no lineage.
     pub fn decode(bytes: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(bytes);
         let earlier = reader.list(MEMBERSHIPS_KEPT_MAX, 1, Membership::read)?.into();
@@ -145,7 +145,7 @@ impl Lineage {
     }
 }
 
-/// What the members of one membership say has replaced it.
+/// Collects the members' claims about which membership has replaced theirs.
 #[derive(Debug)]
 pub struct Successor {
     of: Membership,
@@ -153,7 +153,7 @@ pub struct Successor {
 }
 
 impl Successor {
-    /// Nobody has said anything yet.
+    /// An empty collection of claims about the successor of `membership`.
     #[must_use]
     pub fn of(membership: Membership) -> Self {
         Self { of: membership, claims: Tally::default() }
@@ -171,15 +171,15 @@ impl Successor {
     }
 
     /// Whether so many members know their successor that `f + 1` correct ones do. Until then the old group keeps
-    /// running, so that those that lag can still decide the change.
+    /// running, so that lagging members can still decide the change.
     pub(crate) fn is_widely_known(&self) -> bool {
         self.of.view().is_all_correct(self.told())
     }
 }
 
 /// Whether a node whose newest membership is `known` would learn of the change to `next`, and find its founding state.
-/// One that was started with `next` cannot ask the members that leave, so enough of those that stay must have answered,
-/// and go by one of the two. `answers` are to the question about [`Status::NEWEST`].
+/// A node that was started with `next` cannot ask the members that leave. So enough of the members that stay must have
+/// answered, and must use `present` or `next`. `answers` are the replies to a ping for [`Status::NEWEST`].
 #[must_use]
 pub fn can_follow(
     present: &Membership,
@@ -194,8 +194,8 @@ pub fn can_follow(
     known == present || known == next && next.view().is_believable(staying)
 }
 
-/// Whether an administrator may ask for `next`, if the members with these folders run. A change to a group that cannot
-/// begin stops the service. Those that join must all run, because only their answers make their folders known.
+/// Whether an administrator may ask for `next`, if the members in `running` are up. A change to a group that cannot
+/// begin stops the service. All joining members must be up, because only their answers make their folders known.
 #[must_use]
 pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> bool {
     let is_known = |member: &Member| running.contains_key(&member.key) || present.replica_of(member.key).is_some();
@@ -203,12 +203,14 @@ pub fn can_begin(present: &Membership, next: &Membership, running: &Folders) -> 
     next.members().iter().all(is_known) && next.view().is_founding_quorum(running)
 }
 
-/// The ids of the members for which a change to `next` should wait: they stay, run and do not serve yet, and with them
-/// the next group would have a quorum that needs no fill. Without them the service would halt, while the present group
-/// can go on. The members of `next` have said `newest` of [`Status::NEWEST`], and `answers` of the present membership.
+/// The ids of the members for which a change to `next` should wait. These members stay, run and do not serve yet, and
+/// with them the next group would have a quorum whose storage needs no filling. Without them the service would halt,
+/// while the present group can go on. `newest` are the replies of the members of `next` to a ping for
+/// [`Status::NEWEST`], and `answers` their replies for the present membership.
 ///
-/// `before` is the last result for this change. Once it has waited, only a quorum that serves ends the wait: a member
-/// that falls silent may just be restarting, and without it the change would be worse than the one that was held back.
+/// `before` is the previous result for this change. Once a change has waited, only a quorum that serves ends the wait:
+/// a member that falls silent may just be restarting, and without that member the change would be worse than the one
+/// that was held back.
 #[must_use]
 pub fn awaited(
     present: &Membership,
@@ -224,7 +226,8 @@ pub fn awaited(
     for (replica, member) in next.places() {
         let Some(old) = present.members().iter().find(|it| it.key == member.key) else { continue };
         let Some((known, status)) = newest.get(&member.key).zip(answers.get(&member.key)) else { continue };
-        // One that has another file, or names a successor, will never serve under the present membership.
+        // A member that has another membership file, or names a successor, will never serve under the present
+        // membership.
         if known.next.as_ref().is_some_and(|its| its != present) || status.next.is_some() {
             continue;
         }
@@ -233,7 +236,7 @@ pub fn awaited(
         } else if member.address == old.address {
             behind.push(member.id);
         } else {
-            // The others send to its old address until the change, so it cannot catch up before.
+            // The others send to this member's old address until the change, so it cannot catch up before.
             continue;
         }
         able.insert(replica);
@@ -241,14 +244,16 @@ pub fn awaited(
     if next.view().is_quorum(able) && !next.view().is_quorum(serving) { behind } else { Vec::new() }
 }
 
-/// The ids of the members that stay and are not `running`, if only for that the next quorum needs one that joins. The
-/// service then pauses for its fill. That is no reason to refuse the change, since they may never come back.
+/// The ids of the members that stay but are not `running`, if their absence alone makes the next quorum depend on a
+/// joining member. The service then pauses while that member's storage is filled. That is no reason to refuse the
+/// change, since the absent members may never come back.
 #[must_use]
 pub fn missed(present: &Membership, next: &Membership, running: &Folders) -> Vec<u32> {
     lacking(present, next, |key| running.contains_key(key))
 }
 
-/// The ids of the members that stay and are not fit, if those that stay are a quorum of `next` only with some of them.
+/// The ids of the staying members that fail `is_fit`, if the staying members form a quorum of `next` only with some of
+/// those.
 fn lacking(present: &Membership, next: &Membership, is_fit: impl Fn(&PublicKey) -> bool) -> Vec<u32> {
     let staying = || next.places().filter(|(_, member)| present.replica_of(member.key).is_some());
     let all: Voters = staying().map(|(replica, _)| replica).collect();

@@ -15,26 +15,28 @@ use crate::membership::{Member, Membership};
 use crate::message::Status;
 use crate::succession::{Lineage, Successor};
 
-/// What the host must do. A number is that of a membership.
+/// What the host must do for the supervisor. Every number in a step is a membership number.
 #[derive(Debug)]
 pub enum Step {
-    /// Give this node's replica in that membership a journal with which it votes at once, unless it has a journal.
+    /// Give this node's replica in the membership an initial journal with which it votes at once, unless the replica
+    /// already has a journal.
     BeginAsNew(Membership),
-    /// Replace what the folder stores about itself.
+    /// Replace the data folder's record of itself.
     StoreFolder(Folder),
-    /// Store this founding state, and from then on give it to other nodes.
+    /// Store this founding state, and from then on serve it to other nodes.
     StoreFounding(Image),
-    /// Store these memberships, and from then on tell of them.
+    /// Store these memberships, and from then on report them to clients and other nodes.
     StoreLineage(Lineage),
-    /// Recover this node's replica in that membership. Without a checkpoint, the service begins with the founding state.
+    /// Recover this node's replica in the membership. Without a checkpoint, the service begins with the founding state.
     Start(Membership, Founding),
-    /// Recover the replica of a membership that the service has left. The node does not need it, so this may fail.
+    /// Recover the replica of a membership that the service has left, to help lagging members. The node itself does not
+    /// need that replica, so this step may fail.
     Assist(Membership),
     /// Call [`crate::server::Server::on_recovered`].
     Serve(u64),
     /// Restore the service, so that it skips the decisions of earlier groups.
     Restore(Founding),
-    /// Stop that replica.
+    /// Stop this node's replica in the membership with this number.
     Stop(u64),
     /// Remove the journals and checkpoints of the memberships before this one.
     RemoveGroupsBefore(u64),
@@ -42,30 +44,29 @@ pub enum Step {
     RemoveFoundingsBefore(u64),
 }
 
-/// Where a founding state is.
+/// Where the state with which a membership begins can be found.
 #[derive(Debug)]
 pub enum Founding {
-    /// Here.
+    /// The state is already in memory.
     InMemory(Image),
-    /// In the folder. It is read only if it is needed, or a start would hold two states.
+    /// The state is in the data folder. It is read only when needed, or a start would hold two states in memory.
     Stored,
 }
 
-/// What a node finds when it starts.
+/// What a node finds in its data folder when it starts.
 #[derive(Debug)]
 pub struct Found {
-    /// See [`Lineage::resume`].
     pub lineage: Lineage,
     /// What the folder stores about itself.
     pub folder: Folder,
-    /// The founding state of the first of [`Lineage::last_two`] that has an intact one, with its number. That of the
-    /// first membership is the service as it was given.
+    /// The newest intact founding state among those of [`Lineage::last_two`], with its membership's number. The
+    /// founding state of the first membership is the service as it was passed to the node.
     pub founding: Option<(u64, Founding)>,
     /// Whether the replica of the membership before the newest has stored anything.
     pub has_previous_group: bool,
 }
 
-/// A member lacks its founding state, and no other node can have it.
+/// A member lacks its founding state, and no other node can have that state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "the state with which membership {0} begins is missing or damaged, and there is no other member to fetch it from"
@@ -80,25 +81,25 @@ pub struct Supervisor {
     folder: Folder,
     /// The membership whose founding state the node has.
     founded: Option<u64>,
-    /// The memberships whose replicas run: the newest and the one before, at most.
+    /// The memberships whose replicas run on this node: at most the newest and the one before.
     replicas: BTreeSet<u64>,
     heard: Heard,
 }
 
-/// What other nodes have said since the newest membership became known.
+/// What other nodes have reported since the newest membership became known.
 #[derive(Debug)]
 struct Heard {
     after_newest: Successor,
     after_previous: Option<Successor>,
-    /// The members that serve under the newest.
+    /// The members that serve under the newest membership.
     serving: Voters,
 }
 
 impl Supervisor {
-    /// Begins with the replicas that the folder has the state for.
+    /// Creates the supervisor, and returns the steps that start the replicas for which the folder has a state.
     ///
     /// # Errors
-    /// The node could only wait for ever.
+    /// The node lacks its founding state, and has nobody to fetch it from.
     pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), Stranded> {
         let Found { lineage, folder, founding, has_previous_group } = found;
         let (newest, previous) = (lineage.newest().clone(), lineage.previous().filter(|_| has_previous_group).cloned());
@@ -143,8 +144,8 @@ impl Supervisor {
         by_key.into_values().cloned().collect()
     }
 
-    /// Whom the host must ask about which membership, every [`INQUIRY_INTERVAL`]. `idle` is the time since the replica of
-    /// the newest membership has last delivered, if it has. A group that decides has no successor.
+    /// Which members the host must ask about which membership, every [`INQUIRY_INTERVAL`]. `idle` is the time since the
+    /// replica of the newest membership last delivered, if it has. A group that still decides has no successor.
     #[must_use]
     pub fn inquiries(&self, idle: Option<Duration>) -> Vec<(u64, Member)> {
         let Heard { after_newest, after_previous, serving } = &self.heard;
@@ -164,7 +165,7 @@ impl Supervisor {
         inquiries
     }
 
-    /// The node with this key has answered an inquiry about the membership with the number `asked`.
+    /// Handles the answer of the node `key` to an inquiry about the membership with the number `asked`.
     #[must_use]
     pub fn on_status(&mut self, asked: u64, key: PublicKey, status: &Status) -> Vec<Step> {
         let (newest, mut steps) = (self.lineage.newest().number(), Vec::new());
@@ -182,14 +183,14 @@ impl Supervisor {
         let is_known = self.heard.after_previous.as_ref().is_some_and(Successor::is_widely_known);
         if let Some(previous) = self.retiring().filter(|_| is_known && self.has_begun()) {
             self.replicas.remove(&previous);
-            // The node may only have been started with the newest membership, which is now known to be real.
+            // The newest membership may have been known only from the node's file, and is confirmed by now.
             let lineage = Step::StoreLineage(self.lineage.confirm());
             steps.extend([Step::Stop(previous), lineage, Step::RemoveGroupsBefore(newest)]);
         }
         steps
     }
 
-    /// The service has executed a change, or the founding state of the newest membership was fetched.
+    /// Handles a new founding state: the service has executed a change, or the newest membership's state was fetched.
     #[must_use]
     pub fn on_founded(&mut self, image: Image) -> Vec<Step> {
         let (next, mut steps) = (image.membership().clone(), Vec::new());
@@ -202,7 +203,7 @@ impl Supervisor {
             // In this order a crash loses neither the right to vote at once, nor the record that it was used.
             steps.extend([Step::BeginAsNew(next.clone()), Step::StoreFolder(self.folder)]);
         }
-        // Before the lineage, so that this node has the state as soon as it tells of the change.
+        // Store the state before the lineage, so that this node has the state as soon as it reports the change.
         self.founded = Some(number);
         steps.push(Step::StoreFounding(image.clone()));
         if is_newest {
@@ -215,7 +216,8 @@ impl Supervisor {
         steps
     }
 
-    /// Makes the membership after the newest the newest.
+    /// Appends `next` to the lineage as the newest membership, and stops the replicas that are then two memberships
+    /// old.
     fn adopt(&mut self, next: &Membership, steps: &mut Vec<Step>) {
         let kept = self.replicas.split_off(&self.lineage.newest().number());
         steps.extend(std::mem::replace(&mut self.replicas, kept).into_iter().map(Step::Stop));
@@ -224,7 +226,8 @@ impl Supervisor {
         self.store_lineage(steps);
     }
 
-    /// Without the stored lineage, a node that has removed a group's folder would take that group for a new one.
+    /// Stores the lineage, and only then removes old groups. Without the stored lineage, a node that has removed a
+    /// group's folder would mistake that group for a new one.
     fn store_lineage(&mut self, steps: &mut Vec<Step>) {
         let previous = self.lineage.newest().number().saturating_sub(1);
         steps.extend([Step::StoreLineage(self.lineage.confirm()), Step::RemoveGroupsBefore(previous)]);
@@ -240,20 +243,21 @@ impl Supervisor {
         }
     }
 
-    /// Counts the replica of this membership as running, if the node has one in it.
+    /// Records this node's replica in `membership` as running. Returns `false` if the node is no member, or the replica
+    /// already runs.
     fn runs(&mut self, membership: &Membership) -> bool {
         membership.replica_of(self.me).is_some() && self.replicas.insert(membership.number())
     }
 
-    /// The membership before the newest, if its replica runs only for others. While the founding state is missing, that
-    /// replica may yet reach the change itself.
+    /// The previous membership, if its replica runs only to help other members. While the founding state is missing,
+    /// that replica may yet reach the change itself.
     fn retiring(&self) -> Option<u64> {
         let previous = self.lineage.previous()?.number();
         (self.replicas.contains(&previous) && !self.lacks_founding()).then_some(previous)
     }
 
-    /// Only then do enough members have the founding state: an old member may know of the change by hearsay, and need
-    /// the old group to reach that state.
+    /// Whether a correct member serves under the newest membership. Only then do enough members have the founding
+    /// state: an old member may know of the change only from others, and need the old group to reach that state.
     fn has_begun(&self) -> bool {
         self.lineage.newest().view().is_believable(self.heard.serving)
     }

@@ -1,10 +1,10 @@
-//! Collects what the members say about one thing.
+//! Counts the members' answers to one question.
 
 use std::collections::BTreeMap;
 
 use mod_smart::{ReplicaId, View, Voters};
 
-/// The last word of each member. [`mod_smart::View`] says whether those that agree are enough.
+/// The latest answer of each member. [`mod_smart::View`] says whether the members that agree are enough.
 #[derive(Debug)]
 pub(crate) struct Tally<T>(BTreeMap<ReplicaId, T>);
 
@@ -15,7 +15,7 @@ impl<T> Default for Tally<T> {
 }
 
 impl<T: Clone + PartialEq> Tally<T> {
-    /// Notes what a member says, and returns all that say the same.
+    /// Records a member's answer, and returns all members that gave an equal answer.
     pub(crate) fn add(&mut self, member: ReplicaId, value: &T) -> Voters {
         self.0.insert(member, value.clone());
         self.saying(value)
@@ -25,7 +25,7 @@ impl<T: Clone + PartialEq> Tally<T> {
         self.iter().filter(|(_, said)| *said == value).map(|(member, _)| member).collect()
     }
 
-    /// Whether correct members differ: whichever word is the true one, a correct member has said another.
+    /// Whether correct members disagree: whichever answer is the true one, a correct member has given another.
     pub(crate) fn is_split(&self, view: &View) -> bool {
         let against = |word: &T| self.iter().filter(|(_, said)| *said != word).map(|(member, _)| member).collect();
         !self.0.is_empty() && self.0.values().all(|word| view.is_believable(against(word)))

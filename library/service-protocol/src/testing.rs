@@ -20,7 +20,8 @@ pub struct Circumstances {
 }
 
 impl Circumstances {
-    /// Those of four members and one client, at the start of the year 2030. The seed decides [`At::random`].
+    /// The circumstances of four members and one client, at the start of the year 2030. The seed determines
+    /// [`At::random`].
     ///
     /// # Panics
     /// Never: the membership is a constant.
@@ -79,12 +80,12 @@ impl Circumstances {
 ///
 /// Member 1 never stops. Member 2 is dropped and started again, at times that the seed chooses: it restores the last
 /// checkpoint, and executes the operations since. Member 3 misses operations, and catches up from a checkpoint of
-/// member 1. If the service has a [`Storage`](crate::service::Storage), member 2 keeps its disk, and that of member 3
-/// is filled.
+/// member 1. If the service has a [`Storage`](crate::service::Storage), member 2 keeps its disk, and member 3's disk is
+/// filled from member 1.
 pub struct Trial<S> {
     make: Box<dyn FnMut(u32) -> S>,
     steady: S,
-    /// Absent while it is made, so that it can lock its files.
+    /// The service of member 2. `None` during a restart, so that the new instance can lock its files.
     restarting: Option<S>,
     lagging: S,
     /// Whether member 3 has missed an operation.
@@ -110,7 +111,8 @@ pub struct Flaw {
 }
 
 impl<S: Service> Trial<S> {
-    /// `make` gives the service of a member, from 1 to 3, as its process would at each start.
+    /// Creates the three instances. `make` builds the service of a member, numbered from 1 to 3, as that member's
+    /// process would at each start.
     ///
     /// # Errors
     /// The initial states differ, or cannot be restored.
@@ -125,7 +127,7 @@ impl<S: Service> Trial<S> {
         Ok(Self { make, steady, restarting, lagging, lags: false, checkpoint, journal: Vec::new(), circumstances })
     }
 
-    /// Those of the next operation.
+    /// The circumstances of the next operation, which a test may change.
     pub const fn circumstances(&mut self) -> &mut Circumstances {
         &mut self.circumstances
     }
@@ -151,7 +153,7 @@ impl<S: Service> Trial<S> {
         Ok(result)
     }
 
-    /// Asks the members that have executed all operations.
+    /// Sends a query to the members that have executed all operations, and returns their answer.
     ///
     /// # Errors
     /// Their answers differ.
@@ -162,10 +164,11 @@ impl<S: Service> Trial<S> {
         Ok(answer)
     }
 
-    /// Ends with a restart, a checkpoint, and a restart from that, so that even a short trial has had each.
+    /// Ends the trial with a restart, a checkpoint, and a restart from that checkpoint, so that even a short trial
+    /// covers each.
     ///
     /// # Errors
-    /// As for [`Self::execute`].
+    /// A member has another result or snapshot than member 1, or cannot restore a snapshot.
     pub fn finish(mut self) -> Result<(), Flaw> {
         self.restart()?;
         self.take_checkpoint()?;
@@ -250,5 +253,6 @@ fn alike(what: &str, expected: &Bytes, found: &Bytes) -> Result<(), String> {
 
 const YEAR_2030_MICROS: u64 = 1_893_456_000_000_000;
 
-/// A random byte is below it one time in eight.
+/// A random byte is below this value one time in eight: the chance of a checkpoint, a restart or a lag at each
+/// operation.
 const SELDOM: u8 = 32;

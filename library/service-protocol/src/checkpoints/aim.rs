@@ -1,13 +1,14 @@
-//! Chooses the version of a copy, so that busy members open the same one.
+//! Chooses which version of the storage to ask the members to copy, so that busy members all copy the same version.
 //!
-//! They must not have passed it when they are asked, and they wait only two seconds for it. A member that hangs makes
-//! the last answers older than that, so the aim goes by their age and by how fast the versions rise.
+//! The members must not have passed that version when they are asked, and they wait only two seconds to reach it. A
+//! member that hangs makes the last answers older than that. So the choice extrapolates from the age of the answers and
+//! from how fast the versions rise.
 
 use std::time::Duration;
 
 use mod_smart::Time;
 
-/// What the rounds of questions for a copy have shown.
+/// Estimates which storage version to request a copy of, from the versions that earlier rounds of requests reported.
 #[derive(Debug, Default)]
 pub struct Aim {
     first: Option<(Time, u64)>,
@@ -16,13 +17,14 @@ pub struct Aim {
 }
 
 impl Aim {
-    /// Takes when enough members had offered a copy, and the version that enough had reached. `None` if too few have.
+    /// Records a round of requests. `reached` is the time at which enough members had offered a copy, and the version
+    /// that enough had reached. `None` if too few offered one.
     pub fn on_round(&mut self, reached: Option<(Time, u64)>) {
         (self.first, self.last) = (reached.and(self.first).or(reached), reached);
         self.rounds += 1;
     }
 
-    /// The version to ask for now. With 0, each member copies its present one.
+    /// The storage version to ask for now. With 0, each member copies its present version.
     #[must_use]
     pub fn version(&self, now: Time) -> u64 {
         let Some(((first_at, first), (last_at, last))) = self.first.zip(self.last) else { return 0 };
@@ -33,8 +35,9 @@ impl Aim {
     }
 }
 
-/// Half of the time for which a member waits, and in every other round most of it: one source may trail another.
+/// How far ahead in time to aim: half of the time for which a member waits for a version. Every other round uses most
+/// of that time, because one source may trail another.
 const LEADS: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(1750)];
 
-/// In versions, until their speed is known.
+/// How many versions ahead to aim until the speed at which versions rise is known.
 const GUESSED_LEAD: u128 = 32;

@@ -1,4 +1,4 @@
-//! Groups the members by their snapshots, as far as no quorum has signed those.
+//! Groups the members by the digests of their checkpoints that no quorum has signed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,7 +8,7 @@ use mod_smart::{Digest, InstanceId, ReplicaId, Voters};
 
 use crate::membership::Membership;
 
-/// The members that name equal snapshots for one checkpoint.
+/// The members, partitioned by the snapshot digest that each reports for one checkpoint.
 #[derive(Debug)]
 pub struct Camps<'a> {
     membership: &'a Membership,
@@ -16,8 +16,9 @@ pub struct Camps<'a> {
 }
 
 impl<'a> Camps<'a> {
-    /// `answers` are what the members have [encoded](encode), in their order. They are at different checkpoints, so this
-    /// takes one that shows a split, or else the one that most have.
+    /// Groups the members by their `answers`, which come from [`encode`] and are in the order of the members. The
+    /// members are at different checkpoints, so this takes a checkpoint that shows a split, or else the one that most
+    /// members have.
     #[must_use]
     pub fn of(membership: &'a Membership, answers: &[Option<Bytes>]) -> Self {
         let mut checkpoints = BTreeMap::<InstanceId, BTreeMap<&[u8], Voters>>::new();
@@ -31,7 +32,8 @@ impl<'a> Camps<'a> {
         telling.unwrap_or(Self { membership, camps: Vec::new() })
     }
 
-    /// Whether no camp is a quorum even with all that have not answered. So `f` members cannot pretend a split.
+    /// Whether no set of members with equal snapshots is a quorum, even together with all that have not answered. So
+    /// `f` faulty members cannot fake a split.
     #[must_use]
     pub fn is_split(&self) -> bool {
         let may_be_quorum =
@@ -49,7 +51,7 @@ impl<'a> Camps<'a> {
     }
 }
 
-/// As in `[1, 2] [3] unknown: [4]`.
+/// Prints the member ids of each set, as in `[1, 2] [3] unknown: [4]`.
 impl fmt::Display for Camps<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut camps: Vec<_> = self.camps.iter().map(|camp| self.ids(*camp)).collect();
@@ -60,7 +62,7 @@ impl fmt::Display for Camps<'_> {
     }
 }
 
-/// What a member tells of its unconfirmed checkpoints.
+/// Encodes a member's report of its checkpoints that are not stable yet.
 #[must_use]
 pub fn encode(checkpoints: &[(InstanceId, Digest)]) -> Bytes {
     checkpoints.iter().flat_map(|(instance, digest)| instance.0.to_be_bytes().into_iter().chain(digest.0)).collect()
@@ -72,5 +74,5 @@ fn decode(answer: &[u8]) -> BTreeMap<InstanceId, &[u8]> {
     entries.map(|(instance, digest)| (InstanceId(u64::from_be_bytes(*instance)), digest)).collect()
 }
 
-/// More than a correct member keeps.
+/// Most checkpoints that are read from one member's report: more than a correct member keeps.
 const CHECKPOINTS_MAX: usize = 16;

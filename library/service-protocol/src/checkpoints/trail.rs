@@ -1,8 +1,9 @@
 //! Compares the states of members between checkpoints.
 //!
-//! A decision does not name the ones before it. So a member with another past follows the group's decisions, votes, and
-//! executes them on a state that nobody shares. Each member therefore keeps a footprint of its state after each of its
-//! last decisions. It names the last one in a question, and the other answers with the latest that both have reached.
+//! A decision does not name the decisions before it. So a member with a different past follows the group's decisions,
+//! votes, and executes them on a state that nobody shares. Each member therefore keeps a footprint of its state after
+//! each of its last decisions. A member's question names its last position, and the other member answers with the
+//! latest footprint that both have reached.
 
 use std::collections::VecDeque;
 
@@ -11,7 +12,7 @@ use mod_smart::{InstanceId, View, Voters};
 /// A place in the order of all decisions: the number of a membership, and an instance of its group.
 pub type Position = (u64, InstanceId);
 
-/// What is cheap to know of the state after one decision. Equal states have equal ones.
+/// A cheap digest of the state after one decision. Equal states have equal footprints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Footprint {
     pub(crate) position: Position,
@@ -19,14 +20,12 @@ pub struct Footprint {
 }
 
 impl Footprint {
-    /// Its bytes.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let (membership, InstanceId(instance)) = self.position;
         [&membership.to_be_bytes()[..], &instance.to_be_bytes()[..], &self.digest[..]].concat()
     }
 
-    /// `None` if the bytes are no footprint.
     #[must_use]
     pub fn decode(bytes: &[u8]) -> Option<Self> {
         let (membership, rest) = bytes.split_first_chunk::<8>()?;
@@ -41,7 +40,7 @@ impl Footprint {
 pub struct Trail(VecDeque<Footprint>);
 
 impl Trail {
-    /// Adds one, unless the state has not moved on.
+    /// Appends a footprint, unless its position is not beyond the last one.
     pub fn note(&mut self, footprint: Footprint) {
         if footprint.position > self.end() {
             if self.0.len() == FOOTPRINTS_MAX {
@@ -51,33 +50,34 @@ impl Trail {
         }
     }
 
-    /// The position of the last one, or that before all decisions.
+    /// The position of the last footprint. If there is none, the position before all decisions.
     #[must_use]
     pub fn end(&self) -> Position {
         self.0.back().map(|last| last.position).unwrap_or_default()
     }
 
-    /// The answer for a member whose trail ends there.
+    /// The latest footprint at or before `end`: the answer for a member whose own trail ends there.
     #[must_use]
     pub fn up_to(&self, end: Position) -> Option<Footprint> {
         self.0.get(self.0.partition_point(|it| it.position <= end).checked_sub(1)?).copied()
     }
 
-    /// Whether another member's footprint equals this one's. `None` if there is none for that decision.
+    /// Whether another member's footprint equals this member's. `None` if this member has no footprint for that
+    /// decision.
     #[must_use]
     pub fn is_alike(&self, other: Footprint) -> Option<bool> {
         self.up_to(other.position).filter(|own| own.position == other.position).map(|own| own == other)
     }
 }
 
-/// Whether a correct member has another state than this one, and no quorum is known to share this one's. `alike`
-/// includes the member itself.
+/// Whether a correct member's state differs from this member's, and no quorum is known to share this member's state.
+/// `alike` includes this member itself.
 ///
-/// That does not tell which of them is right, so it is no reason to stop.
+/// A difference does not tell which member is right, so it is no reason to stop.
 #[must_use]
 pub fn is_astray(view: &View, alike: Voters, unlike: Voters) -> bool {
     view.is_believable(unlike) && !view.is_quorum(alike)
 }
 
-/// They take 192 KiB. Members that are further apart are compared by their checkpoints.
+/// How many footprints a member keeps, in 192 KiB. Members that are further apart are compared by their checkpoints.
 pub(crate) const FOOTPRINTS_MAX: usize = 4096;

@@ -1,6 +1,7 @@
 //! A client's ordered operations: one call is in flight, and the others gather for the next.
 //!
-//! So one signature covers many operations under load, they keep their order, and a member needs only the last reply.
+//! So under load one signature covers many operations, the operations keep their order, and a member needs to remember
+//! only the last reply.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -24,13 +25,14 @@ pub(super) struct Calls {
     waiting: VecDeque<(Ticket, Operation)>,
     reads: PinnedReads,
     flight: Option<Flight>,
-    /// Whether the members remember different replies, which keeps their checkpoints apart until the next call.
+    /// Whether the members remember different replies to the last call. Their checkpoints then differ until the next
+    /// call.
     has_split: bool,
     /// The number of the last call.
     number: u64,
-    /// The last request of the present session.
+    /// The sequence number of the last request in the current session.
     sequence: Sequence,
-    /// The lowest session that each member has named as open since the present one began.
+    /// The lowest open session that each member has reported since the current session began.
     open_sessions: Tally<SessionId>,
     /// How many calls the service has executed at least.
     executed: u64,
@@ -43,13 +45,13 @@ pub(super) struct Calls {
 struct Flight {
     call: Call,
     tickets: Vec<Ticket>,
-    /// [`Calls::executed`] when it began.
+    /// The value of [`Calls::executed`] when this call began.
     since: u64,
-    /// `None` while it needs a new one.
+    /// The sealed request that carries the call. `None` while the call needs a new request.
     request: Option<Bytes>,
     round: Round,
     replies: Tally<Bytes>,
-    /// The members that have got the request because of their status since it last went to all.
+    /// The members that were sent the request because they began to serve, since it was last sent to all.
     caught_up: Voters,
     resend_at: Time,
     pause: Duration,
@@ -111,7 +113,7 @@ impl Calls {
         of_flight.chain(self.reads.deadline()).min()
     }
 
-    /// A new connection gets all replies.
+    /// Forgets that `member` was unsubscribed, because a member sends all replies on a new connection.
     pub(super) fn on_connected(&mut self, member: ReplicaId) {
         self.unsubscribed = self.unsubscribed.iter().filter(|other| *other != member).collect();
     }
@@ -121,7 +123,7 @@ impl Calls {
     }
 
     pub(super) fn poll(&mut self, now: Time, membership: &Membership, serving: Voters, outputs: &mut Vec<Output>) {
-        // Until a member serves under it, this membership may be an old one that a later one corrects.
+        // Wait until members serve under this membership. It may be outdated, and a later one may admit the client.
         if !membership.admits(self.credentials.introduction.client) && membership.view().is_believable(serving) {
             let sent = self.flight.take().into_iter().flat_map(|flight| flight.tickets);
             outputs.extend(sent.map(|ticket| Output::Done(ticket, Err(Failure::Forgotten))));
@@ -146,7 +148,7 @@ impl Calls {
                 sequence: self.sequence,
             };
             let request = Request { id, body: flight.call.encode() }.seal(membership.view().group(), &**key);
-            // A busy group must not get each request twice.
+            // The pause follows the measured latency, so that a busy group does not get each request twice.
             let pause = self.responders.timeout().max(RESEND_PAUSE_MIN);
             (flight.request, flight.pause) = (Some(request.bytes().clone()), pause);
         } else if now >= flight.resend_at {
@@ -158,7 +160,8 @@ impl Calls {
         self.resend(serving, membership.number(), outputs);
     }
 
-    /// Tells the members whose part changes with this call, or because its replies are late.
+    /// Subscribes to, or unsubscribes from, members' replies when a new call has other responders or the replies are
+    /// late.
     fn subscribe(&mut self, now: Time, view: &View, serving: Voters, outputs: &mut Vec<Output>) {
         let Some(Flight { round, call, .. }) = &mut self.flight else { return };
         if round.widens_at.is_some_and(|at| at <= now) {
@@ -175,14 +178,16 @@ impl Calls {
             .extend(news.into_iter().filter(|(to, _)| !to.is_empty()).map(|(to, message)| Output::Send(to, message)));
     }
 
-    /// A member has begun to serve. A faulty one can say so without end, and each request may be large.
+    /// Sends the request in flight to a member that has begun to serve, but only once. A faulty member can announce
+    /// that without end, and the request may be large.
     pub(super) fn on_serving(&mut self, member: ReplicaId, membership: u64, outputs: &mut Vec<Output>) {
         if self.flight.as_mut().is_some_and(|flight| flight.caught_up.insert(member)) {
             self.resend([member].into_iter().collect(), membership, outputs);
         }
     }
 
-    /// Sends the request, also to members that have replied: it may take them to say that the session has ended.
+    /// Sends the request in flight, also to members that have replied: their answers may be needed to learn that the
+    /// session has ended.
     fn resend(&self, members: Voters, membership: u64, outputs: &mut Vec<Output>) {
         if let Some(Flight { request: Some(request), .. }) = &self.flight {
             outputs.push(Output::Send(members, ToMember::Request { membership, request: request.clone() }));
@@ -232,8 +237,8 @@ impl Calls {
         };
         self.responders.on_result(now, &round, replies.saying(&outcome));
         self.reads.on_call_ended(now);
-        // This may be the reply to an earlier request. If no member has the last one, the session has a gap at which
-        // its window would stop.
+        // The reply may be to an earlier request for this call. If no member has the last request, the session has a
+        // gap at which its window would stop, so a new session begins.
         if call.repeated_since.is_some() {
             self.credentials.session = self.credentials.session.next();
             self.begin_session();
@@ -261,7 +266,7 @@ impl Calls {
         // A number that the old group has demanded may be too high for the new one.
         self.credentials.session = self.credentials.session.min(SessionId(mod_smart::limits::SESSION_LEAP_MAX));
         self.begin_session();
-        // Their answers were those of other members.
+        // The pinned reads start again, because their answers so far came from the old members.
         self.reads.take().into_iter().for_each(|(ticket, operation)| self.reads.push(ticket, operation));
         (self.responders, self.unsubscribed) = (Responders::new(view, self.credentials.caller), Voters::NONE);
         if let Some(flight) = &mut self.flight {
@@ -269,7 +274,8 @@ impl Calls {
         }
     }
 
-    /// The request that is in flight will not be executed any more, and may have been already.
+    /// Starts a new session. The call in flight gets a new request and is marked as repeated, because its old request
+    /// will not be executed any more, and may have been already.
     fn begin_session(&mut self) {
         (self.sequence, self.open_sessions) = (Sequence(0), Tally::default());
         if let Some(flight) = &mut self.flight {

@@ -16,7 +16,7 @@ use crate::tally::Tally;
 #[derive(Default)]
 pub(super) struct PinnedReads {
     waiting: VecDeque<(Ticket, Bytes)>,
-    /// By their ids, which rise with their calls.
+    /// The reads that await answers, by id. Reads of later calls have higher ids.
     open: BTreeMap<u64, Read>,
     last_id: u64,
 }
@@ -26,14 +26,15 @@ struct Read {
     operation: Bytes,
     answers: Tally<Bytes>,
     declined: Voters,
-    /// Set when its call has ended. A member that heard of the call first never answers.
+    /// When the read is given up. Set once its call has ended, because a member that executed the call before it got
+    /// the read never answers.
     deadline: Option<Time>,
 }
 
 /// What has become of a pinned read.
 pub(super) enum End {
     Done(Ticket, Result<Bytes, Failure>),
-    /// A correct member cannot answer it in this way, so it must be an operation of a call.
+    /// A correct member cannot answer the read as a pinned one, so it must become an operation of a call.
     Declined(Ticket, Bytes),
 }
 
@@ -46,7 +47,7 @@ impl PinnedReads {
         !self.waiting.is_empty()
     }
 
-    /// Pins as many as a call could hold to one that is about to be sent.
+    /// Pins waiting reads to a call that is about to be sent, as many as one call could hold.
     pub(super) fn pin(&mut self, call: u64, members: Voters, outputs: &mut Vec<Output>) {
         let (first_id, mut bytes) = (self.last_id, 0);
         while bytes < CALL_BYTES_FULL
@@ -85,7 +86,7 @@ impl PinnedReads {
         self.open.values().next()?.deadline
     }
 
-    /// Those that have waited in vain go with the next call.
+    /// Queues the reads that have timed out, to be pinned to the next call.
     pub(super) fn poll(&mut self, now: Time) {
         while self.deadline().is_some_and(|deadline| deadline <= now)
             && let Some((_, read)) = self.open.pop_first()
@@ -94,12 +95,12 @@ impl PinnedReads {
         }
     }
 
-    /// Gives up all of them.
+    /// Removes and returns all reads, open or waiting.
     pub(super) fn take(&mut self) -> Vec<(Ticket, Bytes)> {
         let open = std::mem::take(&mut self.open).into_values().map(|read| (read.ticket, read.operation));
         open.chain(self.waiting.drain(..)).collect()
     }
 }
 
-/// How long answers may take after the replies to their call.
+/// How long the answers to a pinned read may take after the replies to its call.
 const TIMEOUT: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! A client's reads that are not ordered. Each needs the equal answers of a quorum, and is pinned otherwise.
+//! A client's unordered reads. Each needs equal answers from a quorum, and is pinned to a call otherwise.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::tally::Tally;
 
 pub(super) struct Queries {
     open: BTreeMap<Ticket, Query>,
-    /// When each goes to further members, or is given up.
+    /// When each open query is sent to further members, or is given up.
     deadlines: BTreeSet<(Time, Ticket)>,
     responders: Responders,
 }
@@ -32,7 +32,7 @@ impl Queries {
         Self { open: BTreeMap::new(), deadlines: BTreeSet::new(), responders: Responders::new(view, caller) }
     }
 
-    /// Returns whom to ask.
+    /// Opens a query, and returns the members to ask.
     pub(super) fn begin(
         &mut self,
         now: Time,
@@ -48,7 +48,7 @@ impl Queries {
         round.asked
     }
 
-    /// Returns the result once a quorum has given it.
+    /// Counts a member's answer to a query. Returns the result once a quorum has given equal answers.
     pub(super) fn on_answer(
         &mut self,
         now: Time,
@@ -78,7 +78,8 @@ impl Queries {
         self.deadlines.first().map(|(deadline, _)| *deadline)
     }
 
-    /// Sends the queries whose deadline has come to the other members. Returns those that must be pinned instead.
+    /// Sends the queries whose deadline has passed to the members not yet asked. Returns the queries that must be
+    /// pinned instead.
     pub(super) fn poll(
         &mut self,
         now: Time,
@@ -113,13 +114,13 @@ impl Queries {
 }
 
 impl Query {
-    /// How long the answers that are missing are worth waiting for.
+    /// Until when the missing answers are worth waiting for.
     fn wait_until(&self, now: Time, view: &View) -> Time {
         if !self.can_agree(view) {
             now
         } else if view.is_all_correct(self.answers.heard()) {
-            // The others may never answer. They get as long again, or a quick Byzantine member would have every read
-            // pinned.
+            // The remaining members may never answer. They get as long as the round has taken so far, or a quick
+            // Byzantine member could get every read pinned.
             now.after(self.round.taken(now).max(GRACE_MIN))
         } else {
             now.after(TIMEOUT)

@@ -9,7 +9,8 @@ use sha2::{Digest as _, Sha256};
 
 use crate::command::Reading;
 
-/// The time is the highest that `f + 1` members have reached. So `f` of them can neither advance it nor hold it back.
+/// The agreed time: the highest clock reading that `f + 1` members have reached. So `f` members can neither advance the
+/// time nor hold it back.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Clock {
     micros: u64,
@@ -27,14 +28,14 @@ impl Clock {
         &self.seed
     }
 
-    /// Returns whether the reading is its member's latest.
+    /// Applies a member's clock reading. Returns whether the reading is that member's latest.
     pub(super) fn note(&mut self, view: &View, reading: &Reading) -> bool {
         self.seed = Sha256::new().chain_update(self.seed).chain_update(reading.nonce).finalize().into();
-        // Not the last one: a faulty member can order the old readings of others again.
+        // Keep the highest reading, not the last: a faulty member can order the old readings of others again.
         let highest = self.readings.entry(reading.member).or_default();
         let is_latest = reading.micros >= *highest;
         *highest = reading.micros.max(*highest);
-        // Also where members only crash: a clock may still be wrong, and the time never goes back.
+        // `f + 1` members are needed even in crash-only mode: a clock may still be wrong, and the time never goes back.
         let is_reached = |micros: &u64| {
             view.is_any_correct(self.readings.iter().filter(|(_, it)| *it >= micros).map(|(it, _)| *it).collect())
         };

@@ -19,7 +19,7 @@ use crate::identity::PublicKey;
 use crate::membership::Membership;
 use crate::service::{BadState, State};
 
-/// The whole replicated state at one point of the order. It shares the memory of the service's pages.
+/// The whole replicated state at one point of the order. An image shares the memory of the service's pages.
 #[derive(Clone, Debug)]
 pub struct Image {
     head: Box<Head>,
@@ -35,19 +35,19 @@ impl Image {
         (*self.head, self.state)
     }
 
-    /// The membership that goes on from it.
+    /// The membership that is in force in this state.
     #[must_use]
     pub const fn membership(&self) -> &Membership {
         &self.head.membership
     }
 
-    /// The service's part of it.
+    /// The service's own part of the state.
     #[must_use]
     pub const fn state(&self) -> &State {
         &self.state
     }
 
-    /// The last instance of that membership's group that it includes.
+    /// The last instance of the current membership's group that this state includes.
     #[must_use]
     pub const fn delivered(&self) -> InstanceId {
         self.head.delivered
@@ -59,7 +59,7 @@ impl Image {
         self.head.folders.get(&member).copied()
     }
 
-    /// Its bytes, with each page as a piece.
+    /// Encodes the image as a snapshot, with each page of the service as a separate piece.
     #[must_use]
     pub fn encode(&self) -> Snapshot {
         let Head { membership, delivered, position, clock, replies, folders } = &*self.head;
@@ -79,10 +79,10 @@ impl Image {
         Snapshot { pieces, chunking: Chunking::ByPiece }
     }
 
-    /// Decodes the concatenation of these pieces. A page is copied only if it spans several.
+    /// Decodes an image from the concatenation of these pieces. A page is copied only if it spans several pieces.
     ///
     /// # Errors
-    /// They are no image, or one of a later release.
+    /// The pieces are not an image, or are an image of a later release.
     pub fn decode(pieces: Vec<Bytes>) -> Result<Self, BadState> {
         let mut rest = Pieces { bytes: pieces.iter().map(Bytes::len).sum(), pieces: pieces.into() };
         let mut start = Reader::new(rest.take(8)?);

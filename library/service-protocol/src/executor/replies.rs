@@ -1,7 +1,8 @@
 //! The last reply to each caller, so that a call that comes again is answered and not executed.
 //!
 //! The consensus orders a *request* at most once. But a caller puts its call into a new request when its session has
-//! ended or the membership has changed, without knowing whether the first one was executed. This table knows.
+//! ended or the membership has changed, without knowing whether the first request was executed. This table detects such
+//! repeats.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,13 +15,13 @@ use crate::limits::{CALLERS_MAX, REMEMBERED_BYTES_MAX};
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Replies {
-    /// How many calls there were. An entry's place is that count after its call.
+    /// How many calls have been recorded. An entry's *place* is this count right after its call.
     calls: u64,
     /// The place of the newest entry that was evicted.
     evicted: u64,
     entries: BTreeMap<u64, Entry>,
     places: BTreeMap<Caller, u64>,
-    /// The places of the entries that still have their results, and the size of those.
+    /// The places of the entries that still have their results. `bytes` is the total size of those results.
     with_results: BTreeSet<u64>,
     bytes: usize,
 }
@@ -29,9 +30,9 @@ pub(super) struct Replies {
 struct Entry {
     peer: Peer,
     number: u64,
-    /// Otherwise an evicted entry may have had a higher number.
+    /// Whether this call is known to be the caller's latest. If not, an evicted entry may have had a higher number.
     is_certain: bool,
-    /// Empty once it is forgotten.
+    /// The encoded outcome of the call. Empty once the outcome is forgotten.
     outcome: Bytes,
 }
 
@@ -39,7 +40,7 @@ struct Entry {
 pub(super) enum Verdict {
     New,
     Executed,
-    /// Its entry may have been evicted, so executing it could be the second time.
+    /// The caller's entry may have been evicted, so the call may have been executed already.
     Doubtful,
 }
 

@@ -15,7 +15,7 @@ pub(super) struct Page {
     encoded: Bytes,
     /// Where each entry of `encoded` begins.
     offsets: Vec<u32>,
-    /// They take precedence over `encoded`. `None` is a removal.
+    /// The writes since the page was encoded, which take precedence over `encoded`. `None` is a removal.
     writes: BTreeMap<Bytes, Option<Bytes>>,
     /// The memory of the writes and of the entries that they replace.
     waste: usize,
@@ -29,7 +29,8 @@ pub(super) struct Page {
 type Entry<'a> = (&'a [u8], &'a [u8]);
 
 impl Page {
-    /// Checks a page whose keys must follow `last`, and moves that on. Returns the number of its entries too.
+    /// Decodes a page whose keys must all be above `last`, and sets `last` to the page's last key. Also returns the
+    /// number of entries.
     pub(super) fn decode(encoded: Bytes, last: &mut Option<Bytes>) -> Option<(Self, usize)> {
         let (mut offsets, mut offset, mut previous) = (Vec::new(), 0, last.as_deref());
         while offset < encoded.len() {
@@ -84,7 +85,7 @@ impl Page {
     }
 
     /// Replaces the `old` value of a key. The page is encoded again only when the writes waste half its size, so the
-    /// cost of that is in proportion to theirs.
+    /// cost of encoding stays in proportion to the bytes written.
     pub(super) fn write(&mut self, key: &[u8], old: Option<&[u8]>, value: Option<&[u8]>) {
         let [removed, added] = [old, value].map(|value| value.map_or(0, |value| size((key, value))));
         let (key, was_empty) = (Bytes::copy_from_slice(key), self.bytes == 0);
@@ -134,7 +135,7 @@ impl Page {
         Self::halve(upper, limit, parts);
     }
 
-    /// One page with the entries of this one and the next.
+    /// A page with the entries of both this page and `next`.
     pub(super) fn join(&self, next: &Self) -> Self {
         Self::encode(self.entries().chain(next.entries()), self.bytes + next.bytes)
     }
@@ -164,7 +165,8 @@ impl Page {
         read(&self.encoded[offset as usize..]).expect("the offsets are those of whole entries")
     }
 
-    /// A value of `encoded`. A small one is copied, because a result that is kept must not keep its page in memory.
+    /// Turns a slice of `encoded` into an owned value. A small value is copied, because a result that is kept must not
+    /// keep its page in memory.
     fn detach(&self, value: &[u8]) -> Bytes {
         if value.len() < self.encoded.len() / 2 { Bytes::copy_from_slice(value) } else { self.encoded.slice_ref(value) }
     }
