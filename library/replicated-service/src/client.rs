@@ -38,7 +38,8 @@ pub struct ClientConfig {
 }
 
 impl ClientConfig {
-    /// For a client with this key. The membership may be an earlier one, as long as `f + 1` of its members still run.
+    /// The settings for a client with this key. The membership may be an outdated one, as long as `f + 1` of its
+    /// members still run.
     pub const fn new(membership: Membership, key: SecretKey) -> Self {
         Self { membership, key, timeout: Duration::from_secs(60) }
     }
@@ -50,11 +51,12 @@ impl ClientConfig {
     }
 }
 
-/// A connection to all members of a service. It reconnects, resends and follows changes of the membership by itself.
+/// A connection to all members of a service. The client reconnects, resends and follows changes of the membership by
+/// itself.
 ///
-/// Clones share the connection, and any number of operations may be in flight. Those that wait go out together under
-/// one signature, so one busy client costs the members far less than many that each wait for a result. Once 64 MiB are
-/// in flight, further operations wait for capacity.
+/// Clones share the connection, and any number of operations may be in flight. Waiting operations go out together under
+/// one signature, so one busy client costs the members far less than many clients that each wait for a result. Once 64
+/// MiB are in flight, further operations wait for capacity.
 #[derive(Clone, Debug)]
 pub struct Client {
     driver: Arc<Driver>,
@@ -71,10 +73,11 @@ impl Client {
         Self::connect_telling(config, drop).await
     }
 
-    /// The same, and tells twice a second meanwhile which members do not serve, and why.
+    /// Connects, and waits until a quorum of the members serves. Meanwhile calls `tell` twice a second with a text that
+    /// says which members do not serve, and why.
     ///
     /// # Errors
-    /// As for [`Self::connect`].
+    /// Too few members serve in time, or the membership does not admit the key.
     pub async fn connect_telling(config: ClientConfig, mut tell: impl FnMut(String)) -> Result<Self, Error> {
         let ClientConfig { membership, key, timeout } = config;
         let sealing = FrontendKey::generate().map_err(Error::config)?;
@@ -97,7 +100,7 @@ impl Client {
         if client.membership().admits(peer.client) { Ok(client) } else { Err(Failure::NotAdmitted.into()) }
     }
 
-    /// Has the service execute an operation, once, and returns the result that `f + 1` members give alike.
+    /// Has the service execute an operation, once, and returns the result on which `f + 1` members agree.
     ///
     /// A client's operations are executed in the order in which their futures are first polled.
     ///
@@ -107,20 +110,21 @@ impl Client {
         self.perform(Work::Invoke(Operation::Execute(operation.into()))).await
     }
 
-    /// Reads from the service. The result reflects every operation that any client had a result of before.
+    /// Reads from the service. The result reflects every operation whose result any client had received before.
     ///
-    /// This takes one round trip if a quorum answers alike. Otherwise the query is ordered.
+    /// A query takes one round trip if a quorum gives equal answers. Otherwise the query is ordered.
     ///
     /// # Errors
-    /// As for [`Self::invoke`].
+    /// See [`Error::Timeout`] and [`Failure`].
     pub async fn query(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
         self.perform(Work::Query(operation.into())).await
     }
 
-    /// Reads in the order, so a result shows that the group orders. Members that serve need not vote.
+    /// Reads through an ordered call, so a result proves that the group can order. [`Self::query`] does not prove that,
+    /// because members that serve need not vote.
     ///
     /// # Errors
-    /// As for [`Self::invoke`].
+    /// See [`Error::Timeout`] and [`Failure`].
     pub async fn query_in_order(&self, operation: impl Into<Bytes>) -> Result<Bytes, Error> {
         self.perform(Work::Invoke(Operation::Query(operation.into()))).await
     }
@@ -140,7 +144,7 @@ impl Client {
         self.driver.served().borrow().0.clone()
     }
 
-    /// Which of its key's connections this is, as [`At::caller`](crate::At::caller) names it.
+    /// Identifies this connection among those of the client's key, as [`At::caller`](crate::At::caller) reports it.
     #[must_use]
     pub fn caller(&self) -> Caller {
         self.driver.caller
@@ -148,9 +152,9 @@ impl Client {
 
     /// Replaces the membership by one made with [`Membership::next`], and waits until the new members serve.
     ///
-    /// Start the nodes of new members first. Keep those of removed members running until this has returned. If the next
-    /// quorum needs a member that is still catching up, as the last one that joined may be, it first waits for that,
-    /// also if the member stops meanwhile.
+    /// Start the nodes of new members first. Keep the nodes of removed members running until this method has returned.
+    /// If the next quorum needs a member that is still catching up, as the last one that joined may be, the change
+    /// first waits for that member, even if the member stops meanwhile.
     ///
     /// # Errors
     /// Nothing is changed if the key is no administrator's, `next` does not follow the present membership, a member
@@ -162,7 +166,7 @@ impl Client {
         let (folders, down) = loop {
             let present = self.membership();
             let surveyed = self.survey(&present, &next, &before).await;
-            // After another change, what the members have said is no fault of theirs.
+            // If another change came first, the members' answers are outdated and are no fault of theirs.
             if self.membership().number() >= next.number() {
                 return Err(Failure::NotNext.into());
             }
@@ -199,7 +203,8 @@ impl Client {
         self.wait_until_served(number).await.map_err(late)
     }
 
-    /// The folders of the members of `next` that run, and the [`awaited`] members, unless the change is refused.
+    /// Asks the members whether the change to `next` can go ahead. Returns the folder ids of the members of `next` that
+    /// run, and the [`awaited`] members. Fails if the change must be refused.
     async fn survey(
         &self,
         present: &Membership,
@@ -208,7 +213,8 @@ impl Client {
     ) -> Result<(Folders, Vec<u32>), Error> {
         let asked = next.members().iter().map(|member| self.newest_at(member, present));
         let (answers, split) = join(join_all(asked), split_of(present, &self.driver.key)).await;
-        // Each member would found the next group with its own state, and the journal that leads back would go.
+        // Each member would found the next group with its own state, and the journal that could undo that would be
+        // removed.
         if let Some(split) = split {
             return Err(Error::Node(format!("nothing was changed, because {split}")));
         }
@@ -252,8 +258,8 @@ impl Client {
         Ok((folders, awaited(present, next, &statuses, &answers, before)))
     }
 
-    /// Whether enough members name a successor. This client may not have heard of it yet, and a node that knows a newer
-    /// membership may just have a mistaken file.
+    /// Whether enough members name a successor of `present`. This client may not have heard of the successor yet, and a
+    /// single node that knows a newer membership may just have a mistaken file.
     async fn is_replaced(&self, present: &Membership) -> bool {
         let asked: Vec<_> =
             present.members().iter().map(|it| status_at(it, &self.driver.key, present.number())).collect();
@@ -265,7 +271,7 @@ impl Client {
             .any(|((replica, _), answer)| answer.is_ok_and(|status| successor.on_status(replica, &status).is_some()))
     }
 
-    /// What a node says of its newest membership, once it has had the time to catch up with `present`.
+    /// Asks a node for its newest membership, after giving the node time to catch up with `present`.
     async fn newest_at(&self, member: &Member, present: &Membership) -> anyhow::Result<Status> {
         let deadline = Instant::now() + FOLLOWING_TIME_MAX;
         loop {
@@ -297,6 +303,6 @@ impl Client {
 /// How long a change waits for a node that was started with an old file, and learns of one membership after another.
 const FOLLOWING_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// When a change that waits for members first logs why, and how often then.
+/// How long a change waits for members before it first logs why. The warning repeats every [`WARNING_PAUSE`].
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(60);

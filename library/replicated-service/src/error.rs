@@ -21,7 +21,7 @@ pub enum Error {
     /// No result came in time. The operation may have been executed, or may still be, but never twice.
     #[error("{0}")]
     Timeout(String),
-    /// The operation has no result.
+    /// The operation has no result, for the reason that the [`Failure`] gives.
     #[error(transparent)]
     Failure(#[from] Failure),
 }
@@ -42,7 +42,7 @@ impl From<BadMembership> for Error {
     }
 }
 
-/// The text, because `main` and `unwrap` show an error in this form.
+/// Prints the plain message, because `main` and `unwrap` show an error through `Debug`.
 impl fmt::Debug for Error {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         Display::fmt(self, f)

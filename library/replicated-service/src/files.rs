@@ -19,7 +19,7 @@ pub fn read_membership(path: impl AsRef<Path>) -> Result<Membership, Error> {
     input_files::toml::read(&text).map_err(|cause| Error::config(format_args!("{}: {cause}", path.display())))
 }
 
-/// Writes a membership for [`read_membership`]. It is durable afterwards, and holds no secret.
+/// Writes a membership for [`read_membership`]. The file is durable afterwards, and holds no secret.
 ///
 /// # Errors
 /// The file cannot be written.
@@ -28,7 +28,7 @@ pub fn write_membership(path: impl AsRef<Path>, membership: &Membership) -> Resu
     let write = || {
         let mut file = File::create(path)?;
         file.write_all(text.as_bytes())?;
-        // It may be a pipe or a terminal.
+        // The path may be a pipe or a terminal, which cannot be synced.
         if file.metadata()?.is_file() {
             file.sync_all()?;
             match File::open(std::path::absolute(path)?.with_file_name(".")) {

@@ -20,7 +20,7 @@ use tokio_rustls::rustls::pki_types::CertificateDer;
 
 use crate::error::Error;
 
-/// A private Ed25519 key. Its file is what `openssl genpkey -algorithm ed25519` writes. Clones share the key.
+/// A private Ed25519 key, stored in the format that `openssl genpkey -algorithm ed25519` writes. Clones share the key.
 ///
 /// ```
 /// # let folder = tempfile::tempdir()?;
@@ -34,12 +34,13 @@ use crate::error::Error;
 #[derive(Clone)]
 pub struct SecretKey(pub(crate) Arc<KeyPair>);
 
-/// Apart from [`SecretKey`], so that the host's traits are no part of the public interface.
+/// The key material behind a [`SecretKey`]. A separate type, so that the host's traits stay out of the public
+/// interface.
 pub(crate) struct KeyPair {
     seed: [u8; 32],
     pair: Ed25519KeyPair,
     public: PublicKey,
-    /// A certificate for the key, whose other content nobody reads.
+    /// A self-signed TLS certificate for the key. Peers read nothing from the certificate but the key.
     pub(crate) identity: TlsIdentity,
 }
 
@@ -80,13 +81,13 @@ impl SecretKey {
         let write = || {
             let mut file = private::create_secret(path)?;
             let written = file.write_all(pem_of(&self.0.seed).as_bytes()).and_then(|()| file.sync_all());
-            // Half a key would refuse the next attempt.
+            // Remove a partly written file, or the next attempt would fail because the file exists.
             written.inspect_err(|_| drop(std::fs::remove_file(path)))
         };
         write().map_err(|cause| Error::config(format_args!("cannot write the key {}: {cause}", path.display())))
     }
 
-    /// The name by which memberships know it.
+    /// The public key, by which memberships name the key's owner.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         self.0.public
@@ -127,24 +128,24 @@ impl MemberKey for KeyPair {
     }
 }
 
-/// From now on AWS-LC verifies every signature in this process. That cannot be undone.
+/// Makes AWS-LC verify every signature in this process from now on. The switch cannot be undone.
 ///
 /// By default, the signatures of busy clients are verified with precomputed tables, which are faster and not audited.
-/// Those of members never are. Call this before the first node starts.
+/// The signatures of members never are. Call this function before the first node starts.
 pub fn switch_signature_tables_off() {
     replica_host::keys::switch_tables_off();
 }
 
-/// How a member is dialled and recognised.
+/// The address at which a member is dialled, and the TLS keys by which it is recognised.
 pub(crate) fn contact(member: &Member) -> Contact {
     let key = Spki::from_der([&SPKI_PREFIX[..], &member.key.0].concat().into());
     Contact { address: member.address.clone(), server_key: key.clone(), client_key: key }
 }
 
-/// The key by which the holder of a TLS certificate is known, in both forms, if it is an Ed25519 key.
+/// The key that identifies the holder of a TLS certificate, both raw and as SPKI. `None` unless it is an Ed25519 key.
 ///
-/// It must be the key by which the listener counts connections. Anybody can vouch for a key, so one key could otherwise
-/// take all places.
+/// The result must be the key by which the listener counts connections. Anybody can vouch for a key, so one key could
+/// otherwise take all connection slots.
 pub(crate) fn holder_of(certificate: &CertificateDer<'_>) -> Option<(PublicKey, Spki)> {
     let spki = Spki::of_owner(certificate).ok()?;
     let key = PublicKey(spki.der().strip_prefix(&SPKI_PREFIX)?.try_into().ok()?);
@@ -162,7 +163,7 @@ fn pem_of(seed: &[u8; 32]) -> String {
     pem::encode_config(&pem::Pem::new("PRIVATE KEY", [&PKCS8_PREFIX[..], seed].concat()), config)
 }
 
-/// The DER that stands before an Ed25519 key (RFC 8410).
+/// The DER prefix of an Ed25519 public key in SPKI form (RFC 8410).
 const SPKI_PREFIX: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 const PKCS8_PREFIX: [u8; 16] =
     [0x30, 0x2e, 0x02, 0x01, 0x00, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x04, 0x22, 0x04, 0x20];

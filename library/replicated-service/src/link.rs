@@ -17,13 +17,13 @@ use tokio_rustls::client::TlsStream;
 
 use crate::key::{SecretKey, contact, random};
 
-/// Both halves of a connection that has said [`ToMember::Hello`].
+/// Both halves of a connection to a member, after [`ToMember::Hello`] was sent.
 pub(crate) struct Link {
     pub(crate) incoming: Incoming,
     pub(crate) writer: FrameWriter<WriteHalf<TlsStream<TcpStream>>>,
 }
 
-/// What a member sends.
+/// The receiving half of a connection to a member.
 pub(crate) struct Incoming(FrameReader<ReadHalf<TlsStream<TcpStream>>>);
 
 impl Link {
@@ -35,7 +35,7 @@ impl Link {
         Ok(link)
     }
 
-    /// A connection that makes no calls.
+    /// Connects to a member under a random caller id, for questions that need no calls.
     pub(crate) async fn visit(member: &Member, key: &SecretKey) -> anyhow::Result<Self> {
         Self::dial(member, key, Caller(random()?)).await
     }
@@ -69,7 +69,7 @@ impl Incoming {
     }
 }
 
-/// Asks a member once what has become of a membership.
+/// Asks a member once for its status under a membership.
 pub(crate) async fn status_at(member: &Member, key: &SecretKey, membership: u64) -> anyhow::Result<Status> {
     let asking = async { Link::visit(member, key).await?.ask(&ToMember::Ping { membership, awaited: None }).await };
     match timeout(VISIT_TIMEOUT, asking).await.context("its answer takes too long")?? {
@@ -83,13 +83,15 @@ pub(crate) fn frame(message: &[u8]) -> Bytes {
     encode_frame(1, &[message])
 }
 
-/// A message, and the seal of a request in it.
+/// Most bytes of a frame: the largest message, plus room for the seal of a request in it.
 const FRAME_BYTES_MAX: usize = MESSAGE_BYTES_MAX + 1024;
 
-/// Clients ping every five seconds at least, and members answer at once.
+/// How long a connection may be silent before it is dropped. Clients ping at least every five seconds, and members
+/// answer at once.
 pub(crate) const SILENCE_MAX: Duration = Duration::from_secs(20);
 
-/// For a connection with one small question. Without it, a member could draw out a large answer for many minutes.
+/// The time limit for a connection with one small question. Without the limit, a member could draw out a large answer
+/// for many minutes.
 pub(crate) const VISIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 const PROGRESS_BYTES_MIN: usize = 256 << 10;
@@ -105,7 +107,8 @@ pub(crate) mod tests {
 
     use super::*;
 
-    /// Asks a member that gives all of a large answer but its last byte. That much progress excuses one silence.
+    /// Asserts that `ask` gives up in time on a member that sends all of a large answer but its last byte. That much
+    /// progress excuses one silence.
     pub(crate) async fn assert_ends_in_time(ask: impl AsyncFnOnce(&Membership, &SecretKey)) {
         let (listener, key) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), SecretKey::generate().unwrap());
         let address = listener.local_addr().unwrap().to_string();
@@ -116,7 +119,7 @@ pub(crate) mod tests {
             let (connection, _) = listener.accept().await.unwrap();
             let mut stream = tls::accept(connection, config).await.unwrap();
             stream.write_all(&answer[..answer.len() - 1]).await.unwrap();
-            // Not before, because a paused clock leaps whenever all tasks wait for sockets.
+            // Pause the clock only now, because a paused clock leaps whenever all tasks wait for sockets.
             tokio::time::pause();
             stream
         };

@@ -16,11 +16,11 @@ use crate::node::NodeConfig;
 
 /// A folder with the keys, the membership and the data of members on the loopback interface.
 ///
-/// The members have the ids from 1. One key is the client and the administrator. In production each member has a
+/// The members' ids count from 1. One key is both the client and the administrator. In production each member has a
 /// machine and a key of its own: see [`NodeConfig::new`].
 ///
-/// While it or a clone lives, no other group on the machine is given a port that it has chosen. So keep it for as long
-/// as members may start. It claims each port with a UDP socket of the same number.
+/// While the group or a clone of it lives, no other group on the machine is given one of its ports. So keep the group
+/// for as long as members may start. Each port is claimed with a UDP socket of the same number.
 #[derive(Clone, Debug)]
 pub struct LocalGroup {
     dir: PathBuf,
@@ -37,10 +37,10 @@ impl LocalGroup {
         Self::create_with(dir, members, |membership| membership)
     }
 
-    /// Like [`Self::create`], with changes to the membership.
+    /// Creates a group as [`Self::create`] does, and lets `change` edit the membership first.
     ///
     /// # Errors
-    /// As for [`Self::create`]; or the membership cannot work.
+    /// The folder holds a group already or cannot be written, or the membership cannot work.
     pub fn create_with(
         dir: impl AsRef<Path>,
         members: u32,
@@ -62,7 +62,7 @@ impl LocalGroup {
             let dir = dir.display();
             return Err(Error::config(format_args!("{dir} holds a group already; name another folder for a new one")));
         }
-        // Only now, because a key that is there refuses the next attempt.
+        // Write only after all checks, because an existing key file makes the next attempt fail.
         DirDisk::open_creating(dir.clone(), private::create_searchable_folder).map_err(Error::config)?;
         let mut saved = Vec::new();
         let written = keys.iter().try_for_each(|(path, key)| key.save(path).map(|()| saved.push(path)));
@@ -75,7 +75,7 @@ impl LocalGroup {
         Ok(Self { dir, membership, claims: Arc::new(Mutex::new(claims)) })
     }
 
-    /// Opens what [`Self::create`] has made. It claims no port.
+    /// Opens a group that [`Self::create`] has made, without claiming its ports.
     ///
     /// # Errors
     /// The folder holds no group.
@@ -84,10 +84,10 @@ impl LocalGroup {
         Ok(Self { membership: read_membership(dir.join(MEMBERSHIP))?, dir, claims: Arc::default() })
     }
 
-    /// Like [`Self::open`], and claims the ports of the members, all of which must be down.
+    /// Opens a group that [`Self::create`] has made, and claims the ports of its members, all of which must be down.
     ///
     /// # Errors
-    /// As for [`Self::open`]; or a port is in use, or another group has it.
+    /// The folder holds no group, or a port is in use or claimed by another group.
     pub fn open_with_ports(dir: impl AsRef<Path>) -> Result<Self, Error> {
         let (group, mut claims) = (Self::open(dir)?, Vec::new());
         for address in group.membership.members().iter().map(|member| &member.address) {
@@ -97,7 +97,7 @@ impl LocalGroup {
         Ok(Self { claims: Arc::new(Mutex::new(claims)), ..group })
     }
 
-    /// The membership with which it was made.
+    /// The membership with which the group was created.
     #[must_use]
     pub const fn membership(&self) -> &Membership {
         &self.membership
@@ -117,7 +117,8 @@ impl LocalGroup {
         Ok(NodeConfig::new(self.membership.clone(), SecretKey::load(key_path(&self.dir, id))?, self.data_dir(id)))
     }
 
-    /// Makes a key for a further member, and chooses its port. Returns its settings, and `next` with it added.
+    /// Makes a key for a further member, and chooses its port. Returns the member's settings, and `next` with the
+    /// member added.
     ///
     /// # Errors
     /// That id has a key already.
@@ -130,7 +131,7 @@ impl LocalGroup {
     /// The settings of a client, which is an administrator too.
     ///
     /// # Errors
-    /// Its key cannot be read.
+    /// The client's key cannot be read.
     pub fn client(&self) -> Result<ClientConfig, Error> {
         Ok(ClientConfig::new(self.membership.clone(), SecretKey::load(self.dir.join(CLIENT_KEY))?))
     }
@@ -140,7 +141,8 @@ fn key_path(dir: &Path, id: u32) -> PathBuf {
     dir.join(format!("member-{id}.key"))
 }
 
-/// The machine of a member has the membership and only its own key, whose number a new group need not have.
+/// Whether the folder holds a membership and any member's key. A member's machine has only that member's key, whose id
+/// a new group need not use, so all ids are checked.
 fn has_member(dir: &Path) -> bool {
     let is_key = |name: &str| name.starts_with("member-") && name.ends_with(".key");
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
@@ -152,15 +154,17 @@ fn new_key(path: &Path) -> Result<SecretKey, Error> {
     key.save(path).map(|()| key)
 }
 
-/// Not port 0: the system gives the ports of that range to outgoing connections too, also while a member is down.
+/// Picks and claims a free port. Port 0 is not used: the system also gives the ports of its range to outgoing
+/// connections, even while a member is down.
 fn free_port() -> Result<(SocketAddr, UdpSocket), Error> {
     let addresses = (0..1000).map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, fastrand::u16(10_000..20_000))));
     let mut free = addresses.filter_map(|address| Some((address, claim_port(address)?)));
     free.next().ok_or_else(|| Error::config("no port from 10000 to 19999 is free on 127.0.0.1"))
 }
 
-/// That nobody listens is not enough, because the port's member may be down. A UDP socket excludes the claims of all
-/// processes, ends with its own, and leaves TCP to the member. It comes first, so that the probe is in no member's way.
+/// Claims a port by binding a UDP socket, if nobody listens on the TCP port. The TCP probe alone is not enough, because
+/// the port's member may be down. The UDP socket excludes the claims of all processes, ends with its own process, and
+/// leaves TCP to the member. It is bound first, so that the probe is in no member's way.
 fn claim_port(address: SocketAddr) -> Option<UdpSocket> {
     UdpSocket::bind(address).ok().filter(|_| TcpListener::bind(address).is_ok())
 }

@@ -63,14 +63,15 @@ pub struct NodeConfig {
     probes: Probes,
 }
 
-/// Answers what a client [asks](crate::Client::ask) this member alone, outside the order.
+/// Answers the questions that a client [asks](crate::Client::ask) this member alone, without ordering.
 ///
-/// It is for protocols in which one member works ahead and an ordered operation checks its answers later. It must not
-/// change the replicated state.
+/// The trait is for protocols in which one member works ahead and an ordered operation checks its answers later. A
+/// handler must not change the replicated state.
 pub trait Direct: Send + Sync + 'static {
     /// Answers a client that the membership admits. Many answers may be in progress, so this must not block.
     ///
-    /// TLS has proved `client`. Any client may claim any `caller`, so trust it only together with that key.
+    /// TLS has authenticated `client`. Any client may claim any `caller`, so trust `caller` only together with
+    /// `client`.
     fn answer(&self, client: PublicKey, caller: Caller, question: Bytes) -> BoxFuture<'static, Bytes>;
 
     /// A connection of this client has ended, and with it the answers that were in progress. This must not block.
@@ -78,10 +79,10 @@ pub trait Direct: Send + Sync + 'static {
 }
 
 impl NodeConfig {
-    /// For the node with this key, which keeps its data in `data_dir`.
+    /// The settings for the node with this key, which keeps its data in `data_dir`.
     ///
-    /// The membership may be an earlier one: the node remembers later ones, and learns of those that it has missed. A
-    /// node whose key is not in it waits to be added, and needs [`Self::listen`].
+    /// The membership may be an outdated one: the node remembers later memberships, and learns of those that it has
+    /// missed. A node whose key is not in the membership waits to be added, and needs [`Self::listen`].
     pub fn new(membership: Membership, key: SecretKey, data_dir: impl Into<PathBuf>) -> Self {
         let (data_dir, durability, probes) = (data_dir.into(), Durability::Full, Probes::default());
         Self { membership, key, data_dir, listen: None, durability, direct: None, drops_unconfirmed: false, probes }
@@ -99,10 +100,11 @@ impl NodeConfig {
         self
     }
 
-    /// Adds troubles that only the service knows of. With either, the node tells the others that it does not keep up.
+    /// Adds health checks for faults that only the service knows of. While either returns a text, the node tells the
+    /// other members that it does not keep up.
     ///
-    /// `stall` is named before a lag, which it would explain, and `trouble` only if the node itself is well. Neither
-    /// may block.
+    /// [`NodeStatus::trouble`] reports `stall` in preference to a lag, which a stall would explain. It reports
+    /// `trouble` only if the node itself is well. Neither function may block.
     pub fn service_troubles(
         mut self,
         stall: impl Fn() -> Option<&'static str> + Send + Sync + 'static,
@@ -114,14 +116,14 @@ impl NodeConfig {
 
     /// Starts from the last checkpoint that a quorum has signed, and executes all operations since then again.
     ///
-    /// This is the way back when no quorum has equal snapshots: mend the service, and start every member once with
-    /// this.
+    /// Use this option to recover when no quorum has equal snapshots: repair the service, and start every member once
+    /// with the option set.
     pub const fn drop_unconfirmed_checkpoints(mut self) -> Self {
         self.drops_unconfirmed = true;
         self
     }
 
-    /// Does not wait for the disk, for measurements. After a loss of power the member counts as malicious.
+    /// Turns off disk syncs, for measurements. After a loss of power the member counts as malicious.
     pub const fn without_sync(mut self) -> Self {
         self.durability = Durability::None;
         self
@@ -134,7 +136,7 @@ impl fmt::Debug for NodeConfig {
     }
 }
 
-/// A running member. Dropping it stops it in the background.
+/// A running member. Dropping the value stops the node in the background.
 #[must_use = "dropping a node stops it"]
 pub struct Node {
     shared: Arc<Shared>,
@@ -148,9 +150,9 @@ impl Node {
     /// Recovers from the data folder, and begins to serve. Must be called inside a tokio runtime.
     ///
     /// `service` must be in its initial state, which is the same at every member and every start. A node that lags or
-    /// has lost its disk catches up in the background. Only one whose [`Storage`](crate::Storage) is behind its stored
-    /// state, because that was lost or a fill was cut short, waits here until the others have filled it. It listens
-    /// meanwhile, but may not vote.
+    /// has lost its disk catches up in the background. This method waits for the others only if the node's
+    /// [`Storage`](crate::Storage) is behind its stored state, because the storage was lost or a fill was cut short.
+    /// While the others fill the storage, the node listens but may not vote.
     ///
     /// # Errors
     /// The address or the folder is in use, the folder belongs to another service or lacks a part, the service refuses
@@ -163,44 +165,44 @@ impl Node {
         Ok(Self { shared, address, ended, running })
     }
 
-    /// Where it listens.
+    /// The address at which the node listens.
     #[must_use]
     pub const fn address(&self) -> SocketAddr {
         self.address
     }
 
-    /// The newest membership that it knows.
+    /// The newest membership that the node knows.
     #[must_use]
     pub fn membership(&self) -> Membership {
         self.shared.lineage.borrow().newest().clone()
     }
 
-    /// Whether it takes requests: it is a member, has the state, and has seen the group order.
+    /// Whether the node takes requests: it is a member, has the state, and has seen the group order.
     ///
-    /// That stays true when the group stops. [`NodeStatus::trouble`] tells whether all is well.
+    /// The result stays true when the group stops ordering. [`NodeStatus::trouble`] tells whether all is well.
     #[must_use]
     pub fn is_serving(&self) -> bool {
         self.shared.status(self.membership().number()).is_serving
     }
 
-    /// How it is at this moment.
+    /// The node's health and progress at this moment.
     #[must_use]
     pub fn status(&self) -> NodeStatus {
         NodeStatus::of(&self.shared)
     }
 
-    /// The id of the member that it takes for the leader, while it is a member itself.
+    /// The id of the member that this node takes for the leader. `None` unless the node is a running member itself.
     #[must_use]
     pub fn leader(&self) -> Option<u32> {
         self.shared.group.borrow().as_ref()?.leader()
     }
 
-    /// Waits until the node cannot go on, and returns why. It has stopped by then, and can be started again.
+    /// Waits until the node cannot go on, and returns why. The node has stopped by then, and can be started again.
     pub async fn failed(&self) -> Error {
         end_of(self.ended.clone()).await.err().unwrap_or_else(|| Error::node("the node has stopped"))
     }
 
-    /// Whether it has [failed](Self::failed) because a quorum has signed another state than its own.
+    /// Whether the node has [failed](Self::failed) because a quorum has signed a state that differs from its own.
     #[must_use]
     pub fn has_diverged(&self) -> bool {
         matches!(*self.ended.borrow(), Some(Err(Halt::Diverged)))

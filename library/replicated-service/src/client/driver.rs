@@ -1,7 +1,7 @@
 //! Runs the client's protocol over links to all members.
 //!
-//! Callers and links hand their inputs to the protocol under a lock, so no queue lies between them. One task polls it
-//! and performs its outputs; what has gathered until that task runs goes into one call.
+//! Callers and links hand their inputs to the protocol under a lock, so no queue lies between them. One task polls the
+//! protocol and performs its outputs. All operations that have gathered by the time that task runs go into one call.
 
 use std::collections::BTreeMap;
 use std::panic::AssertUnwindSafe;
@@ -27,7 +27,7 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::{Link, frame};
 
-/// What a caller wants.
+/// An operation that a user of the client has requested.
 pub(super) enum Work {
     Invoke(Operation),
     Query(Bytes),
@@ -44,7 +44,8 @@ pub(super) struct Driver {
     has_input: Notify,
     /// The bytes of operations that may be in flight.
     quota: Arc<Semaphore>,
-    /// Written by those that wait for capacity, in turn and until they have begun, so that no operation passes another.
+    /// Operations that wait for quota hold the write lock, in turn and until they have begun, so that none overtakes
+    /// another.
     queue: RwLock<()>,
     served: watch::Sender<(Membership, Voters)>,
 }
@@ -61,12 +62,12 @@ struct Inner {
 #[derive(Debug)]
 struct Waiter {
     result: oneshot::Sender<Result<Bytes, Error>>,
-    /// The member that was asked directly.
+    /// For a direct question, the member that was asked.
     asked: Option<ReplicaId>,
     _permit: OwnedSemaphorePermit,
 }
 
-/// Forgets a question that its caller has given up: the member may never answer.
+/// A guard that forgets a direct question when its caller gives up, because the member may never answer.
 struct Asking<'a>(&'a Driver, Ticket);
 
 impl Drop for Asking<'_> {
@@ -90,7 +91,7 @@ impl Driver {
         }
     }
 
-    /// The membership, and those of its members that serve.
+    /// Watches the current membership, and which of its members serve.
     pub(super) fn served(&self) -> watch::Receiver<(Membership, Voters)> {
         self.served.subscribe()
     }
@@ -105,7 +106,7 @@ impl Driver {
         if bytes > OPERATION_BYTES_MAX {
             return Err(Failure::OperationTooLarge.into());
         }
-        // Without tokio's budget, which could let a later operation pass this one.
+        // Bypasses tokio's cooperative budget, which could let a later operation overtake this one.
         let (permit, turn) = tokio::task::unconstrained(self.reserve((bytes + OVERHEAD_BYTES) as u32)).await?;
         let (result, receiver) = oneshot::channel();
         let _asking = self.begin(work, Waiter { result, asked: None, _permit: permit })?;
@@ -141,7 +142,7 @@ impl Driver {
         Ok(None)
     }
 
-    /// Says which members do not serve, and why.
+    /// Describes which members do not serve, and why.
     pub(super) fn describe_members(&self) -> String {
         let inner = self.lock();
         let membership = inner.protocol.membership();
@@ -180,7 +181,8 @@ impl Driver {
         }
     }
 
-    /// Performs the outputs. Returns a new membership, if there is one, and when the next poll is due.
+    /// Polls the protocol and performs its outputs. Returns a new membership, if there is one, and when the next poll
+    /// is due.
     fn poll(&self) -> (Option<Membership>, Instant) {
         let (mut inner, mut moved) = (self.lock(), None);
         for output in inner.protocol.poll(self.now()) {
@@ -253,7 +255,8 @@ impl Driver {
         }
     }
 
-    /// The links of an earlier membership end a moment after it, and number their members otherwise.
+    /// Passes a link's input to the protocol, unless the link is of an earlier membership. Such links end a moment
+    /// after the change, and number the members differently.
     fn input(&self, membership: u64, give: impl FnOnce(&mut Inner)) {
         let mut inner = self.lock();
         if inner.protocol.membership().number() == membership {
@@ -311,7 +314,7 @@ impl Inner {
 
 const IN_FLIGHT_BYTES_MAX: usize = 64 << 20;
 
-/// What an operation takes in memory besides its bytes.
+/// The memory that an operation takes besides its bytes.
 const OVERHEAD_BYTES: usize = 512;
 
 const REDIAL_MIN: Duration = Duration::from_millis(20);

@@ -43,19 +43,20 @@ pub(super) struct Hosted {
     pub(super) execution: Arc<Execution>,
     /// The highest instance in which the replica has sent an ACCEPT since it started.
     pub(super) accepted: Arc<AtomicU64>,
-    /// The state that was just restored, or that for the checkpoint that is due. There is none after a change of
-    /// the membership, or while the service waits for a later state.
+    /// The state that was just restored, or the state for the checkpoint that is due. `None` after a change of the
+    /// membership, or while the service waits for a later state.
     pub(super) snapshot: Option<Snapshot>,
     pub(super) saved: Saved,
     pub(super) reading_due: Instant,
 }
 
 impl Hosted {
-    /// Goes on from a checkpoint, whose pieces become the pages of the service. See [`Job::Restore`].
+    /// Restores the service from a checkpoint, whose pieces become the service's pages. See [`Job::Restore`].
     pub(super) fn load(&mut self, pieces: Vec<Bytes>, saving: Option<Saved>) -> Result<(), Fault> {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
         self.go_on_from(image, saving);
-        // The state may include the reading that this member waits for, and others need its clock to begin serving.
+        // The state may already include this member's pending clock reading, and the others need a new one to begin
+        // serving.
         self.reading_due = self.reading_due.min(Instant::now() + READING_INTERVAL);
         Ok(())
     }
@@ -79,7 +80,7 @@ impl Application for Hosted {
         self.snapshot = None;
         self.saved.on_decision();
         self.execution.deliver(number, decision).await?;
-        // The host asks for the snapshot in a method that cannot wait for the thread.
+        // Take the snapshot now, because the host asks for it in a method that cannot wait for the execution thread.
         if instance.0.is_multiple_of(self.membership.limits().checkpoint_interval) {
             let saved = self.saved.clone();
             let image = self.execution.ask(|answer| Job::Checkpoint { membership: number, saved, answer }).await?;
@@ -144,8 +145,8 @@ impl Validator for Rules {
     }
 }
 
-/// Tells clients that their session has ended. They need no other answer of the consensus: they resend until they
-/// have a result.
+/// Tells clients that their session has ended. Clients need no other answer from the consensus, because they resend
+/// until they have a result.
 #[derive(Debug)]
 pub(super) struct Answers {
     pub(super) membership: u64,

@@ -1,7 +1,7 @@
-//! What the other members say of themselves. Only a node's status goes by it.
+//! The health that the other members report of themselves. Only a node's status depends on these reports.
 //!
-//! The order shows that a quorum votes, and not that it executes: a replica votes on while its service is filled, waits
-//! for a later state, hangs, or has another state than the rest.
+//! Decisions show that a quorum votes, but not that it executes: a replica keeps voting while its service is filled,
+//! waits for a later state, hangs, or has a different state from the rest.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,28 +14,30 @@ use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
 use tokio::time::Instant;
 
-/// A group decides several times a second even when it is idle, and its members are asked twice a second.
+/// After this time a decision or a health report counts as late. A group decides several times a second even when it is
+/// idle, and its members are asked twice a second.
 pub(super) const LATE: Duration = Duration::from_secs(5);
 
-/// What a member says of itself.
+/// A member's report of its own health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Standing {
-    /// The number of the newest that it knows.
+    /// The number of the newest membership that the member knows.
     pub(super) membership: u64,
     pub(super) pace: Pace,
-    /// Whether its replica runs, and waits to be readmitted.
+    /// Whether the member's replica runs but does not vote, because it waits to be readmitted.
     pub(super) is_silent: bool,
 }
 
-/// How a member's service follows the order.
+/// How well a member's service keeps up with the decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
     KeepsUp = 0,
     Lags = 1,
     Fills = 2,
-    /// It lacks the state with which its membership begins.
+    /// The member lacks the state with which its membership begins.
     Unfounded = 3,
-    /// Its service says that it hangs. A lag alone tells no cause, since all lag while the group does not order.
+    /// The member's service reports that it hangs. A lag alone shows no cause, since all members lag while the group
+    /// does not order.
     Hangs = 4,
 }
 
@@ -55,34 +57,34 @@ impl Standing {
     }
 }
 
-/// What the group has too few of.
+/// The ways in which the group has too few healthy members, going by the members' reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shortages {
     /// No quorum is known to keep up.
     pub(super) services: bool,
-    /// So many say that they wait to be readmitted that the rest are no quorum, even with those that do not answer.
+    /// So many members wait to be readmitted that the rest are no quorum, even counting those that do not answer.
     pub(super) voters: bool,
-    /// So many say that they are being filled that the rest would not be believed.
+    /// So many members are being filled that the rest are too few to be trusted as sources.
     pub(super) sources: bool,
-    /// So many say that they lack the founding state that the rest would not be believed.
+    /// So many members lack the founding state that the rest are too few to be trusted as its sources.
     pub(super) founders: bool,
-    /// No quorum answers at all, although the others have had the time.
+    /// No quorum answers the health questions at all, although the members have had enough time.
     pub(super) answers: bool,
-    /// A quorum answers, but only with members that say that their services hang.
+    /// A quorum answers, but only if members whose services hang are counted.
     pub(super) executors: bool,
-    /// Too few have this member's state, and it is believed that others have another.
+    /// No quorum shares this member's state, and a correct member has a different one.
     pub(super) equals: bool,
 }
 
-/// Whom a node finds at the address of its own member.
+/// Who answers when a node dials the address that the membership gives for its own key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Occupant {
-    /// Itself, as far as it knows. Not every network lets a node reach its own address.
+    /// The node itself, as far as it knows. Not every network lets a node reach its own address.
     #[default]
     Itself,
-    /// Another node with its key.
+    /// Another node with the same key.
     Twin,
-    /// Nobody, and the last change has moved the member there.
+    /// Nobody answers, and the last membership change has moved the member to that address.
     Nobody,
 }
 
@@ -91,7 +93,7 @@ pub(super) struct Census(Mutex<Poll>);
 
 #[derive(Default)]
 struct Poll {
-    /// Since when the members are asked.
+    /// When this node began to ask the members of the newest membership.
     began: Option<Instant>,
     /// The last answer of each other member.
     answers: BTreeMap<PublicKey, Answer>,
@@ -102,7 +104,7 @@ struct Poll {
 struct Answer {
     at: Instant,
     standing: Standing,
-    /// Whether its footprint was this member's, if both had one for the same decision.
+    /// Whether the member's footprint equalled this node's. `None` unless both had a footprint for the same decision.
     is_alike: Option<bool>,
 }
 
@@ -147,7 +149,7 @@ impl Census {
         self.lock().answers.remove(&member);
     }
 
-    /// The members of another membership are asked from now on.
+    /// Discards all answers, because the members of another membership are asked from now on.
     pub(super) fn begin(&self) {
         *self.lock() = Poll { began: Some(Instant::now()), ..Poll::default() };
     }
@@ -166,7 +168,7 @@ mod tests {
     const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp, is_silent: false };
     const FILLING: Standing = Standing { pace: Pace::Fills, ..WELL };
 
-    /// What one of four members, which is well, makes of these answers after this time.
+    /// The shortages that a healthy member of four finds, `age` after it got these answers.
     async fn shortages(answers: &[Standing], age: Duration) -> Shortages {
         let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
         let (mut builder, census) = (Membership::builder("test"), Census::default());

@@ -17,7 +17,8 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::{Link, VISIT_TIMEOUT};
 
-/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so it has no variant there.
+/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so [`Error`] has no variant for
+/// it.
 #[derive(Clone, Debug)]
 pub(super) enum Halt {
     Diverged,
@@ -37,7 +38,7 @@ impl Halt {
     }
 }
 
-/// What a replica has found out about its checkpoints.
+/// Watches a replica's checkpoints for a state that differs from the quorum's.
 pub(super) struct Divergence {
     pub(super) me: ReplicaId,
     pub(super) key: SecretKey,
@@ -45,21 +46,21 @@ pub(super) struct Divergence {
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
     pub(super) excused: Excused,
-    /// Kept here, since each step of the supervisor cancels [`Self::found`].
+    /// A field rather than a local of [`Self::found`], because each step of the supervisor cancels that future.
     pub(super) backlog: Backlog,
 }
 
-/// The replica also reports a state that differs from one that it has signed itself. After its checkpoints were
-/// dropped, that is what the operator wants.
+/// Which of the replica's reports of its own divergence are ignored. The replica also reports a state that differs from
+/// one that it has signed itself. After its checkpoints were dropped, that difference is what the operator wants.
 pub(super) enum Excused {
     Reports(u64),
-    /// All, until it has reached a later checkpoint of a quorum than this one.
+    /// All reports are ignored until the replica has reached a stable checkpoint later than this one.
     Until(Option<InstanceId>),
 }
 
 impl Divergence {
-    /// Waits until a quorum has signed another state than this member's. It must then stop, or its wrong results would
-    /// count as a Byzantine member's do.
+    /// Waits until a quorum has signed a state that differs from this member's. The member must then stop, or its wrong
+    /// results would count like those of a Byzantine member.
     pub(super) async fn found(&mut self) {
         let mut told = 0;
         while !self.has_diverged() {
@@ -94,7 +95,7 @@ pub(super) fn divergences(misbehaviour: &MisbehaviourCounts) -> Divergences {
     reports.map(|(replica, _, count)| (replica, count)).collect()
 }
 
-/// Since when too many checkpoints are unconfirmed.
+/// Since when too many checkpoints have lacked a quorum's signatures.
 #[derive(Default)]
 pub(super) struct Backlog {
     since: Option<Instant>,
@@ -135,10 +136,12 @@ const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::d
                       If the program does not offer that, or the members' storages differ, move the data of a trusted \
                       member to a new group";
 
-/// A member that catches up passes a few checkpoints before it learns their certificates.
+/// How many checkpoints without a quorum's signatures count as trouble. A member that catches up passes a few
+/// checkpoints before it learns their certificates.
 pub(super) const UNCONFIRMED_MAX: u64 = 4;
 
-/// A member that replays a long journal passes many checkpoints before it learns a certificate.
+/// How long too many unconfirmed checkpoints may last before an error is logged. A member that replays a long journal
+/// passes many checkpoints before it learns a certificate.
 const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,7 +1,7 @@
 //! What members and administrators ask a member about its state, outside the consensus.
 //!
-//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines it,
-//! or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
+//! A question travels as a [`ToMember::Ask`] with an id that no client uses. A member of release 23865a62 declines such
+//! a question, or gives it to its [`Direct`](super::Direct) handler if the asker is a client there.
 
 use std::time::Duration;
 
@@ -17,18 +17,19 @@ use crate::link::Link;
 
 pub(super) const EXCHANGE_ID: u64 = u64::MAX;
 
-/// An export is cut into chunks of this length. A shorter one is the last.
+/// An export is cut into chunks of this length. A shorter chunk is the last.
 pub(super) const CHUNK_BYTES: usize = 2 << 20;
 
-/// How long a member keeps its export for an asker, which is silent while its own disk takes in what it has got.
+/// How long a member keeps an export open for an asker. The asker is silent while its own disk writes what it has
+/// received.
 pub(super) const LEASE: Duration = Duration::from_secs(600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Question {
-    /// Opens an export under this number, in place of the asker's earlier one. The answer is its version.
+    /// Opens an export under this number, in place of the asker's earlier export. The answer is the export's version.
     Open(u64, Export),
-    /// Asks for a chunk of that export, at or after the last one. The answer is its version and the chunk, or empty if
-    /// the chunk is not ready yet.
+    /// Asks for a chunk of the export with this number. The index must be at or after that of the last chunk asked for.
+    /// The answer is the export's version and the chunk, or empty if the chunk is not ready yet.
     Chunk(u64, u64),
     /// Ends the asker's export.
     Close,
@@ -38,21 +39,21 @@ pub(super) enum Question {
     Standing(Position),
 }
 
-/// What is to be read of a service with a [`Storage`](crate::Storage).
+/// What a member wants to read from another member's service with a [`Storage`](crate::Storage).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Export {
     Changes {
         from: u64,
         to: u64,
     },
-    /// A copy after the first decision that reaches the version `at`, so that busy members copy the same one. If none
-    /// does soon, a copy of the present version.
+    /// A copy of the storage after the first decision that reaches the version `at`, so that busy members copy the same
+    /// version. If no decision reaches `at` soon, a copy of the present version.
     Copy {
         since: u64,
         at: u64,
     },
-    /// The state of the newest checkpoint, as soon as that is at this position or a later one. Its version is its
-    /// instance.
+    /// The state of the newest checkpoint, as soon as that checkpoint is at this position or later. The export's
+    /// version is the checkpoint's instance.
     Checkpoint(Position),
 }
 
@@ -61,7 +62,7 @@ pub(super) fn position_of(image: &Image) -> Position {
 }
 
 impl Question {
-    /// `None` if the member declines.
+    /// Sends this question and returns the answer. `None` if the member declines.
     pub(super) async fn ask(self, link: &mut Link) -> anyhow::Result<Option<Bytes>> {
         let (tag, numbers) = match self {
             Self::Open(number, Export::Changes { from, to }) => (1, [number, from, to]),
@@ -99,7 +100,7 @@ impl Question {
     }
 }
 
-/// The version with which an answer begins.
+/// The storage version in the first eight bytes of an answer.
 pub(super) fn version_in(answer: &[u8]) -> Option<u64> {
     answer.first_chunk().copied().map(u64::from_be_bytes)
 }

@@ -1,4 +1,5 @@
-//! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
+//! The thread that owns the service. The thread takes jobs in order, so the service may block without holding up any
+//! vote.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -21,7 +22,8 @@ use super::filling::{Fill, Filler, Saved};
 use super::peers::Peers;
 use crate::error::Error;
 
-/// Work for the thread. A job that a client or the group can cause holds a permit, which bounds the queue in bytes.
+/// Work for the service's thread. A job that a client or the group can cause holds a permit, which bounds the queue in
+/// bytes.
 pub(super) enum Job {
     Deliver {
         membership: u64,
@@ -29,7 +31,8 @@ pub(super) enum Job {
         _permit: OwnedSemaphorePermit,
     },
     Reads(Vec<(Read, ClientRoom)>),
-    /// With the checkpoints among which it is being saved, unless it is durable already.
+    /// Restores the service from an image. The second field tracks the saving of the image as a checkpoint, and is
+    /// `None` if the image is durable already.
     Restore(Image, Option<Saved>),
     Recovered {
         membership: u64,
@@ -42,21 +45,21 @@ pub(super) enum Job {
         saved: Saved,
         answer: oneshot::Sender<Option<Image>>,
     },
-    /// Is answered when the jobs before it are done.
+    /// A barrier, answered when all earlier jobs are done.
     Flush(oneshot::Sender<()>),
-    /// Opens an export of the service's storage. The answer is dropped if there is none.
+    /// Opens an export of the service's storage. The answer channel is dropped if there is nothing to export.
     Export(Export, oneshot::Sender<Opened>),
 }
 
-/// What a client wants of the present state.
+/// A client's read of the present state.
 pub(super) enum Read {
-    /// With the last instance that the replica had accepted when it came.
+    /// A query, with the last instance that the replica had accepted when the query arrived.
     Query(Query, Option<InstanceId>),
     /// The reply to the call with this number.
     Reply(Peer, u64),
 }
 
-/// The handle of the thread.
+/// The handle of the thread that runs the service.
 pub(super) struct Execution {
     jobs: mpsc::Sender<Job>,
     quota: Arc<Semaphore>,
@@ -65,19 +68,20 @@ pub(super) struct Execution {
     pub(super) progress: Arc<Progress>,
 }
 
-/// A start that is given up must not leave the thread waiting for other members.
+/// Cancels the thread's work, so that an abandoned start does not leave the thread waiting for other members.
 impl Drop for Execution {
     fn drop(&mut self) {
         self.progress.stop.cancel();
     }
 }
 
-/// Hides the type of the service.
+/// Runs queries on the caller's thread. A trait object, to hide the type of the service.
 trait QuickQueries: Send + Sync {
     fn try_query(&self, query: Query, accepted: Option<InstanceId>, answer: &mut Messages) -> Option<Query>;
 }
 
-/// The thread holds the lock during each job, and takes the server out when it ends.
+/// The server behind its lock. The service's thread holds the lock during each job, and takes the server out when it
+/// ends.
 type Locked<S> = Mutex<Option<Server<S>>>;
 
 impl<S: Service> QuickQueries for Locked<S> {
@@ -89,10 +93,10 @@ impl<S: Service> QuickQueries for Locked<S> {
     }
 }
 
-/// What the thread makes known.
+/// The state that the service's thread publishes to the node's other tasks.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The membership under which it served after its last job. See [`Self::serving`].
+    /// The membership under which the service was serving after its last job. See [`Self::serving`].
     pub(super) served: watch::Sender<Option<u64>>,
     pub(super) calls: AtomicU64,
     /// The membership that the state has reached.
@@ -102,7 +106,7 @@ pub(super) struct Progress {
     has_changed: Notify,
     /// The latest reading of this member's clock that the service has executed, or 0.
     pub(super) reading: AtomicU64,
-    /// The microseconds between that and the agreed time.
+    /// The difference between this member's latest clock reading and the agreed time, in microseconds.
     pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: watch::Sender<bool>,
     trail: Mutex<Trail>,
@@ -112,7 +116,8 @@ pub(super) struct Progress {
 }
 
 impl Progress {
-    /// The membership under which it serves. A fill is one job, which can take hours.
+    /// The membership under which the service serves. `None` during a fill: a fill is one job that can take hours, so
+    /// `served` is outdated meanwhile.
     pub(super) fn serving(&self) -> Option<u64> {
         let served = *self.served.borrow();
         served.filter(|_| !*self.is_filling.borrow())
@@ -161,9 +166,10 @@ impl Execution {
         Ok(Self { jobs, quota: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), quick, progress })
     }
 
-    /// Gives the server a query on the caller's thread. Returns it if the service is busy or its queries may block.
+    /// Runs a query on the caller's thread. Returns the query if the service is busy or its queries may block.
     ///
-    /// It may pass decisions that wait for the thread, because `accepted` covers all that it must reflect.
+    /// The query may overtake decisions that wait for the thread, because `accepted` covers all that the answer must
+    /// reflect.
     pub(super) fn query_at_once(
         &self,
         query: Query,
@@ -176,12 +182,12 @@ impl Execution {
         }
     }
 
-    /// A job for a thread that has ended is dropped; [`Self::ended`] tells.
+    /// Queues a job. If the thread has ended, the job is dropped, and [`Self::ended`] gives the reason.
     pub(super) fn send(&self, job: Job) {
         drop(self.jobs.send(job));
     }
 
-    /// Waits while too many decisions wait for the service.
+    /// Queues a decision for the service. Waits while too many decisions are queued.
     pub(super) async fn deliver(&self, membership: u64, decision: Decision) -> Result<(), Error> {
         let bytes: usize = decision.requests.iter().map(|request| request.bytes().len()).sum();
         let charge = bytes.clamp(DECISION_BYTES_MIN, DECISIONS_BYTES_MAX) as u32;
@@ -226,7 +232,7 @@ impl Execution {
     }
 }
 
-/// Drops the service on its own thread, although sessions still know the lock.
+/// A guard that drops the service on the service's own thread, although sessions still hold references to the lock.
 struct Dropping<'a, S>(&'a Locked<S>);
 
 impl<S> Drop for Dropping<'_, S> {
@@ -235,7 +241,7 @@ impl<S> Drop for Dropping<'_, S> {
     }
 }
 
-/// What the thread has beside the server.
+/// What the service's thread works with besides the server.
 struct Surroundings<'a> {
     peers: &'a Peers,
     progress: &'a Progress,
@@ -246,7 +252,7 @@ struct Surroundings<'a> {
 fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
     let (progress, me) = (around.progress, around.filler.key.public());
     for job in jobs.iter().take_while(|_| !progress.stop.is_cancelled()) {
-        // A query that has panicked on another thread ends this one in the same way.
+        // A poisoned lock means that a query has panicked on another thread. That ends this thread with a panic too.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
         let has_changed = perform(server, job, &mut around)?;
@@ -267,7 +273,7 @@ fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: S
     Ok(())
 }
 
-/// Returns whether the job has changed the membership.
+/// Performs one job. Returns whether the job has changed the membership.
 fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundings) -> Result<bool, BadState> {
     let messages = &mut around.peers;
     match job {
@@ -298,7 +304,8 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
     Ok(false)
 }
 
-/// Goes on from an image, once the storage is filled for it, or else waits for a later one.
+/// Restores the service from an image, once the storage is filled for it. If the image is outdated, the service waits
+/// for a later one.
 fn restore<S: Service>(
     server: &mut Server<S>,
     image: Image,
@@ -335,12 +342,12 @@ fn checkpoint<S: Service>(
     }
     let fetch = |instance| around.filler.fetch_checkpoint(server.membership(), instance);
     let image = server.lacks_state_after(membership).and_then(fetch);
-    // The replica saves it, for which the fill waits.
+    // Answer first: the replica saves the image as a checkpoint, and the fill waits for that.
     drop(answer.send(image.clone()));
     image.map_or(Ok(()), |image| restore(server, image, Some(saved), around))
 }
 
-/// The present state, which other members may then ask for.
+/// Takes an image of the present state, and offers it to other members if the service has a storage.
 fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) -> Image {
     let image = server.image();
     if server.storage().is_some() {
@@ -352,5 +359,6 @@ fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) 
 /// Most bytes of decisions that wait for the service.
 const DECISIONS_BYTES_MAX: usize = 64 << 20;
 
-/// So at most 64 decisions wait, and a slow service slows the votes of its member before it lags far.
+/// The least that a decision counts against the queue's quota. So at most 64 decisions wait, and a slow service slows
+/// its member's votes before it lags far.
 const DECISION_BYTES_MIN: usize = 1 << 20;

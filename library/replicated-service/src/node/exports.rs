@@ -1,4 +1,4 @@
-//! Opens what other members want to read of the service, between two jobs of its thread.
+//! Opens the exports that other members ask for, between two jobs of the service's thread.
 
 use std::io::{self, Read};
 
@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use super::exchange::{Export, position_of};
 
-/// An export, and the version that it leads to.
+/// An open export, and the storage version that it leads to.
 pub(super) struct Opened {
     pub(super) version: u64,
     pub(super) reader: Box<dyn Read + Send>,
@@ -17,9 +17,9 @@ pub(super) struct Opened {
 
 #[derive(Default)]
 pub(super) struct Exports {
-    /// Those that wait for a version of the storage, or for a checkpoint.
+    /// The requested exports that wait for a version of the storage, or for a checkpoint.
     waiting: Vec<(Export, oneshot::Sender<Opened>)>,
-    /// The newest, or the founding state.
+    /// The state of the newest checkpoint, or the founding state.
     checkpoint: Option<Image>,
 }
 
@@ -32,7 +32,7 @@ impl Exports {
         self.checkpoint = Some(image.clone());
     }
 
-    /// Answers those whose wait is over. The answer is dropped if there is nothing to offer.
+    /// Opens the requested exports whose wait is over. The answer channel is dropped if there is nothing to offer.
     pub(super) fn open_due(&mut self, storage: Option<&mut dyn Storage>) {
         let Some(storage) = storage else { return self.waiting.clear() };
         self.waiting.retain(|(_, answer)| !answer.is_closed());

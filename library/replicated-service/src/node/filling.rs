@@ -1,8 +1,8 @@
 //! Fills a [`Storage`] that is behind a checkpoint from the other members.
 //!
-//! It asks all of them for the changes that it lacks, or else for a copy of one version. Then it asks all for each
-//! chunk, and passes on the first that enough of them give alike. So the service never sees a byte that no correct
-//! member has. If the others have dropped what the checkpoint needs, a later one takes its place.
+//! The node asks all members for the changes that it lacks, or else for a copy of one version. Then it asks all for
+//! each chunk, and passes on the first answer on which enough of them agree. So the service never sees a byte that no
+//! correct member has. If the others have dropped what the checkpoint needs, a later checkpoint takes its place.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
@@ -30,14 +30,14 @@ use super::exchange::{CHUNK_BYTES, Export, LEASE, Question, position_of, version
 use crate::key::SecretKey;
 use crate::link::Link;
 
-/// The path from the service's thread to the other members.
+/// Downloads storage and checkpoints from the other members, on behalf of the service's thread.
 pub(super) struct Filler {
     pub(super) key: SecretKey,
     pub(super) lineage: watch::Receiver<Lineage>,
     pub(super) runtime: Handle,
     pub(super) stop: CancellationToken,
-    /// How many downloads have used up their [reserve](Sources::reserve) since the storage was last filled. It outlives
-    /// a state that is forgone, or members that are merely slow would never get enough time.
+    /// How many downloads have used up their [reserve](Sources::reserve) of waiting time since the storage was last
+    /// filled. The count outlives a skipped state, or members that are merely slow would never get enough time.
     pub(super) stalls: Arc<AtomicU32>,
 }
 
@@ -49,14 +49,14 @@ pub(super) enum Fill {
     Outdated,
 }
 
-/// What becomes of the checkpoints of a replica.
+/// Tracks whether a replica has saved a state as a checkpoint, because a fill must wait for that.
 #[derive(Clone, Default)]
 pub(super) struct Saved {
-    /// Once the replica has started. Weak, because the store locks its folder.
+    /// The replica's checkpoint store, set once the replica has started. Weak, because the store locks its folder.
     store: Arc<OnceLock<Weak<CheckpointStore>>>,
     /// The instance of the state that the replica has yet to take for a checkpoint, or 0.
     offered: Arc<AtomicU64>,
-    /// The last such instance that it has passed without taking the state, or 0.
+    /// The last instance whose state the replica passed without taking it for a checkpoint, or 0.
     left_out: Arc<AtomicU64>,
 }
 
@@ -73,12 +73,13 @@ impl Saved {
         self.offered.store(0, Ordering::SeqCst);
     }
 
-    /// A replica takes a state before the next decision, or never.
+    /// Marks an offered state as left out. A replica takes a state for a checkpoint before the next decision, or never.
     pub(super) fn on_decision(&self) {
         self.left_out.fetch_max(self.offered.swap(0, Ordering::SeqCst), Ordering::SeqCst);
     }
 
-    /// Blocks until no start would go back before this instance. False if that has not come about.
+    /// Blocks until a checkpoint at or after `instance` is saved, so that no restart goes back before it. Returns
+    /// `false` if that does not happen.
     fn wait_for(&self, instance: InstanceId, time_limit: Duration, stop: &CancellationToken) -> bool {
         let deadline = Instant::now() + time_limit;
         loop {
@@ -99,20 +100,20 @@ impl Saved {
     }
 }
 
-/// What a download is for.
+/// The versions that a download must bridge, and how earlier attempts went.
 #[derive(Clone, Copy)]
 struct Wanted {
     /// The version that the storage has.
     from: u64,
     needed: u64,
-    /// That of the state which needs it.
+    /// The position of the state that needs the version `needed`.
     position: Position,
     /// How many downloads for this state have broken off.
     breaks: u32,
     stalls: u32,
 }
 
-/// What a download hands to the service's thread: the first alone, or the others in this order.
+/// A message from a download to the service's thread: either `Outdated` alone, or the other variants in their order.
 enum Part {
     Outdated,
     Opened(Export),
@@ -123,8 +124,9 @@ enum Part {
 impl Filler {
     /// Blocks until the storage has the version that the image needs, or the image has turned out to be too old.
     ///
-    /// `saving` is where the image will appear, unless it is durable already. The storage is not touched before that:
-    /// a start from an earlier state would execute operations whose results a copy lacks.
+    /// `saving` tracks the saving of the image as a checkpoint, and is `None` if the image is durable already. The
+    /// storage is not touched before the image is saved: a start from an earlier state would execute operations whose
+    /// results a copy lacks.
     pub(super) fn fill(
         &self,
         storage: &mut dyn Storage,
@@ -183,7 +185,7 @@ impl Filler {
         Ok(Fill::Done)
     }
 
-    /// The state after this instance, if that is the others' newest checkpoint or soon becomes it. It blocks.
+    /// Fetches the state after `instance`, if that is the other members' newest checkpoint or soon becomes it. Blocks.
     pub(super) fn fetch_checkpoint(&self, membership: &Membership, instance: InstanceId) -> Option<Image> {
         let (memberships, key, position) =
             (self.memberships(membership, instance), self.key.clone(), (membership.number(), instance));
@@ -201,8 +203,8 @@ impl Filler {
         self.runtime.spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 
-    /// Whom to ask for the state after this instance. Those of the membership before are believed only about the state
-    /// with which they have ended.
+    /// The memberships whose members are asked for the state after `instance`. The previous membership is trusted only
+    /// about the state with which it ended.
     fn memberships(&self, membership: &Membership, instance: InstanceId) -> Vec<Membership> {
         let lineage = self.lineage.borrow();
         let before = membership.number().checked_sub(1).filter(|_| instance.0 == 0);
@@ -236,10 +238,11 @@ impl Read for Download {
     }
 }
 
-/// Those of the members that have answered one question. `None` declines.
+/// The members' answers to one question. `None` means that the member declined.
 type Answers = BTreeMap<PublicKey, Option<Bytes>>;
 
-/// The other members. Each has a task that puts the newest question to it, so that a slow one holds up no other.
+/// The other members, as sources of a download. Each has a task that sends it the newest question, so that a slow
+/// member holds up no other.
 struct Sources {
     memberships: Vec<Membership>,
     keys: Vec<PublicKey>,
@@ -267,7 +270,8 @@ impl Sources {
             return parts.send(Part::Outdated).await.ok();
         };
         parts.send(Part::Opened(export)).await.ok()?;
-        // A faulty member looks like a slow one. So the next download may do without it, or else waits twice as long.
+        // A faulty member looks like a slow one. So after a stall the next download may do without that member, or else
+        // waits twice as long.
         let factor = 2_u32.saturating_pow(wanted.stalls);
         self.reserve = LEASE * factor;
         for index in 0.. {
@@ -288,11 +292,12 @@ impl Sources {
         _ = self.agreed(Question::Close, OPEN_TIMEOUT, |_| false).await;
     }
 
-    /// The chunks of the checkpoint at this position. The fill that follows replaces the export.
+    /// Downloads the chunks of the checkpoint at this position. The export stays open, because the fill that follows
+    /// replaces it.
     async fn checkpoint(&mut self, position: Position) -> Option<Vec<Bytes>> {
         let (version, deadline) = (position.1.0, Instant::now() + CHECKPOINT_TIMEOUT);
         let is_it = |answer: &Bytes| version_in(answer) == Some(version);
-        // A member that executes nothing reaches a checkpoint before the others.
+        // Retry, because this member executes nothing and so reaches a checkpoint before the others do.
         let number = loop {
             let number = fastrand::u64(..);
             match self.agreed(Question::Open(number, Export::Checkpoint(position)), OPEN_TIMEOUT, is_it).await {
@@ -317,8 +322,8 @@ impl Sources {
     }
 
     /// Tries until enough members have opened an export of one version. Gives up if too few offer any copy, or after
-    /// several failures, which a Byzantine member can cause once a correct one declines. It does so only if they have a
-    /// later checkpoint: otherwise nobody might ever reach a later state.
+    /// several failures, which a Byzantine member can cause once a correct one declines. But gives up only if the
+    /// members have a later checkpoint: otherwise nobody might ever reach a later state.
     async fn open(&mut self, wanted: Wanted) -> Option<(u64, Export, u64)> {
         let Wanted { from, needed, position, breaks, stalls } = wanted;
         if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
@@ -327,10 +332,11 @@ impl Sources {
         let (mut aim, mut have_moved_on, start) = (Aim::default(), false, Instant::now());
         let mut warning_due = start + WARNING_PAUSE;
         let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
-        // Every third download after stalls is a copy, which a member that lacks the changes can give too.
+        // Every third download after stalls asks for a copy first, which a member that lacks the changes can give too.
         for round in u32::from(stalls % 3 == 2).. {
             let number = fastrand::u64(..);
-            // A member may have missed the question for the changes only because it was busy.
+            // Ask for the changes again every fourth round: a member may have missed the question only because it was
+            // busy.
             if round % 4 == 0 {
                 let export = Export::Changes { from, to: needed };
                 let is_enough = |answer: &Bytes| version_in(answer) >= Some(needed);
@@ -353,7 +359,8 @@ impl Sources {
                 let reached = versions.iter().copied().rfind(is_reached);
                 aim.on_round(offered_at.map(time).zip(reached));
                 if reached.is_none() || round >= ROUNDS_MAX {
-                    // From an earlier round, since they may have started only after the question for the copy.
+                    // Use the finding of an earlier round: the members may have started only after this round's request
+                    // for a copy.
                     if have_moved_on {
                         return None;
                     }
@@ -379,7 +386,8 @@ impl Sources {
         }
     }
 
-    /// All answers to the question for a copy, and when enough had offered one, which no faulty member can put off.
+    /// Asks all members for a copy. Returns all answers, and the time at which enough members had offered one, which no
+    /// faulty member can put off.
     async fn offers(&mut self, question: Question, needed: u64) -> (Answers, Option<Instant>) {
         self.question.send_replace(question);
         let (deadline, mut answers, mut offered_at) = (Instant::now() + OPEN_TIMEOUT, Answers::new(), None);
@@ -391,7 +399,8 @@ impl Sources {
         (answers, offered_at)
     }
 
-    /// The first valid answer that enough members give. Otherwise all answers that came.
+    /// Asks all members, and returns the first valid answer on which enough of them agree. Otherwise fails with all
+    /// answers that came.
     async fn agreed(
         &mut self,
         question: Question,
@@ -418,7 +427,8 @@ impl Sources {
         agreed.ok_or(answers)
     }
 
-    /// Adds the next answer to this question and returns it, unless all have answered or the time is up.
+    /// Waits for the next answer to this question, adds it to `answers` and returns it. `None` once all members have
+    /// answered or the time is up.
     async fn hear(&mut self, question: Question, answers: &mut Answers, deadline: Instant) -> Option<Option<Bytes>> {
         while answers.len() < self.keys.len() {
             let (member, asked, answer) = timeout_at(deadline, self.answers.recv()).await.ok()??;
@@ -430,7 +440,8 @@ impl Sources {
         None
     }
 
-    /// How long the missing answers can still be of use to a download. A member may say "not ready" for ever.
+    /// How long the missing answers for a chunk are worth waiting for. A limit is needed, because a member may say "not
+    /// ready" for ever.
     fn patience(&self, answers: &Answers, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
         let awaited: Vec<_> = self.keys.iter().copied().filter(|key| !answers.contains_key(key)).collect();
         let may_win =
@@ -438,7 +449,7 @@ impl Sources {
         if self.suffice(&awaited) {
             CHUNK_TIMEOUT
         } else if answers.values().flatten().any(|chunk| is_valid(chunk) && may_win(chunk)) {
-            // Those that have answered are needed for the next chunk too, and drop their exports after this time.
+            // The members that have answered are needed for the next chunk too, and drop their exports after this time.
             LEASE
         } else {
             Duration::ZERO
@@ -475,7 +486,7 @@ async fn consult(
             match ask(&member, &key, &mut link, question).await {
                 Ok(Some(answer)) if answer.is_empty() && question != Question::Close => failed_at = None,
                 Ok(answer) => break answer,
-                // A member closes a connection that was silent for long.
+                // Redial at once: a member closes a connection that was silent for long.
                 Err(_) if had_link => continue,
                 Err(error) => {
                     tracing::debug!(member = member.id, "no answer about its storage: {error:#}");
@@ -514,30 +525,34 @@ async fn ask(
 
 const OPEN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A member may sort a large table before its next chunk.
+/// How long a chunk of a storage may take. A member may sort a large table before its next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(1800);
 
-/// Correct members differ a little in their speed, which adds up in a large download.
+/// The waiting time that each chunk adds to a download's reserve. Correct members differ a little in speed, which adds
+/// up in a large download.
 const RESERVE_PER_CHUNK: Duration = Duration::from_secs(5);
 
-/// A member keeps its export through a break of the connection, and a missing chunk can cost the whole download.
+/// How long a member is redialled for a chunk. A member keeps its export through a break of the connection, and a
+/// missing chunk can cost the whole download.
 const REDIAL_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long the others may take to reach a checkpoint. The member's replica waits meanwhile.
 const CHECKPOINT_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A replica does not tell the service of a saving that hangs.
+/// How long a fill waits for its checkpoint to be saved. A replica does not tell the service when saving hangs.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(300);
 const SAVE_LOOK_PAUSE: Duration = Duration::from_millis(10);
 
-/// A checkpoint is in memory.
+/// How long a chunk of a checkpoint may take. The limit is short, because a checkpoint is in memory.
 const CHECKPOINT_CHUNK_TIMEOUT: Duration = Duration::from_secs(15);
 
-/// The rounds without an agreed export, and the broken downloads, after which a later state is the better choice.
+/// After this many rounds without an agreed export, or [`BREAKS_MAX`] broken downloads, a later state is the better
+/// choice.
 const ROUNDS_MAX: u32 = 8;
 const BREAKS_MAX: u32 = 2;
 
-/// The rounds in which a copy is refused if a member offers another version. A faulty one can always do that.
+/// In how many rounds a copy is refused if any member offers another version. The number is limited, because a faulty
+/// member can always offer another.
 const CONTESTED_ROUNDS_MAX: u32 = 4;
 
 const RETRY_PAUSE: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
-//! Fetches the founding state of a membership from its members and those of the one before, from all at once.
+//! Fetches a membership's founding state from its members and those of the previous membership, all in parallel.
 //!
-//! A member that has missed the change takes the chunks that it has from the present state of its own service.
+//! A member that has missed the change reuses the chunks that its own service's present state already has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
@@ -23,10 +23,10 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::Link;
 
-/// Tries until it has the state.
+/// Fetches the founding state of the newest membership, and retries until it has the state.
 ///
 /// # Errors
-/// This release cannot read it, or it is of another membership with that number.
+/// This release cannot read the state, or the state is of another membership with that number.
 pub(super) async fn fetch(
     lineage: Lineage,
     helpers: Vec<Member>,
@@ -95,7 +95,7 @@ struct Download {
 }
 
 impl Download {
-    /// Begins with the chunks that the service has already.
+    /// Begins a download with the chunks that the service's present state has already.
     async fn new(manifest: &Manifest, execution: &Execution) -> Result<Self, Error> {
         let image = execution.ask(Job::Image).await?;
         let digests = manifest.digests().iter().copied().collect();
@@ -111,7 +111,8 @@ impl Download {
         Ok(download)
     }
 
-    /// The missing chunks in turn. So the last ones are asked of several helpers, and a slow one holds nothing up.
+    /// The next chunk to ask for, cycling through the missing ones. So the last chunks are asked of several helpers,
+    /// and a slow helper holds nothing up.
     fn next(&mut self) -> Option<u32> {
         self.last_asked = *self.missing.range(self.last_asked + 1..).next().or(self.missing.first())?;
         Some(self.last_asked)

@@ -52,19 +52,19 @@ pub(super) struct Host {
     pub(super) rewound: Option<u64>,
 }
 
-/// What sessions need of a replica.
+/// The parts of a running replica that client sessions use.
 pub(super) struct Group {
     pub(super) membership: Membership,
     pub(super) keyring: Arc<VoteKeys>,
     pub(super) inbox: mpsc::Sender<Event>,
     pub(super) status: watch::Receiver<ReplicaStatus>,
     pub(super) protocol: Arc<ProtocolMetrics>,
-    /// Whether the group had made a decision before this start, even if the replica has lost it.
+    /// Whether the group had made a decision before this start, even if the replica has lost that decision.
     pub(super) has_past: bool,
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
-    /// Weak, because it holds the journal's folder.
+    /// The damage that the replica has found on its disk. Weak, because the value holds the journal's folder.
     damage: Weak<DamageSeen>,
     misbehaviour: Arc<MisbehaviourCounts>,
     dissent: Mutex<Dissent>,
@@ -84,12 +84,12 @@ impl Group {
         self.checkpoints().map_or(0, |checkpoints| unconfirmed(&checkpoints, &self.membership))
     }
 
-    /// See [`DamageSeen::write_fault`].
+    /// Whether the replica has lost votes and cannot record that in its folder. See [`DamageSeen::write_fault`].
     pub(super) fn has_write_fault(&self) -> bool {
         self.damage.upgrade().is_some_and(|damage| damage.write_fault().is_some())
     }
 
-    /// See [`DamageSeen::journal_flaw`].
+    /// Whether a file of the replica's journal is damaged. See [`DamageSeen::journal_flaw`].
     pub(super) fn has_journal_flaw(&self) -> bool {
         self.damage.upgrade().is_some_and(|damage| damage.journal_flaw().is_some())
     }
@@ -101,7 +101,7 @@ impl Group {
         dissent.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
     }
 
-    /// See [`service_protocol::server::Server::query`].
+    /// The highest instance that a query must wait for. See [`service_protocol::server::Server::query`].
     pub(super) fn accepted(&self) -> Option<InstanceId> {
         let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
         last_accepted(is_silent, delivered, InstanceId(self.accepted.load(Ordering::SeqCst)))
@@ -117,7 +117,7 @@ pub(super) struct Replica {
     links: Links,
 }
 
-/// The replica's tasks end when this is dropped.
+/// The replica's links to the other members. Dropping them ends the replica's tasks.
 struct Links(MeshHandle, MeshAcceptor);
 
 impl Drop for Links {
@@ -223,7 +223,7 @@ impl Replica {
         Ok(Self { group, dir, faults, divergence, links })
     }
 
-    /// Waits until it cannot go on.
+    /// Waits until the replica cannot go on, and returns why.
     pub(super) async fn failed(&mut self) -> Halt {
         tokio::select! {
             fault = self.faults.recv() => {
@@ -233,7 +233,7 @@ impl Replica {
         }
     }
 
-    /// Ends its tasks, and waits until they have released its folder.
+    /// Ends the replica's tasks, and waits until they have released its folder.
     pub(super) async fn stop(self) {
         let Self { group, dir, divergence, links, .. } = self;
         drop((group, divergence, links));
@@ -241,7 +241,8 @@ impl Replica {
     }
 }
 
-/// The host's tasks end one after the other, and only the locks on their folders show when the last has.
+/// Waits until a stopped replica has released its folder. The host's tasks end one after the other, and only the locks
+/// on their folders show when the last has ended.
 pub(super) async fn wait_until_released(dir: &Path) {
     let is_held = |folder: &&str| dir.join(folder).exists() && DirDisk::open(dir.join(folder)).is_err();
     let deadline = Instant::now() + RELEASE_TIMEOUT;

@@ -1,4 +1,4 @@
-//! Asks other nodes what the supervisor wants to know. Each is asked apart, so a slow one holds up no other.
+//! Asks other nodes what the supervisor wants to know. Each is asked separately, so a slow node holds up no other.
 
 use std::collections::BTreeSet;
 
@@ -10,7 +10,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use super::shared::Shared;
 use crate::link::status_at;
 
-/// Goes on until the answers lead to steps.
+/// Makes the supervisor's inquiries periodically, until the answers lead to steps.
 pub(super) async fn inquire(supervisor: &mut Supervisor, shared: &Shared) -> Vec<Step> {
     let ask = async |asked: u64, member: Member| (asked, member.key, status_at(&member, &shared.host.key, asked).await);
     let (mut answers, mut in_flight) = (FuturesUnordered::new(), BTreeSet::new());

@@ -19,7 +19,7 @@ use super::{polling, session};
 use crate::error::Error;
 use crate::key::{SecretKey, holder_of};
 
-/// A port that takes connections.
+/// The node's listener, with the tasks that serve its connections.
 pub(super) struct Listening {
     listener: ListenerHandle,
     serving: JoinSet<()>,
@@ -58,7 +58,7 @@ fn rank(membership: &Membership, certificate: &CertificateDer<'static>) -> Prior
     }
 }
 
-/// Binds the given address, else this node's in the newest membership that names it.
+/// Binds the given address, or else this node's address in the newest membership that names the node.
 pub(super) async fn bind(given: Option<SocketAddr>, lineage: &Lineage, key: &SecretKey) -> Result<Listener, Error> {
     let address = match given {
         Some(address) => address,
@@ -91,7 +91,8 @@ mod tests {
 
     use super::*;
 
-    /// A certificate of `key` with a voucher of `owner`. The host makes those only for keys of its own choice.
+    /// A certificate of `key` with a voucher signed by `owner`. Built by hand, because the host makes vouchers only for
+    /// keys of its own choice.
     fn vouched(key: &KeyPair, owner: &KeyPair) -> CertificateDer<'static> {
         let label = b"ordering service delegation 1: the following TLS key acts for the key that signs this";
         let oid = [1, 2, 840, 113_556, 1, 8000, 2554, 21723, 36329, 58265, 19844, 41238, 12_306_224, 4_966_444];

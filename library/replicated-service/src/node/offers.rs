@@ -17,7 +17,7 @@ use super::execution::{Execution, Job};
 use super::exports::Opened;
 use super::group::Group;
 
-/// By the members that ask.
+/// The exports that this node has open, by the key of the member that asked.
 #[derive(Default)]
 pub(super) struct Offers(Mutex<BTreeMap<PublicKey, Arc<Asker>>>);
 
@@ -28,17 +28,17 @@ struct Asker {
 
 struct Offer {
     number: u64,
-    /// Until the first chunk is asked for.
+    /// The opened export, until its first chunk is asked for and a thread begins to read it.
     unread: Option<Opened>,
     chunks: Option<mpsc::Receiver<Bytes>>,
-    /// How many chunks were read, and the answer with the last of them.
+    /// How many chunks were read, and the encoded answer that holds the last of them.
     read: (u64, Bytes),
     /// Ends the offer if its asker does not read on.
     _lease: Option<AbortOnDropHandle<()>>,
 }
 
 impl Offers {
-    /// An answer of `None` declines.
+    /// Answers a member's question about this node's state. An answer of `None` declines.
     pub(super) fn answer(
         &self,
         member: PublicKey,
@@ -64,7 +64,7 @@ impl Offers {
                 }
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
-                // The session answers it, so that it waits behind no chunk.
+                // The session answers health questions itself, so that they wait behind no chunk.
                 Question::Standing(_) => None,
             }
         }
@@ -98,7 +98,7 @@ impl Offer {
     async fn answer(&mut self, index: u64, asker: &Arc<Asker>) -> Option<Bytes> {
         let read_before = self.read.0;
         let answer = timeout(ANSWER_TIMEOUT, self.chunk(index, &asker.thread)).await;
-        // A chunk that is not ready renews too: this member may take longer than the lease to read it.
+        // A chunk that is not ready renews the lease too: this member may take longer than the lease to read the chunk.
         if self.read.0 > read_before || answer.is_err() {
             self.renew(asker);
         }

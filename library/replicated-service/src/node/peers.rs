@@ -1,4 +1,4 @@
-//! The way back to the clients that are connected to this node.
+//! The connections over which this node answers its clients.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,15 +19,15 @@ pub(super) struct Peers(Mutex<BTreeMap<Peer, Arc<Connection>>>);
 #[derive(Debug)]
 pub(super) struct Connection {
     pub(super) outbox: Outbox,
-    /// Whether it gets replies without asking for them.
+    /// Whether the client gets replies without asking for them.
     pub(super) is_subscribed: AtomicBool,
-    /// Ends it even while it waits to write.
+    /// Ends the connection when a newer one replaces it, even while it waits to write.
     pub(super) replaced: CancellationToken,
-    /// The membership of its last ping.
+    /// The membership that the client named in its last ping.
     membership: Mutex<Option<u64>>,
 }
 
-/// A connection's place among the peers, which it leaves when this is dropped.
+/// A connection's registration among the peers. Dropping the value removes the connection.
 pub(super) struct Place<'a> {
     peers: &'a Peers,
     peer: Peer,
@@ -35,7 +35,7 @@ pub(super) struct Place<'a> {
 }
 
 impl Peers {
-    /// An earlier connection of the same peer ends: it was lost unnoticed.
+    /// Registers a connection. An earlier connection of the same peer is ended, because it was lost unnoticed.
     pub(super) fn enter(&self, peer: Peer) -> Place<'_> {
         let outbox = Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX);
         let (is_subscribed, replaced) = (true.into(), CancellationToken::new());
@@ -52,7 +52,7 @@ impl Peers {
         self.connection(peer).into_iter().for_each(|connection| connection.send(message));
     }
 
-    /// Tells each client of the membership that it goes by.
+    /// Sends each client the status of the membership that the client last named.
     pub(super) fn send_statuses(&self, status: impl Fn(u64) -> Status) {
         let connections: Vec<_> = self.lock().values().cloned().collect();
         for connection in connections {
@@ -61,7 +61,8 @@ impl Peers {
         }
     }
 
-    /// Sends what is no secret to whoever names this caller.
+    /// Sends a message to every connection that names this caller. Any client can name any caller, so the message must
+    /// hold no secret.
     pub(super) fn send_to_caller(&self, caller: Caller, message: &ToClient) {
         let [first, last] = [0, u8::MAX].map(|byte| Peer { caller, client: PublicKey([byte; 32]) });
         self.lock().range(first..=last).for_each(|(_, connection)| connection.send(message));
@@ -86,14 +87,16 @@ impl Connection {
         self.outbox.wake();
     }
 
-    /// Does not wake the writer. A client that misses a message asks again. One that does not read gets nothing encoded.
+    /// Queues a message without waking the writer. If the outbox is full, the message is not even encoded: a client
+    /// that misses a message asks again.
     pub(super) fn queue(&self, message: &ToClient) {
         if self.outbox.bytes() < OUTBOX_BYTES_MAX {
             _ = self.outbox.push_without_waking(frame(&message.encode()));
         }
     }
 
-    /// Queues the status of this membership, or else of the last one. The lock keeps an older status from passing it.
+    /// Queues the status of `membership`, or else of the last membership named. The lock keeps an older status from
+    /// overtaking this one.
     pub(super) fn queue_status(&self, membership: Option<u64>, status: impl Fn(u64) -> Status) {
         let mut last = self.membership.lock().unwrap_or_else(PoisonError::into_inner);
         *last = membership.or(*last);
@@ -122,6 +125,6 @@ impl Drop for Place<'_> {
     }
 }
 
-/// One larger message is queued if nothing else waits.
+/// Most bytes queued for one client. A single larger message is queued if nothing else waits.
 const OUTBOX_BYTES_MAX: usize = 4 << 20;
 const OUTBOX_FRAMES_MAX: usize = 16 << 10;

@@ -1,4 +1,4 @@
-//! Asks the other members how they are, and who is at this member's address, for the [census](super::census).
+//! Asks the other members for their health, and checks who is at this member's address, for [`super::census`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use super::shared::Shared;
 use crate::key::random;
 use crate::link::Link;
 
-/// Asks each other member of the newest membership in a task, which ends with this future.
+/// Polls each other member of the newest membership in a task of its own. The tasks end with this future.
 pub(super) async fn poll_members(shared: Arc<Shared>) {
     let mut lineage = shared.lineage.subscribe();
     loop {
@@ -46,7 +46,8 @@ fn follow_all(shared: &Arc<Shared>, membership: &Membership) -> JoinSet<()> {
     tasks
 }
 
-/// A node is a member by its key alone, so it runs on when its member has moved. Ends once the address leads here.
+/// Dials this member's own address until the connection arrives at this node, and records who answers meanwhile. A node
+/// is a member by its key alone, so it keeps running when its member has moved elsewhere.
 async fn find_itself(shared: Arc<Shared>, membership: u64, own: Member) {
     let was_elsewhere = |it: &Member| it.key == own.key && it.address != own.address;
     let has_moved = shared.lineage.borrow().previous().is_some_and(|it| it.members().iter().any(was_elsewhere));
@@ -62,8 +63,8 @@ async fn find_itself(shared: Arc<Shared>, membership: u64, own: Member) {
     }
 }
 
-/// Whether a connection to that address arrives at this node. Neither the address at which it listens nor the id of its
-/// folder would tell: one may be translated, and the other copied.
+/// Whether a connection to `own.address` arrives at this node. Neither the listening address nor the folder id would
+/// tell: the address may be translated, and the folder copied.
 async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::Result<bool> {
     let caller = Caller(random()?);
     let mut link = Link::dial(own, &shared.host.key, caller).await?;
@@ -71,7 +72,8 @@ async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::R
     if shared.host.peers.has(Peer { caller, client: own.key }) {
         return Ok(true);
     }
-    // It may have arrived here and ended since. Statuses come unasked, so only the answer to a later question tells.
+    // The connection may have arrived here and ended since. Statuses come unasked, so only the answer to a later
+    // question shows that it is still open.
     let mut answer = link.ask(&ToMember::Ping { membership: Status::NEWEST, awaited: None }).await?;
     while !matches!(&answer, ToClient::Status(status) if status.membership == Status::NEWEST) {
         answer = link.incoming.next().await?;
@@ -89,7 +91,7 @@ async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
     }
 }
 
-/// Ends when a new connection is due.
+/// Asks one member for its health again and again over one connection. Returns when a new connection is due.
 async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
     let mut link = Link::visit(member, &shared.host.key).await?;
     let progress = &shared.host.execution.progress;
@@ -107,7 +109,7 @@ async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::
                 let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
                 shared.census.note(member.key, Standing { membership, pace, is_silent: false }, None);
             }
-            // It knows the question, and was only slow.
+            // The member knows the health question, and was only slow to answer it.
             ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
             _ => {}
         }
@@ -118,5 +120,6 @@ async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::
 
 const PAUSE: Duration = Duration::from_millis(500);
 
-/// Then it asks again, since a member also declines until it has learnt that the asker is one.
+/// After this many pings the health question is tried again, because a member also declines it until it has learnt that
+/// the asker is a member.
 const PINGS_MAX: u32 = 120;

@@ -1,6 +1,7 @@
 //! Waits for the answers of the [`Direct`](super::Direct) handler, which may take as long as it likes.
 //!
-//! So questions have a quota of their own. In the client's, they would keep out the very calls that they may wait for.
+//! So questions have a quota of their own. In the client's quota, they would keep out the very calls that they may wait
+//! for.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::time::timeout;
 use super::peers::Connection;
 use crate::link::frame;
 
-/// The questions of one connection, which end with it.
+/// The direct questions in progress on one connection. They are cancelled when the connection ends.
 pub(super) struct Questions {
     /// Bounds the questions of all connections of this key.
     share: ClientWork,
@@ -28,12 +29,12 @@ pub(super) struct Question {
     pub(super) bytes: usize,
     /// An answer of `None` declines.
     pub(super) answering: BoxFuture<'static, Option<Bytes>>,
-    /// The client's quota, in which it has arrived.
+    /// The part of the client's quota that the question took when it arrived.
     pub(super) permit: ClientRoom,
 }
 
 impl Questions {
-    /// `share` must be of another pool than the one for the client's requests.
+    /// `share` must come from a pool other than the pool for the client's requests.
     pub(super) fn new(share: ClientWork) -> Self {
         Self { share, tasks: JoinSet::new() }
     }
@@ -64,5 +65,5 @@ impl Question {
     }
 }
 
-/// A question that has had neither an answer nor quota for so long is declined.
+/// A question that has got neither an answer nor quota within this time is declined.
 const QUOTA_TIMEOUT: Duration = Duration::from_secs(1);

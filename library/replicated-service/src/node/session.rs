@@ -75,14 +75,14 @@ async fn push_changes(shared: Arc<Shared>) {
 /// Makes one job of the reads that arrive together, because waking the service's thread costs more than most reads.
 async fn gather_reads(shared: Arc<Shared>, mut waiting: mpsc::UnboundedReceiver<(Read, ClientRoom)>) {
     while let Some(first) = waiting.recv().await {
-        // Lets the other sessions whose sockets are ready go first.
+        // Yield, so that the other sessions whose sockets are ready can add their reads first.
         tokio::task::yield_now().await;
         let others = (0..waiting.len()).filter_map(|_| waiting.try_recv().ok());
         shared.host.execution.send(Job::Reads(std::iter::once(first).chain(others).collect()));
     }
 }
 
-/// The path to the service's thread. Each read holds its quota, which bounds the queue in bytes.
+/// The queue of reads for the service's thread. Each read holds its quota, which bounds the queue in bytes.
 type Reads = mpsc::UnboundedSender<(Read, ClientRoom)>;
 
 async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::Result<Infallible> {
@@ -101,8 +101,8 @@ async fn serve(shared: &Shared, reads: Reads, connection: Accepted) -> anyhow::R
         bail!("a later connection has taken its place, or it does not read")
     };
     let (mut reading, mut writing) = (pin!(session.read(reader)), pin!(writing));
-    // The writer goes first, so that no flood of input starves it, and last, so that it finds what the session has
-    // queued without being woken.
+    // The writer is polled first, so that no flood of input starves it. It is polled again last, so that it finds what
+    // the session has queued without being woken.
     poll_fn(|cx| {
         if let ended @ Poll::Ready(_) = writing.as_mut().poll(cx) {
             return ended;
@@ -134,11 +134,11 @@ impl Drop for Session<'_> {
 
 impl Session<'_> {
     async fn read(&mut self, mut reader: FrameReader<ReadHalf<Socket>>) -> anyhow::Result<Infallible> {
-        // Putting a timer off costs far less than a new one for each frame.
+        // Resetting one timer costs far less than a new timer for each frame.
         let mut silence = pin!(tokio::time::sleep(SILENCE_MAX));
         loop {
             let is_admitted = self.is_admitted();
-            // The bound is for idle connections; the pool has its own for a large frame that stalls.
+            // This deadline is for idle connections. The pool has its own for a large frame that stalls.
             let deadline = Instant::now() + SILENCE_MAX * if is_admitted { LARGE_FRAME_SILENCES } else { 1 };
             let (frame, _turn) = {
                 let mut reading = pin!(async {
@@ -155,7 +155,8 @@ impl Session<'_> {
                         read = &mut reading => break read?,
                         () = &mut silence => ensure!(Instant::now() < deadline, "it has been silent for too long"),
                     }
-                    // A client's pings wait behind its large request, and it would take this member for silent.
+                    // Send a status unasked: a client's pings wait behind its large request, and it would take this
+                    // member for silent.
                     self.connection.queue_status(None, |membership| self.shared.status(membership));
                 }
             };
@@ -220,7 +221,8 @@ impl Session<'_> {
         self.work.room(bytes).await.context("the node stops")
     }
 
-    /// A request that this node cannot take now is dropped. The client sends it again when the status allows.
+    /// Validates a request and passes it to the replica. A request that this node cannot take now is dropped, and the
+    /// client sends it again when the status allows.
     async fn on_request(&mut self, membership: u64, request: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let is_wanted = self.is_admitted() && self.shared.status(membership).is_serving;
         let Some(group) = self.shared.group(membership).filter(|_| is_wanted) else { return Ok(()) };
@@ -259,7 +261,8 @@ impl Session<'_> {
         Ok(())
     }
 
-    /// An administrator could make itself a member.
+    /// Whether the peer may read this node's state: a member, or an administrator, who could make itself a member
+    /// anyway.
     fn is_operator(&self) -> bool {
         let (lineage, key) = (self.shared.lineage.borrow(), self.peer.client);
         lineage.newest().replica_of(key).is_some() || lineage.newest().is_administrator(key)
@@ -271,8 +274,8 @@ impl Session<'_> {
         }
     }
 
-    /// A fill can keep the service's thread for hours. Reads that waited for it would use up the quota, and the member
-    /// would then tell nobody how it is.
+    /// Whether the client's reads are accepted now. They are not during a fill, which can occupy the service's thread
+    /// for hours. Waiting reads would use up the quota, and the member could then report its health to nobody.
     fn may_read(&self) -> bool {
         self.is_admitted() && !*self.shared.host.execution.progress.is_filling.borrow()
     }
@@ -291,7 +294,8 @@ impl Session<'_> {
     }
 }
 
-/// The round trip to a thread of the pool costs as much as checking a request of this length.
+/// A request up to this size is checked on the session's task. The round trip to a pool thread costs as much as
+/// checking such a request.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 16 << 10;
 
 /// How many times [`SILENCE_MAX`] the largest request may take to arrive.

@@ -1,4 +1,4 @@
-//! What the supervisor of a node makes known to its sessions.
+//! The state that a node's supervisor shares with its client sessions.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,7 +13,7 @@ use super::group::{Group, Host};
 use super::offers::Offers;
 use super::store::StoredFounding;
 
-/// See [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
+/// The service's own health checks: see [`NodeConfig::service_troubles`](super::NodeConfig::service_troubles).
 #[derive(Clone, Default)]
 pub(super) struct Probes {
     pub(super) stall: Option<Probe>,
@@ -28,7 +28,8 @@ pub(super) struct Shared {
     pub(super) offers: Offers,
     pub(super) census: Census,
     pub(super) probes: Probes,
-    /// Durable before it is shown here, apart from a newer membership with which the node was started.
+    /// The known memberships. Each is durable before it appears here, except a newer one with which the node was
+    /// started.
     pub(super) lineage: watch::Sender<Lineage>,
     /// The replica of the newest membership, once it runs.
     pub(super) group: watch::Sender<Option<Arc<Group>>>,
@@ -36,7 +37,7 @@ pub(super) struct Shared {
 }
 
 impl Shared {
-    /// What this node says to a client that goes by this membership.
+    /// This node's status for a client that uses `membership`.
     pub(super) fn status(&self, membership: u64) -> Status {
         let progress = &self.host.execution.progress;
         let serving = progress.serving();

@@ -1,4 +1,4 @@
-//! How a node is, for its operator: votes, leader and lag, what is wrong, and the same as metrics.
+//! A node's health for its operator: votes, leader, lag and what is wrong, as fields and as metrics.
 
 use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
@@ -8,42 +8,45 @@ use super::census::{LATE, Occupant, Pace, Shortages, Standing};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
 
-/// The state of a node at one moment. What others claim can add a trouble, and hides none that the node has seen.
+/// The state of a node at one moment. The other members' reports can add a trouble, but cannot hide one that the node
+/// has seen itself.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct NodeStatus {
-    /// Its id, unless it waits to be added or was removed.
+    /// The node's member id. `None` if the node waits to be added or was removed.
     pub member: Option<u32>,
-    /// The number of the newest membership that it knows.
+    /// The number of the newest membership that the node knows.
     pub membership: u64,
-    /// Whether it votes. After the loss of its disk it does not, until the others have readmitted it.
+    /// Whether the node votes. After the loss of its disk it does not, until the others have readmitted it.
     pub is_voting: bool,
-    /// The id of the member that it takes for the leader.
+    /// The id of the member that the node takes for the leader.
     pub leader: Option<u32>,
-    /// How many decisions it has of this membership.
+    /// How many decisions of this membership the node has delivered.
     pub decisions: u64,
-    /// How far its service is behind the present at most, by its own clock. Half a second of that is the pause between
-    /// two readings of the clock. It is `None` until the service has executed one.
+    /// An upper bound on how far the node's service is behind the present, by the node's own clock. Half a second of
+    /// the lag is the pause between two clock readings. `None` until the service has executed a reading.
     pub lag: Option<Duration>,
-    /// How many checkpoints it has taken since the last one that a quorum has signed.
+    /// How many checkpoints the node has taken since the last one that a quorum has signed.
     pub unconfirmed_checkpoints: u64,
-    /// Whether the [`Storage`](crate::Storage) of its service is being filled from the others.
+    /// Whether the service's [`Storage`](crate::Storage) is being filled from the other members.
     pub is_filling: bool,
-    /// The time since its last decision, unless it has had none since it started.
+    /// The time since the node's last decision. `None` if it has had none since it started.
     pub since_decision: Option<Duration>,
     clock_offset: Duration,
-    /// The membership before the newest names it.
+    /// Whether the previous membership names this node.
     was_member: bool,
     is_too_large: bool,
     has_replica: bool,
-    /// Its group had made a decision before this start.
+    /// Whether the node's group had made a decision before this start.
     has_past: bool,
     has_two_histories: bool,
     has_write_fault: bool,
     has_journal_flaw: bool,
-    /// Each transfer renews `lag` and `since_decision`, so those do not show it.
+    /// Whether the replica needs one state transfer after another. Each transfer resets `lag` and `since_decision`, so
+    /// those do not show the problem.
     repeats_transfers: bool,
-    /// Unlike one that replays its journal, it needs other nodes for its replica.
+    /// Whether the node must fetch the founding state from other nodes before its replica can start. A node that is
+    /// only replaying its journal needs no other node.
     lacks_founding: bool,
     has_failed: bool,
     occupant: Occupant,
@@ -91,7 +94,7 @@ impl NodeStatus {
         Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.standing()), ..own }
     }
 
-    /// What it tells the other members.
+    /// The health report that this node gives the other members.
     pub(super) fn standing(&self) -> Standing {
         let is_out_of_step = self.shortages.equals || self.repeats_transfers || is_late(self.lag);
         let pace = if self.is_filling {
@@ -120,7 +123,7 @@ impl NodeStatus {
             "it is no member; an administrator adds it. If it was added, start it with the newest membership file; if \
              it was removed, stop it"
         } else if self.occupant == Occupant::Twin {
-            // Around a move the two may go by different memberships, and each find the other.
+            // Around a change of address the two nodes may use different memberships, and each may find the other.
             "another node with its key runs at the address of its member, and two with one key count as a faulty \
              member; stop the one that is not at the address in the newest membership"
         } else if self.has_write_fault {
@@ -133,7 +136,8 @@ impl NodeStatus {
             "its state differs from that of other members after the same decision: its data is of another history, or \
              damaged. Start those that are down, delete nothing, and see \"A member that differs\" in the README"
         } else if self.shortages.voters && (self.has_past || self.decisions > 0) && is_late(self.since_decision) {
-            // Before its first decision, the members of a new group do not vote either.
+            // The condition needs a past decision, because before the first one the members of a new group do not vote
+            // either.
             "too many members say that they have lost their data, and the rest are no quorum to readmit them. If this \
              lasts a minute, waiting does not help: see \"Too many lost disks\" in the README"
         } else if self.shortages.sources {
@@ -161,7 +165,7 @@ impl NodeStatus {
             "it does not vote, and too few members answer; start the others, and check that they can reach each other. \
              If the service has run before, start none that has lost its data"
         } else if self.repeats_transfers && !self.shortages.answers {
-            // A member that is cut off cannot catch up either, and is told of that below.
+            // A member that is cut off cannot catch up either, but gets one of the later messages.
             "it needs one state transfer after another, because the group is faster; stop no other member meanwhile. \
              If this lasts, look for a slow disk, processor or link, reduce the load, or raise the checkpoint interval"
         } else if !self.is_voting {
@@ -191,7 +195,7 @@ impl NodeStatus {
         })
     }
 
-    /// The same in Prometheus's text format.
+    /// The status as metrics in Prometheus's text format.
     #[must_use]
     pub fn metrics(&self) -> String {
         let flag = |is_set: bool| Some(f64::from(u8::from(is_set)));
@@ -221,10 +225,12 @@ fn is_late(time: Option<Duration>) -> bool {
     time.is_none_or(|time| time > LATE)
 }
 
-/// A reading that was far ahead counts until the members change, and `f + 1` such stop the agreed time.
+/// How far a member's clock may be from the agreed time before that counts as trouble. A reading that was far ahead
+/// counts until the members change, and `f + 1` such readings stop the agreed time.
 const CLOCK_OFFSET_MAX: Duration = Duration::from_secs(60);
 
-/// A reading from the future was taken before the clock was set back, so it shows no more than an old one does.
+/// The time between a clock reading and now, in either direction. A reading from the future was taken before the clock
+/// was set back, so it proves no more than an old reading does.
 fn distance(reading_micros: u64, now: SystemTime) -> Duration {
     let reading = SystemTime::UNIX_EPOCH + Duration::from_micros(reading_micros);
     now.duration_since(reading).unwrap_or_else(|ahead| ahead.duration())

@@ -29,7 +29,7 @@ use crate::error::Error;
 use crate::files::is_empty_folder;
 use crate::key::random;
 
-/// The folder, locked. Its methods block.
+/// A node's data folder, locked against other processes. The methods block.
 #[derive(Clone, Debug)]
 pub(super) struct Store(Arc<DirDisk>);
 
@@ -44,12 +44,12 @@ pub(super) struct StoredFounding {
 /// The state with which a membership begins.
 pub(super) enum Beginning {
     InMemory(Image),
-    /// It is read only if the replica has no checkpoint. Otherwise a start would hold two states.
+    /// A state in the data folder, read only if the replica has no checkpoint. Otherwise a start would hold two states.
     Stored(Arc<StoredFounding>),
 }
 
 impl Beginning {
-    /// The state. This may block.
+    /// The founding state, read from the folder if necessary. May block.
     pub(super) fn image(&self) -> Result<Image, Error> {
         let founding = match self {
             Self::InMemory(image) => return Ok(image.clone()),
@@ -60,7 +60,7 @@ impl Beginning {
     }
 }
 
-/// Decodes the chunks of a founding state, whose memory its pages keep.
+/// Decodes the chunks of a founding state. The image's pages share the chunks' memory.
 pub(super) fn image_of(chunks: Vec<Bytes>) -> Result<Image, Error> {
     let (_, pieces) = split_chunks(chunks).map_err(Error::node)?;
     Image::decode(pieces).map_err(Error::node)
@@ -84,7 +84,7 @@ impl Store {
         Ok(Self(Arc::new(DirDisk::open(dir).map_err(Error::node)?)))
     }
 
-    /// See [`Lineage::resume`].
+    /// Reads the stored memberships and merges `given` into them: see [`Lineage::resume`].
     pub(super) fn lineage(&self, given: &Membership) -> Result<Lineage, Error> {
         let stored = self.read(LINEAGE, Lineage::decode, "remove it, and start with the newest membership")?;
         Lineage::resume(stored, given).map_err(|contradiction| {
@@ -97,7 +97,7 @@ impl Store {
         self.write(LINEAGE, &lineage.encode())
     }
 
-    /// What the folder stores about itself. It gets an id if it has none.
+    /// Reads the data folder's record of itself. A folder without one gets a new id.
     pub(super) fn folder(&self) -> Result<Folder, Error> {
         if let Some(folder) = self.read(FOLDER, Folder::decode, "remove it, and start again")? {
             return Ok(folder);
@@ -110,8 +110,9 @@ impl Store {
         self.write(FOLDER, &folder.encode())
     }
 
-    /// Refuses a folder that lacks a part. A replica would set its journal aside or begin a new one, and a quorum of
-    /// such replicas would begin the membership a second time.
+    /// Fails if the data folder lacks the memberships, the journal or the checkpoints of a replica that has run here.
+    /// The replica would otherwise set its journal aside or begin a new one, and a quorum of such replicas would begin
+    /// the membership a second time.
     pub(super) fn check_parts(&self, lineage: &Lineage) -> Result<(), Error> {
         let (root, newest) = (self.0.root(), lineage.newest().number());
         let Some(started) = self.started()?.filter(|started| *started >= newest) else { return Ok(()) };
@@ -139,16 +140,17 @@ impl Store {
         if self.started()? >= Some(membership) {
             return Ok(());
         }
-        // A folder may hold only its lock so far, which a loss of power must not take.
+        // Sync the folders, because one may hold only its lock file so far, and a loss of power must not leave it
+        // empty.
         for part in self.parts(membership) {
             DirDisk::open_shared(part).and_then(|disk| disk.sync_names()).map_err(Error::node)?;
         }
         self.write(STARTED, &membership.to_be_bytes())
     }
 
-    /// Whether the group of this membership is known to have made a decision. The note of the journal's owner comes
-    /// with the first one, and stays when the journal is set aside. A start alone would not do: the members of a new
-    /// group may restart before they have founded it.
+    /// Whether the group of this membership is known to have made a decision. The journal's owner note is written with
+    /// the first decision, and stays when the journal is set aside. A recorded start would not prove that: the members
+    /// of a new group may restart before they have founded it.
     pub(super) fn has_decided(&self, membership: u64) -> Result<bool, Error> {
         let dir = self.group_dir(membership).join(JOURNAL);
         if !presence::exists(&dir).map_err(Error::node)? {
@@ -165,7 +167,7 @@ impl Store {
         [JOURNAL, CHECKPOINTS].map(|name| self.group_dir(membership).join(name))
     }
 
-    /// The content of a small file, if it exists. `remedy` is for a damaged one.
+    /// Reads and decodes a small file, if it exists. `remedy` is the advice in the error for a damaged file.
     fn read<T>(
         &self,
         name: &str,
@@ -191,7 +193,7 @@ impl Store {
         self.0.replace(name, &format!("{name}.new"), &bytes).map_err(Error::node)
     }
 
-    /// See [`past::begin_as_new`].
+    /// Gives the replica of this membership a journal with which it votes at once: see [`past::begin_as_new`].
     pub(super) fn begin_as_new(&self, membership: &Membership) -> Result<(), Error> {
         let disk = DirDisk::open(self.group_dir(membership.number()).join(JOURNAL)).map_err(Error::node)?;
         let options = JournalOptions { format: Format::Plain, ..JournalOptions::default() };
@@ -210,7 +212,7 @@ impl Store {
             let instance = name.strip_prefix("checkpoint-").and_then(|number| number.parse().ok());
             instance.map(InstanceId) > store.stable_instance()
         };
-        // The newest first, since each may take chunks from older ones.
+        // Remove the newest first, since each checkpoint may take chunks from older ones.
         let mut names: Vec<String> = disk.list().map_err(Error::node)?.into_iter().filter(is_unconfirmed).collect();
         names.sort_unstable();
         names.iter().rev().try_for_each(|name| disk.remove(name)).map_err(Error::node)?;
@@ -282,5 +284,5 @@ const FOLDER: &str = "folder";
 const STARTED: &str = "started";
 const FORMAT: [u8; 4] = 1_u32.to_be_bytes();
 
-/// The instance under which a founding state is stored. It means nothing.
+/// The instance under which a founding state is stored as a checkpoint. The number is arbitrary.
 const INSTANCE: InstanceId = InstanceId(1);

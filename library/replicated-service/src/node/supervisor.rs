@@ -1,4 +1,4 @@
-//! Runs the [`Supervisor`] of a node: it waits for its inputs, and performs its steps.
+//! Runs the [`Supervisor`] of a node: waits for the supervisor's inputs, and performs its steps.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -36,11 +36,11 @@ pub(super) struct Running {
     listening: Listening,
 }
 
-/// What the steps act on.
+/// The parts of a node that the supervisor's steps act on.
 struct Parts {
     shared: Arc<Shared>,
     store: Store,
-    /// By the numbers of their memberships.
+    /// The running replicas, by the numbers of their memberships.
     replicas: BTreeMap<u64, Replica>,
 }
 
@@ -59,7 +59,7 @@ impl Running {
         let first = lineage.get(0).unwrap_or(lineage.newest()).clone();
         let threads = std::thread::available_parallelism().map_or(1, |count| count.get().min(POOL_THREADS_MAX));
         let pool = |name, threads| WorkPool::start(name, threads, POOL_JOBS_MAX).map_err(Error::node);
-        // One member may take `threads`, and a thread is still free for the others.
+        // One member may occupy `threads` threads of the members' pool, and one more stays free for the others.
         let (client_pool, member_pool) = (pool("clients", threads)?, pool("members", threads + 1)?);
         let meshes = MeshAcceptor::new();
         if drops_unconfirmed {
@@ -86,7 +86,7 @@ impl Running {
             let (supervisor, mut steps) =
                 Supervisor::recover(me, Found { lineage, folder, founding, has_previous_group })
                     .map_err(|stranded| Error::node(format_args!("{}: {stranded}", data_dir.display())))?;
-            // It listens before a replica replays its journal, because that may wait for a long fill.
+            // The node listens before a replica replays its journal, because the replay may wait for a long fill.
             let first_start = steps.iter().position(|step| matches!(step, Step::Start(..)));
             let later = steps.split_off(first_start.unwrap_or(steps.len()));
             parts.perform_all(steps).await?;
@@ -154,7 +154,8 @@ impl Running {
     }
 }
 
-/// Waits until the replica of the newest membership cannot go on. The node does not need an older one.
+/// Waits until the replica of the newest membership cannot go on. An older replica's failure is only logged, because
+/// the node does not need that replica.
 async fn failure(replicas: &mut BTreeMap<u64, Replica>, newest: u64) -> Halt {
     let failed = async |(number, replica): (&u64, &mut Replica)| (*number, replica.failed().await);
     let mut failures: FuturesUnordered<_> = replicas.iter_mut().map(&failed).collect();
@@ -172,7 +173,7 @@ fn warn_of_old_replica(error: &Error) {
 }
 
 impl Parts {
-    /// See [`Found::founding`].
+    /// Finds the newest intact founding state, for [`Found::founding`].
     async fn load_founding(&self, lineage: &Lineage) -> Result<Option<(u64, Founding)>, Error> {
         for membership in lineage.last_two().cloned().collect::<Vec<_>>() {
             let number = membership.number();
@@ -211,7 +212,7 @@ impl Parts {
                 self.start(&membership, Some(self.beginning(founding)?)).await?;
                 self.store.blocking(move |store| store.note_start(membership.number())).await?;
             }
-            // A crash may have left half of its folder.
+            // A failure is only logged: a crash may have left half of the old replica's folder.
             Step::Assist(membership) => _ = self.start(&membership, None).await.inspect_err(warn_of_old_replica),
             Step::Serve(membership) => {
                 shared.group.send_replace(self.replicas.get(&membership).map(|replica| Arc::clone(&replica.group)));
