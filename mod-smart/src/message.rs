@@ -124,9 +124,9 @@ impl Status {
     }
 
     /// Unpacks the facts about leadership that the wire format packs into `wants`, `is_synced` and `is_silent`.
-    pub(crate) fn stance(&self) -> Stance {
+    pub(crate) fn leadership(&self) -> LeadershipFacts {
         let is_leaving = self.wants > self.regency;
-        Stance {
+        LeadershipFacts {
             wish: (!self.reports_absence()).then_some(self.wants),
             absent_leader: self.reports_absence().then_some(self.regency),
             resigns: is_leaving && !self.is_synced && !self.is_silent,
@@ -138,7 +138,7 @@ impl Status {
 
 /// What a STATUS says about who should lead, with one field for each fact.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Stance {
+pub(crate) struct LeadershipFacts {
     /// The regency that the sender asks for. `None` in a report of an absent leader, because the STOP that follows the
     /// report may overtake it.
     pub(crate) wish: Option<Regency>,

@@ -271,7 +271,7 @@ impl View {
     #[must_use]
     pub fn is_founding_quorum(&self, voters: Voters) -> bool {
         match self.model {
-            FaultModel::Byzantine => self.is_quorum_of_witnesses(voters) && self.is_all_correct(voters),
+            FaultModel::Byzantine => self.is_readmission_quorum(voters) && self.is_all_correct(voters),
             FaultModel::Crash => self.heads(voters) == self.n(),
         }
     }
@@ -294,7 +294,7 @@ impl View {
     /// may share only that voter, so it must not form a quorum with the replicas outside `voters`. With `f = 0` all
     /// replicas are needed.
     #[must_use]
-    pub fn is_quorum_of_witnesses(&self, voters: Voters) -> bool {
+    pub fn is_readmission_quorum(&self, voters: Voters) -> bool {
         if self.faults == 0 {
             return self.heads(voters) == self.n();
         }

@@ -36,7 +36,7 @@ pub use readmission::Founding;
 pub use recovery::{Recovered, RecoveryError, Restored};
 
 use self::instance::{Instance, Instances};
-use self::pending::{Entrance, Pending};
+use self::pending::{Admission, Pending};
 use self::pipeline::distance::Distance;
 use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
 use crate::event::Event;
@@ -302,15 +302,15 @@ impl Replica {
             Message::Status(status) => self.on_status(now, sender, status, actions),
             Message::FetchBodies(digests) => self.on_fetch_bodies(now, sender, &digests, actions),
             Message::Bodies(requests) => self.on_bodies(now, sender, &requests, actions),
-            Message::FetchBatch(instance, digest) => self.on_fetch_batch(now, sender, (instance, digest), actions),
+            Message::FetchBatch(instance, digest) => self.on_fetch_batch(now, sender, instance, digest, actions),
             Message::Batch(instance, requests) => self.on_batch(now, instance, requests, actions),
             Message::Stop(regency) => self.on_stop(now, sender, regency, actions),
             Message::StopData(collect) => self.on_stop_data(now, collect, actions),
             Message::Sync(sync) => self.on_sync(now, sender, sync, actions),
             Message::Checkpoint(signed) => self.on_checkpoint(signed, actions),
             Message::Stable(checkpoint, manifest) => self.on_stable(now, sender, checkpoint, manifest, actions),
-            Message::FetchChunk(instance, index) => self.on_fetch_chunk(now, sender, (instance, index), actions),
-            Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, (instance, index), chunk, actions),
+            Message::FetchChunk(instance, index) => self.on_fetch_chunk(now, sender, instance, index, actions),
+            Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, instance, index, chunk, actions),
             Message::Probe(nonce) => self.on_probe(now, sender, nonce, actions),
             Message::ProbeReply(reply) => self.on_probe_reply(sender, &reply),
             Message::Offer(requests) => {
@@ -327,8 +327,8 @@ impl Replica {
     /// answer of `Held` is a promise that survives a crash.
     fn on_request(&mut self, now: Time, mut request: Sealed<Request>, actions: &mut Vec<Action>) {
         let (id, digest, sponsor) = (request.value().id, request.digest(), request.sponsor.take());
-        let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked(sponsor) };
-        let answer = match self.admit(now, &request, entrance) {
+        let admission = if self.is_missing(digest) { Admission::Needed } else { Admission::Asked(sponsor) };
+        let answer = match self.admit(now, &request, admission) {
             Ok(is_new) => {
                 self.promises.regain(digest);
                 // A body may be kept because a batch names it, although it will never be ordered for its client.
@@ -353,9 +353,9 @@ impl Replica {
     }
 
     /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.
-    pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, entrance: Entrance) -> Result<bool, Answer> {
-        let admitted = self.pending.admit(now, request, entrance, &self.sessions, &self.limits);
-        if entrance != Entrance::Needed || admitted != Err(Answer::Overloaded) {
+    pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, admission: Admission) -> Result<bool, Answer> {
+        let admitted = self.pending.admit(now, request, admission, &self.sessions, &self.limits);
+        if admission != Admission::Needed || admitted != Err(Answer::Overloaded) {
             return admitted;
         }
         let now_open = (self.delivered, self.regencies.current);
@@ -365,8 +365,8 @@ impl Replica {
         // Each replica's pool may be full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());
         let is_next = next.is_some_and(|next| next.incomplete().any(|it| it.missing.contains(&request.digest())));
-        let entrance = if is_next { Entrance::NeededNext } else { Entrance::Needed };
-        self.pending.admit(now, request, entrance, &self.sessions, &self.limits)
+        let admission = if is_next { Admission::NeededNext } else { Admission::Needed };
+        self.pending.admit(now, request, admission, &self.sessions, &self.limits)
     }
 
     /// Delivers what is decided and complete, in instance order (Alg. 1 lines 15 to 20).
@@ -384,7 +384,7 @@ impl Replica {
                 return self.fetch_decided_bodies(now, next, actions);
             };
             self.leader_timeout.voted(now, next);
-            self.judge_leader(now, &proof, &bodies);
+            self.measure_leader(now, &proof, &bodies);
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
             self.catch_up.advanced();
@@ -414,7 +414,7 @@ impl Replica {
             self.pending.on_ordered(&request);
             has_ended |= self.sessions.ends_another(id);
             if self.sessions.order(id, instance) {
-                self.pending.keep_promise(&request);
+                self.pending.release_orphan(&request);
                 requests.push(request);
             } else if is_promised && self.sessions.state_of(id) == RequestState::Ended {
                 // An earlier request of the batch ended its session.

@@ -271,7 +271,8 @@ mod tests {
     /// Runs a search while all nodes are busy and those in `pushed` have pushed the block. The body comes from the last
     /// of `requests` nodes asked. Returns how long the search took, and which nodes were late.
     fn ask_busy_nodes(
-        (silence, now): (&mut Silence, &mut Instant),
+        silence: &mut Silence,
+        now: &mut Instant,
         source: u16,
         pushed: Voters,
         requests: usize,
@@ -298,7 +299,7 @@ mod tests {
         let (mut silence, mut now) = (Silence::new(4), Instant::now());
         (0..4).for_each(|node| wait(&mut silence, node, Duration::from_secs(1)));
         let dropped_and_kept = |number: u16| {
-            let (pause, _) = ask_busy_nodes((&mut silence, &mut now), number % 4, voters(&[0, 1, 2, 3]), 1);
+            let (pause, _) = ask_busy_nodes(&mut silence, &mut now, number % 4, voters(&[0, 1, 2, 3]), 1);
             wait(&mut silence, number % 4, Duration::ZERO);
             pause
         };
@@ -310,8 +311,8 @@ mod tests {
     fn a_node_that_is_busy_with_other_channels_is_waited_for_once() {
         for (requests, pause) in [(1, BODY_AFTER_MIN), (2, BODY_AFTER_MIN * HELD_TIMEOUTS_MAX)] {
             let (mut silence, mut now, others) = (Silence::new(4), Instant::now(), voters(&[1, 2, 3]));
-            assert_eq!(ask_busy_nodes((&mut silence, &mut now), 0, others, requests), (pause, vec![ReplicaId(0)]));
-            let next_turn = ask_busy_nodes((&mut silence, &mut now), 0, others, requests);
+            assert_eq!(ask_busy_nodes(&mut silence, &mut now, 0, others, requests), (pause, vec![ReplicaId(0)]));
+            let next_turn = ask_busy_nodes(&mut silence, &mut now, 0, others, requests);
             assert_eq!(next_turn, (BODY_AFTER_MIN * (requests as u32 - 1), vec![]));
         }
     }

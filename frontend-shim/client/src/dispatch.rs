@@ -43,8 +43,8 @@ use self::sources::Sources;
 use self::traffic::Traffic;
 use self::waiting::{Reason, Waiting, WaitingEnvelopes};
 use crate::limits::{
-    ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DECISIONS_PER_PATIENCE, GATHER_MAX, PATIENCE_FOR_SIZE_MAX,
-    PATIENCE_MAX, PATIENCE_MIN, PATIENCE_PER_MIB, RECENT_ENVELOPES, WAIT_MAX,
+    ANNOUNCED_BYTES_MIN, ANNOUNCED_ENVELOPES_MAX, DISPATCH_TIMEOUT_DECISIONS, DISPATCH_TIMEOUT_FOR_SIZE_MAX,
+    DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, DISPATCH_TIMEOUT_PER_MIB, GATHER_MAX, RECENT_ENVELOPES, WAIT_MAX,
 };
 
 /// SHA-256 of the bytes of an envelope.
@@ -219,7 +219,7 @@ impl<E: Envelope> Dispatcher<E> {
     /// Records the last instance that our node has delivered, and the highest that enough other nodes have delivered to
     /// satisfy a gateway.
     pub fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
-        self.lag.on_progress((ours, theirs), now);
+        self.lag.on_progress(ours, theirs, now);
     }
 
     /// Submits every gathered or waiting envelope, so that no later submission overtakes one of them.
@@ -251,7 +251,7 @@ impl<E: Envelope> Dispatcher<E> {
         }
         match (seen, self.leader) {
             (Some(Seen::Ordered), _) => outlet.acknowledge(envelope),
-            (_, Leader::Unknown) if !sends_to_all => self.submit(envelope, (digest, source), now, outlet),
+            (_, Leader::Unknown) if !sends_to_all => self.submit(envelope, digest, source, now, outlet),
             // The leader does not rely on another frontend's request: a faulty frontend could then make any envelope
             // wait.
             (None | Some(Seen::Requested), Leader::Own) => {
@@ -264,23 +264,23 @@ impl<E: Envelope> Dispatcher<E> {
                 }
                 self.gather(envelope, digest, now, outlet);
             }
-            (Some(_), _) => self.wait(envelope, (digest, source), Reason::InFlight, now),
+            (Some(_), _) => self.wait(envelope, digest, source, Reason::InFlight, now),
             (None, Leader::Other { cooperates, .. }) if !sends_to_all => {
-                if cooperates && self.forwarding.pays_for(envelope.bytes(), &self.traffic, now) {
+                if cooperates && self.forwarding.should_forward(envelope.bytes(), &self.traffic, now) {
                     self.recent.insert(digest, Seen::Forwarded(source));
-                    self.wait(envelope, (digest, source), Reason::Forwarded, now);
+                    self.wait(envelope, digest, source, Reason::Forwarded, now);
                     self.forwarding.deferred.push(digest);
                     self.forward_ready(now, outlet);
                 } else {
-                    self.submit(envelope, (digest, source), now, outlet);
+                    self.submit(envelope, digest, source, now, outlet);
                 }
             }
             (None, leader) => {
                 let bytes = envelope.bytes();
                 self.recent.insert(digest, Seen::FromClient(source));
-                self.wait(envelope, (digest, source), Reason::Expected, now);
+                self.wait(envelope, digest, source, Reason::Expected, now);
                 if let Leader::Other { replica, cooperates: true } = leader {
-                    self.announce(replica, (digest, bytes), outlet);
+                    self.announce(replica, digest, bytes, outlet);
                 }
             }
         }
@@ -371,7 +371,7 @@ impl<E: Envelope> Dispatcher<E> {
             }
         }
         if !is_ordered {
-            self.traffic.on_request((request, digests.is_empty()), channel, amount, now);
+            self.traffic.on_request(request, digests.is_empty(), channel, amount, now);
             self.submit_gathered_if_due(Some(channel), now, outlet);
         }
     }
@@ -441,7 +441,7 @@ impl<E: Envelope> Dispatcher<E> {
     /// When [`Self::follow`] and [`Self::on_wake`] should be called.
     #[must_use]
     pub fn deadline(&self) -> Option<Instant> {
-        let overdue = self.waiting.oldest().map(|(_, oldest)| self.submitted_at(oldest));
+        let overdue = self.waiting.oldest().map(|(_, oldest)| self.submit_deadline(oldest));
         // Nothing else may happen until a new leader finds out that it leads.
         let poll = self.followed_at.filter(|_| overdue.is_some() && self.leader == Leader::Unknown);
         [overdue, poll.map(|at| at + LEADER_POLL), self.gathering.deadline()].into_iter().flatten().min()
@@ -452,10 +452,11 @@ impl<E: Envelope> Dispatcher<E> {
         self.followed_at = Some(now);
         self.submit_gathered_if_due(None, now, outlet);
         let mut overdue = 0;
-        while let Some((digest, oldest)) = self.waiting.oldest().filter(|(_, oldest)| now >= self.submitted_at(oldest))
+        while let Some((digest, oldest)) =
+            self.waiting.oldest().filter(|(_, oldest)| now >= self.submit_deadline(oldest))
         {
             let (source, reason) = (oldest.source, oldest.reason);
-            if self.is_dispensable(oldest, now) {
+            if self.may_give_up(oldest, now) {
                 self.waiting
                     .remove(&digest)
                     .into_iter()
@@ -495,7 +496,7 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// When a waiting envelope will be submitted. An overdue envelope waits for the [`Probe`] that is under way, but
     /// not so long that its client gives up.
-    fn submitted_at(&self, waiting: &Waiting<E>) -> Instant {
+    fn submit_deadline(&self, waiting: &Waiting<E>) -> Instant {
         let overdue = self.overdue_at(waiting);
         // Forwarded envelopes do not wait for the probe: they are few, and no other frontend has them from their
         // client.
@@ -507,7 +508,7 @@ impl<E: Envelope> Dispatcher<E> {
     /// Whether an overdue envelope may be given up, because its client has a quorum of answers without ours. A copy
     /// would only add to what our lagging node has to catch up with. If no probe is under way, the envelope becomes the
     /// probe instead.
-    fn is_dispensable(&self, waiting: &Waiting<E>, now: Instant) -> bool {
+    fn may_give_up(&self, waiting: &Waiting<E>, now: Instant) -> bool {
         self.lag.is_lagging()
             && now >= latest(waiting)
             && self.sources.sends_to_all(waiting.source)
@@ -517,7 +518,8 @@ impl<E: Envelope> Dispatcher<E> {
     /// When a waiting envelope becomes overdue. Followers time out in turn, so that the first follower's request spares
     /// the others theirs. A new leader gets the full timeout.
     fn overdue_at(&self, waiting: &Waiting<E>) -> Instant {
-        let timeout = (PATIENCE_MIN + self.traffic.decisions.usual() * DECISIONS_PER_PATIENCE).min(PATIENCE_MAX);
+        let timeout = (DISPATCH_TIMEOUT_MIN + self.traffic.decisions.usual() * DISPATCH_TIMEOUT_DECISIONS)
+            .min(DISPATCH_TIMEOUT_MAX);
         let turn = match self.leader {
             Leader::Other { replica, .. } => (self.me.index() + self.members - replica.index() - 1) % self.members,
             Leader::Own => 0,
@@ -525,13 +527,13 @@ impl<E: Envelope> Dispatcher<E> {
             Leader::Unknown => return waiting.since,
         };
         let since = self.last_leader.map_or(waiting.since, |(_, began)| began.max(waiting.since));
-        since + timeout + timeout * (turn as u32).min(TURNS) / TURNS + patience_for_size(&waiting.envelope)
+        since + timeout + timeout * (turn as u32).min(TURNS) / TURNS + timeout_for_size(&waiting.envelope)
     }
 
-    fn wait(&mut self, envelope: E, (digest, source): (EnvelopeDigest, Source), reason: Reason, now: Instant) {
+    fn wait(&mut self, envelope: E, digest: EnvelopeDigest, source: Source, reason: Reason, now: Instant) {
         let history = self.sources.get_mut(source).filter(|_| self.waiting.get(&digest).is_none());
         let previous = history.and_then(|history| history.last_waiting.replace(digest));
-        self.waiting.insert(digest, Waiting::new(envelope, (source, previous), reason, now));
+        self.waiting.insert(digest, Waiting::new(envelope, source, previous, reason, now));
     }
 
     /// Submits the waiting envelope `last`, after the waiting envelopes that its source sent before it.
@@ -561,7 +563,8 @@ impl<E: Envelope> Dispatcher<E> {
     fn submit(
         &mut self,
         envelope: E,
-        (digest, source): (EnvelopeDigest, Source),
+        digest: EnvelopeDigest,
+        source: Source,
         now: Instant,
         outlet: &mut impl Outlet<E>,
     ) {
@@ -582,7 +585,7 @@ impl<E: Envelope> Dispatcher<E> {
 
     /// Queues a digest to be announced to the leader, and announces the queue once it is large enough. An announcement
     /// costs more than a few small envelopes do.
-    fn announce(&mut self, leader: ReplicaId, (digest, bytes): (EnvelopeDigest, usize), outlet: &mut impl Outlet<E>) {
+    fn announce(&mut self, leader: ReplicaId, digest: EnvelopeDigest, bytes: usize, outlet: &mut impl Outlet<E>) {
         self.unannounced.0.push(digest);
         self.unannounced.1 += bytes;
         if self.unannounced.1 >= ANNOUNCED_BYTES_MIN || self.unannounced.0.len() >= ANNOUNCED_ENVELOPES_MAX {
@@ -658,12 +661,12 @@ impl Amount {
 }
 
 fn latest(waiting: &Waiting<impl Envelope>) -> Instant {
-    waiting.since + WAIT_MAX + patience_for_size(&waiting.envelope)
+    waiting.since + WAIT_MAX + timeout_for_size(&waiting.envelope)
 }
 
-fn patience_for_size(envelope: &impl Envelope) -> Duration {
+fn timeout_for_size(envelope: &impl Envelope) -> Duration {
     let mib = u32::try_from(envelope.bytes() >> 20).unwrap_or(u32::MAX);
-    PATIENCE_PER_MIB.saturating_mul(mib).min(PATIENCE_FOR_SIZE_MAX)
+    DISPATCH_TIMEOUT_PER_MIB.saturating_mul(mib).min(DISPATCH_TIMEOUT_FOR_SIZE_MAX)
 }
 
 /// How often a frontend with waiting envelopes asks who leads, while that is unknown.

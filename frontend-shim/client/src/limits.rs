@@ -31,16 +31,16 @@ pub const GATHER_MAX: Duration = Duration::from_millis(25);
 pub const GATHER_QUIET: Duration = Duration::from_millis(3);
 
 /// The base of the dispatch timeout: how long an envelope waits for another frontend's request to order it. The timeout
-/// adds [`DECISIONS_PER_PATIENCE`] usual decision times, up to [`PATIENCE_MAX`]. The leader timeout lets a leader take
-/// about as long.
-pub const PATIENCE_MIN: Duration = Duration::from_millis(100);
-/// How many usual decision times the dispatch timeout adds to [`PATIENCE_MIN`].
-pub const DECISIONS_PER_PATIENCE: u32 = 4;
+/// adds [`DISPATCH_TIMEOUT_DECISIONS`] usual decision times, up to [`DISPATCH_TIMEOUT_MAX`]. The leader timeout lets a
+/// leader take about as long.
+pub const DISPATCH_TIMEOUT_MIN: Duration = Duration::from_millis(100);
+/// How many usual decision times the dispatch timeout adds to [`DISPATCH_TIMEOUT_MIN`].
+pub const DISPATCH_TIMEOUT_DECISIONS: u32 = 4;
 /// The cap on the dispatch timeout, before it is extended for a follower's turn and an envelope's size.
-pub const PATIENCE_MAX: Duration = Duration::from_secs(2);
+pub const DISPATCH_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// The longest that a small envelope waits: at the follower with the last turn, or for a probe.
-pub(crate) const WAIT_MAX: Duration = PATIENCE_MAX.saturating_mul(2);
+pub(crate) const WAIT_MAX: Duration = DISPATCH_TIMEOUT_MAX.saturating_mul(2);
 
 /// A node lags if it has not delivered an instance that it has known for this long to be decided. The lag must show
 /// before [`WAIT_MAX`].
@@ -48,9 +48,9 @@ pub(crate) const LAG_MIN: Duration = Duration::from_secs(2);
 
 /// What each MiB of an envelope adds to its dispatch timeout. A large envelope may reach the leader later than a
 /// follower.
-pub const PATIENCE_PER_MIB: Duration = Duration::from_millis(50);
+pub const DISPATCH_TIMEOUT_PER_MIB: Duration = Duration::from_millis(50);
 /// The most that an envelope's size adds to its dispatch timeout.
-pub const PATIENCE_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
+pub const DISPATCH_TIMEOUT_FOR_SIZE_MAX: Duration = Duration::from_millis(500);
 
 /// Envelopes are forwarded only if the fastest of this frontend's recent requests was decided within this time, which
 /// shows that the leader is near.

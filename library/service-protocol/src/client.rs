@@ -138,7 +138,7 @@ impl Client {
         match message {
             ToClient::Status(status) if status.membership == number => self.on_status(now, member, &status),
             ToClient::Reply { number, outcome } => {
-                self.calls.on_reply(now, view, member, (number, outcome), &mut self.outputs);
+                self.calls.on_reply(now, view, member, number, outcome, &mut self.outputs);
             }
             ToClient::SessionEnded { membership, lowest } if membership == number => {
                 self.calls.on_session_ended(view, member, lowest);

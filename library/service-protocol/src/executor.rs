@@ -154,7 +154,7 @@ impl<S: Service> Executor<S> {
 
     fn call(&mut self, caller: Caller, call: Call) -> Option<(Peer, ToClient)> {
         let (peer, number) = (Peer { caller, client: call.introduction.client }, call.number);
-        match self.head.replies.judge(caller, &call) {
+        match self.head.replies.classify(caller, &call) {
             Verdict::New => {
                 let outcome = Outcome::Results(self.run(peer, call.operations)).encode();
                 self.head.replies.remember(peer, number, Some(outcome));

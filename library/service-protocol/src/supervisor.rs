@@ -71,7 +71,7 @@ pub struct Found {
 #[error(
     "the state with which membership {0} begins is missing or damaged, and there is no other member to fetch it from"
 )]
-pub struct Stranded(u64);
+pub struct FoundingStateLost(u64);
 
 /// The decisions of one node about its memberships and replicas.
 #[derive(Debug)]
@@ -100,7 +100,7 @@ impl Supervisor {
     ///
     /// # Errors
     /// The node lacks its founding state, and has nobody to fetch it from.
-    pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), Stranded> {
+    pub fn recover(me: PublicKey, found: Found) -> Result<(Self, Vec<Step>), FoundingStateLost> {
         let Found { lineage, folder, founding, has_previous_group } = found;
         let (newest, previous) = (lineage.newest().clone(), lineage.previous().filter(|_| has_previous_group).cloned());
         let (founded, heard) = (founding.as_ref().map(|(number, _)| *number), Heard::nothing(&lineage));
@@ -118,7 +118,7 @@ impl Supervisor {
             None => {}
         }
         if this.lacks_founding() && this.replicas.is_empty() && this.helpers().is_empty() {
-            return Err(Stranded(newest.number()));
+            return Err(FoundingStateLost(newest.number()));
         }
         Ok((this, steps))
     }

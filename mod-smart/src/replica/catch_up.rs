@@ -152,7 +152,7 @@ impl Replica {
         from: InstanceId,
         actions: &mut Vec<Action>,
     ) -> Handled {
-        let state = self.checkpoints.to_give().filter(|(stable, _)| stable.instance() >= from);
+        let state = self.checkpoints.base_with_manifest().filter(|(stable, _)| stable.instance() >= from);
         let (stable, manifest) = state.ok_or(DropReason::Unavailable)?;
         let given = &mut self.peers.entry(to).or_default().bodies;
         drop_if(given.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) == 0, DropReason::RateLimited)?;
@@ -231,7 +231,7 @@ impl Replica {
         // A leader can withhold its vote and send the decision instead. Its pace and its share are checked even then.
         let (id, epoch) = (decision.proof.instance(), self.epoch());
         if self.instances.get(&id).is_some_and(|instance| instance.has_accepted(epoch)) {
-            self.judge_leader(now, &decision.proof, &decision.requests);
+            self.measure_leader(now, &decision.proof, &decision.requests);
         }
         let requests = decision.requests.iter().map(Sealed::digest).collect();
         let decided = Decided { proof: decision.proof, requests };

@@ -37,7 +37,7 @@ pub(crate) struct Checkpoints {
     /// Manifests of the newest local states.
     taken: BTreeMap<InstanceId, Manifest>,
     /// This replica's newest checkpoint votes.
-    said: BTreeMap<InstanceId, Digest>,
+    own_votes: BTreeMap<InstanceId, Digest>,
     /// The newest checkpoint votes of every replica.
     votes: BTreeMap<ReplicaId, BTreeMap<InstanceId, SignedCheckpoint>>,
     /// The marks in the journal, from the last truncation on.
@@ -62,7 +62,7 @@ impl Checkpoints {
     }
 
     /// The base checkpoint, which serves state transfers.
-    pub(crate) fn to_give(&self) -> Option<(&StableCheckpoint, &Manifest)> {
+    pub(crate) fn base_with_manifest(&self) -> Option<(&StableCheckpoint, &Manifest)> {
         self.base.as_ref().map(|(stable, manifest)| (stable, manifest))
     }
 
@@ -71,7 +71,7 @@ impl Checkpoints {
     /// becomes the base, all replicas take ever fewer: only at multiples of a power of two, which replicas with
     /// different strides still have in common.
     fn is_worth_taking(&self, instance: InstanceId, interval: u64) -> bool {
-        let base = self.to_give().map_or(0, |(stable, _)| stable.instance().0);
+        let base = self.base_with_manifest().map_or(0, |(stable, _)| stable.instance().0);
         let intervals_since = instance.0.saturating_sub(base) / interval;
         let stride = (intervals_since / ATTEMPTS_PER_STRIDE).clamp(1, STRIDE_MAX).next_power_of_two();
         !self.backs_off || (instance.0 / interval).is_multiple_of(stride)
@@ -79,7 +79,8 @@ impl Checkpoints {
 
     /// Whether this chunk is stored here.
     pub(crate) fn has_chunk(&self, instance: InstanceId, index: u32) -> bool {
-        let base = self.to_give().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
+        let base =
+            self.base_with_manifest().filter(|(stable, _)| stable.instance() == instance).map(|(_, manifest)| manifest);
         base.or(self.taken.get(&instance)).is_some_and(|manifest| (index as usize) < manifest.chunks())
     }
 
@@ -133,8 +134,8 @@ impl Checkpoints {
     }
 
     /// Records this replica's own checkpoint vote, new or replayed.
-    pub(crate) fn say(&mut self, vote: CheckpointVote) {
-        keep_newest(&mut self.said, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
+    pub(crate) fn record_own_vote(&mut self, vote: CheckpointVote) {
+        keep_newest(&mut self.own_votes, vote.instance, vote.digest, CHECKPOINT_VOTES_MAX);
     }
 
     /// Records a mark of the journal.
@@ -209,13 +210,13 @@ impl Replica {
     /// The checkpoint that this replica sends to replicas that lag further than its log reaches.
     #[must_use]
     pub fn base_checkpoint(&self) -> Option<&StableCheckpoint> {
-        self.checkpoints.to_give().map(|(stable, _)| stable)
+        self.checkpoints.base_with_manifest().map(|(stable, _)| stable)
     }
 
     /// Takes a checkpoint when the interval is full. Called after each delivery.
     pub(super) fn checkpoint_if_due(&mut self, actions: &mut Vec<Action>) {
         if self.is_checkpoint_due() {
-            self.pending.forget_unreached(|| instance::named(&self.instances));
+            self.pending.forget_implausible(|| instance::named(&self.instances));
             self.mark(self.delivered, actions);
             if self.checkpoints.is_worth_taking(self.delivered, self.limits.checkpoint_interval) {
                 self.take_checkpoint(actions);
@@ -245,7 +246,7 @@ impl Replica {
         records.extend((wanted < asked).then_some(Record::Stopped(wanted)));
         records.extend((!self.regencies.is_synced()).then_some(Record::Entered(self.regencies.current)));
         records.extend(self.regencies.sync.clone().map(Record::Synced));
-        let ground = self.history.needed_ground(self.delivered, self.limits.instances_open_max);
+        let ground = self.history.needed_checkpoint(self.delivered, self.limits.instances_open_max);
         records.extend(ground.cloned().map(Record::Stable));
         records.extend(self.checkpoints.stable.clone().map(Record::Stable));
         let leads = |epoch: Epoch| self.view.leader(Regency(epoch.0)) == self.me;
@@ -260,11 +261,11 @@ impl Replica {
     pub(super) fn on_checkpoint_taken(&mut self, instance: InstanceId, manifest: Manifest, actions: &mut Vec<Action>) {
         let digest = manifest.digest();
         self.checkpoints.take(instance, manifest);
-        match self.checkpoints.said.get(&instance) {
+        match self.checkpoints.own_votes.get(&instance) {
             Some(earlier) if *earlier != digest => report(self.me, MisbehaviourKind::Diverged, actions),
             None if !self.is_silent() => {
                 let vote = CheckpointVote { instance, digest };
-                self.checkpoints.say(vote);
+                self.checkpoints.record_own_vote(vote);
                 actions.push(Action::Persist(Record::Checkpointed(vote)));
                 actions.push(Action::Sign(Recipients::All, Statement::Checkpoint(vote)));
             }
@@ -285,7 +286,7 @@ impl Replica {
 
     /// Resends the newest checkpoint vote after a restart, because it may not have been sent.
     pub(crate) fn repeat_checkpoint_vote(&self, actions: &mut Vec<Action>) {
-        if let Some((&instance, &digest)) = self.checkpoints.said.last_key_value()
+        if let Some((&instance, &digest)) = self.checkpoints.own_votes.last_key_value()
             && !self.is_silent()
         {
             let vote = CheckpointVote { instance, digest };

@@ -41,7 +41,7 @@ struct Owed {
     /// Set if this replica lagged at the deadline: the instance that the others had delivered then. STOP waits until
     /// that instance is delivered here, because the offer may be in those decisions. Set only once, because a leader
     /// can cause ever new lags.
-    judged_at: Option<InstanceId>,
+    deferred_until: Option<InstanceId>,
 }
 
 impl Deadlines {
@@ -84,7 +84,7 @@ impl Replica {
     fn stop_deadline(&self) -> Option<(Time, StopReason)> {
         let owed = self.deadlines.owed.filter(|_| self.regencies.is_synced());
         let is_waiting = match owed {
-            Some(owed) => owed.judged_at.is_none_or(|instance| self.delivered >= instance),
+            Some(owed) => owed.deferred_until.is_none_or(|instance| self.delivered >= instance),
             None => !self.regencies.is_synced() && !self.is_known_to_lag(),
         };
         if !is_waiting || self.regencies.wants(self.me) > self.regencies.current || self.is_silent() {
@@ -125,7 +125,7 @@ impl Replica {
         if let Some((_, reason)) = self.stop_deadline().filter(|(due, _)| now >= *due) {
             let ahead = self.is_known_to_lag().then(|| self.highest_believed());
             match &mut self.deadlines.owed {
-                Some(Owed { judged_at: unset @ None, .. }) if ahead.is_some() => *unset = ahead,
+                Some(Owed { deferred_until: unset @ None, .. }) if ahead.is_some() => *unset = ahead,
                 _ => self.stop(now, reason, actions),
             }
         }
@@ -138,7 +138,7 @@ impl Replica {
         self.deadlines.offered = Some(now);
         if !self.deadlines.offer.is_empty() {
             let delivered = self.highest_believed();
-            self.deadlines.owed.get_or_insert(Owed { since: now, delivered, judged_at: None });
+            self.deadlines.owed.get_or_insert(Owed { since: now, delivered, deferred_until: None });
         }
         self.repeat_offer(Recipients::Others, actions);
     }

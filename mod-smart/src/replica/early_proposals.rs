@@ -138,7 +138,7 @@ impl Replica {
         actions: &mut Vec<Action>,
     ) {
         let is_leaders = sender == self.leader() && status.regency == self.regencies.current;
-        if is_leaders && status.stance().resigns && self.regencies.is_synced() {
+        if is_leaders && status.leadership().resigns && self.regencies.is_synced() {
             self.stop(now, StopReason::Resigned, actions);
         }
         // A leader that was replaced while it was away did not cause that change by resigning.

@@ -17,7 +17,7 @@ use crate::id::{Regency, ReplicaId, Time};
 /// When this replica last accepted a hand-over from each leader.
 #[derive(Debug, Default)]
 pub(crate) struct HandOvers {
-    obeyed: BTreeMap<ReplicaId, Time>,
+    accepted_at: BTreeMap<ReplicaId, Time>,
 }
 
 impl Replica {
@@ -28,16 +28,16 @@ impl Replica {
             return;
         }
         let Some(wished) = self.view.next_led_by(to, regency) else { return };
-        if self.regencies.wants(self.me) >= wished || !self.may_obey(now, leader) {
+        if self.regencies.wants(self.me) >= wished || !self.may_accept_hand_over(now, leader) {
             return;
         }
-        self.hand_overs.obeyed.insert(leader, now);
+        self.hand_overs.accepted_at.insert(leader, now);
         self.regencies.reason = Some(StopReason::HandedOver);
         self.want(now, wished, actions);
         self.follow_stops(now, actions);
     }
 
-    fn may_obey(&self, now: Time, leader: ReplicaId) -> bool {
-        self.hand_overs.obeyed.get(&leader).is_none_or(|at| now >= at.after(self.limits.hand_over_interval))
+    fn may_accept_hand_over(&self, now: Time, leader: ReplicaId) -> bool {
+        self.hand_overs.accepted_at.get(&leader).is_none_or(|at| now >= at.after(self.limits.hand_over_interval))
     }
 }

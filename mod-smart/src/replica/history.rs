@@ -31,7 +31,7 @@ impl History {
     }
 
     /// Records a stable checkpoint of a state that this replica has reached or installed.
-    pub(crate) fn stand_on(&mut self, checkpoint: &StableCheckpoint) {
+    pub(crate) fn note_stable_checkpoint(&mut self, checkpoint: &StableCheckpoint) {
         if self.ground.as_ref().is_none_or(|known| known.instance() < checkpoint.instance()) {
             self.ground = Some(checkpoint.clone());
         }
@@ -39,7 +39,7 @@ impl History {
 
     /// The stable checkpoint, if the proofs alone are not enough evidence for the last deliveries. The journal must
     /// then keep that checkpoint.
-    pub(crate) fn needed_ground(&self, delivered: InstanceId, window: u64) -> Option<&StableCheckpoint> {
+    pub(crate) fn needed_checkpoint(&self, delivered: InstanceId, window: u64) -> Option<&StableCheckpoint> {
         self.ground.as_ref().filter(|_| (self.unbroken(delivered).count() as u64) < window)
     }
 

@@ -73,7 +73,7 @@ pub(crate) struct LeaderTimeout {
     /// Regencies entered since a leader last delivered a batch with no offer outstanding. Each but the first doubles
     /// the timeout, so that a leader eventually has enough time. A regency does not count if this replica reported the
     /// previous leader as absent.
-    fruitless: u32,
+    failed_regencies: u32,
     /// When this replica saw the WRITE certificates of open instances.
     certified: BTreeMap<InstanceId, Time>,
     /// The average time from a WRITE certificate to the delivery, in nanoseconds.
@@ -96,7 +96,7 @@ impl LeaderTimeout {
         self.progress = now;
         self.has_delivered = false;
         if !std::mem::take(&mut self.absence.is_reporting) {
-            self.fruitless = self.fruitless.saturating_add(1);
+            self.failed_regencies = self.failed_regencies.saturating_add(1);
         }
         self.certified.clear();
         self.is_measured = false;
@@ -122,7 +122,7 @@ impl LeaderTimeout {
     /// anything.
     pub(crate) const fn owes_nothing(&mut self) {
         if self.has_delivered {
-            self.fruitless = 0;
+            self.failed_regencies = 0;
         }
     }
 
@@ -180,19 +180,19 @@ impl Replica {
     /// Counts a batch that is about to be delivered towards the leader's pace and its share of client names. A leader
     /// can make up requests at will. So only acknowledged and offered requests count as a reason to propose, and during
     /// a backlog only acknowledged requests count as work.
-    pub(super) fn judge_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
+    pub(super) fn measure_leader(&mut self, now: Time, proof: &Proof, batch: &[Sealed<Request>]) {
         if proof.epoch() == self.epoch() && !self.is_bound(proof.instance()) && self.leader() != self.me {
             self.charge_leader(now, batch);
         }
         let promised = || batch.iter().filter(|request| self.pending.is_promised(request.digest()));
         let (bytes, growth) = (promised().map(|request| request.bytes().len()).sum(), self.batch_growth());
         if self.has_backlog(now) {
-            let work = Work::of(promised(), &self.limits).or_by_size(bytes, growth, &self.limits);
+            let work = Work::of(promised(), &self.limits).scaled_for_large_batch(bytes, growth, &self.limits);
             return self.leader_timeout.paced(now, Time(0), work);
         }
         let promised_since = batch.iter().filter_map(|request| self.pending.promised_since(request.digest()));
         if let Some(since) = promised_since.chain(self.deadlines.owed_since()).min() {
-            self.leader_timeout.paced(now, since, Work::INSTANCE.or_by_size(bytes, growth, &self.limits));
+            self.leader_timeout.paced(now, since, Work::INSTANCE.scaled_for_large_batch(bytes, growth, &self.limits));
         }
     }
 
@@ -202,7 +202,8 @@ impl Replica {
         let measured = self.trusted_accept_time().saturating_mul(ACCEPT_TIMES_PER_TIMEOUT);
         let floor = floor.max(self.decision_time());
         let base = measured.clamp(floor, cap.max(floor));
-        base.saturating_mul(1 << self.leader_timeout.fruitless.saturating_sub(1).min(FRUITLESS_MAX)).min(cap.max(floor))
+        base.saturating_mul(1 << self.leader_timeout.failed_regencies.saturating_sub(1).min(TIMEOUT_DOUBLINGS_MAX))
+            .min(cap.max(floor))
     }
 }
 
@@ -211,4 +212,4 @@ impl Replica {
 const ACCEPT_TIMES_PER_TIMEOUT: u32 = 16;
 
 /// The timeout doubles at most this many times.
-const FRUITLESS_MAX: u32 = 6;
+const TIMEOUT_DOUBLINGS_MAX: u32 = 6;

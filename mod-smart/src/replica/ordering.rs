@@ -275,7 +275,10 @@ impl Replica {
     /// this replica has not seen.
     fn reject_invalid(&mut self, id: InstanceId, actions: &mut Vec<Action>) {
         let (epoch, window) = (self.epoch(), self.limits.instances_open_max);
-        if id == self.delivered.next() && self.knows_what_binds() && self.history.is_of(epoch, self.delivered, window) {
+        if id == self.delivered.next()
+            && self.knows_leaders_bindings()
+            && self.history.is_of(epoch, self.delivered, window)
+        {
             return report(self.leader(), MisbehaviourKind::InvalidBatch, actions);
         }
         if let Some(proposal) = self.instances.get_mut(&id).and_then(|instance| instance.proposal_mut(epoch)) {

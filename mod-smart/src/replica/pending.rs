@@ -54,13 +54,13 @@ pub(crate) struct Pending {
     /// Orphans: acknowledged requests whose session ended, keyed by body. Each is kept until this replica has
     /// resubmitted it under its own id.
     promised: BTreeMap<Bytes, Sealed<Request>>,
-    promised_bytes: usize,
+    orphan_bytes: usize,
     /// The orphans that the host has not taken yet.
     orphans: BTreeSet<Bytes>,
     /// Requests with implausibly high session numbers. This replica never proposes them, but keeps them for batches
     /// from replicas of a release that accepts any number.
-    unreached: BTreeMap<Digest, Sealed<Request>>,
-    unreached_bytes: usize,
+    implausible: BTreeMap<Digest, Sealed<Request>>,
+    implausible_bytes: usize,
 }
 
 #[derive(Debug)]
@@ -110,7 +110,7 @@ struct Queue {
 
 /// Why a request enters the pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Entrance {
+pub(crate) enum Admission {
     /// A client submits the request. The client's share, the sponsor's share and the total bound apply.
     Asked(Option<Sponsor>),
     /// A member sends the request unasked. The member's share and the total bound apply.
@@ -138,15 +138,15 @@ impl Pending {
         &mut self,
         now: Time,
         request: &Sealed<Request>,
-        entrance: Entrance,
+        admission: Admission,
         sessions: &Sessions,
         limits: &Limits,
     ) -> Result<bool, Answer> {
         let id = request.value().id;
-        let is_needed = matches!(entrance, Entrance::Needed | Entrance::NeededNext);
+        let is_needed = matches!(admission, Admission::Needed | Admission::NeededNext);
         match sessions.state_of(id) {
             RequestState::Fresh if sessions.reaches(id) => {}
-            RequestState::Fresh if is_needed => return self.keep_unreached(request, limits),
+            RequestState::Fresh if is_needed => return self.keep_implausible(request, limits),
             RequestState::Fresh => return Err(Answer::Stale),
             RequestState::Ordered | RequestState::Ended if is_needed => {
                 return Ok(self.ordered.keep(request.clone()));
@@ -162,17 +162,17 @@ impl Pending {
         // An orphan's space is already counted. Only this replica's resubmission releases it: another client may be
         // faulty, or be evicted too.
         let is_kept = id.client == Client::Replica(self.me) && self.promised.contains_key(&request.value().body);
-        let lane = match entrance {
-            Entrance::Brought(member) | Entrance::Offered(member) if !is_kept => Lane::Member(member),
-            Entrance::Needed | Entrance::NeededNext if !is_kept => Lane::Proposed,
+        let lane = match admission {
+            Admission::Brought(member) | Admission::Offered(member) if !is_kept => Lane::Member(member),
+            Admission::Needed | Admission::NeededNext if !is_kept => Lane::Proposed,
             _ => Lane::Client(id.client),
         };
         if is_kept {
-            self.keep_promise(request);
-        } else if !self.has_capacity(lane, cost(request), entrance, limits) {
+            self.release_orphan(request);
+        } else if !self.has_capacity(lane, cost(request), admission, limits) {
             return Err(Answer::Overloaded);
         }
-        let sponsor = if let Entrance::Asked(sponsor) = entrance { sponsor } else { None };
+        let sponsor = if let Admission::Asked(sponsor) = admission { sponsor } else { None };
         self.insert(Waiting { request: request.clone(), since: now, lane, sponsor, place: (0, 0), marks: self.marks });
         Ok(true)
     }
@@ -212,7 +212,7 @@ impl Pending {
     /// How many more bytes of requests may be acknowledged. The reserve is excluded: only requests that a batch needs
     /// may use it.
     const fn promisable(&self, limits: &Limits) -> usize {
-        let promised = self.bytes - self.unpromised_bytes + self.promised_bytes;
+        let promised = self.bytes - self.unpromised_bytes + self.orphan_bytes;
         limits.pending_bytes_max.saturating_sub(promised + limits.fetched_bytes_reserve)
     }
 
@@ -247,7 +247,7 @@ impl Pending {
     /// A request by its digest.
     pub(crate) fn body(&self, digest: Digest) -> Option<&Sealed<Request>> {
         let waiting = self.bodies.get(&digest).map(|waiting| &waiting.request);
-        waiting.or_else(|| self.ordered.get(digest)).or_else(|| self.unreached.get(&digest))
+        waiting.or_else(|| self.ordered.get(digest)).or_else(|| self.implausible.get(&digest))
     }
 
     /// The arrival time of the oldest request.
@@ -277,8 +277,8 @@ impl Pending {
     /// Removes everything that waits under the id of a request that was just ordered.
     pub(crate) fn on_ordered(&mut self, request: &Sealed<Request>) {
         self.remove(request.value().id);
-        if let Some(body) = self.unreached.remove(&request.digest()) {
-            self.unreached_bytes -= cost(&body);
+        if let Some(body) = self.implausible.remove(&request.digest()) {
+            self.implausible_bytes -= cost(&body);
         }
         self.ordered.keep(request.clone());
     }
@@ -317,25 +317,25 @@ impl Pending {
     }
 
     /// Drops the bodies with implausible session numbers, except those that a batch names.
-    pub(crate) fn forget_unreached(&mut self, named: impl FnOnce() -> BTreeSet<Digest>) {
-        if self.unreached.is_empty() {
+    pub(crate) fn forget_implausible(&mut self, named: impl FnOnce() -> BTreeSet<Digest>) {
+        if self.implausible.is_empty() {
             return;
         }
         let named = named();
-        self.unreached.retain(|digest, _| named.contains(digest));
-        self.unreached_bytes = self.unreached.values().map(cost).sum();
+        self.implausible.retain(|digest, _| named.contains(digest));
+        self.implausible_bytes = self.implausible.values().map(cost).sum();
     }
 
-    fn keep_unreached(&mut self, request: &Sealed<Request>, limits: &Limits) -> Result<bool, Answer> {
+    fn keep_implausible(&mut self, request: &Sealed<Request>, limits: &Limits) -> Result<bool, Answer> {
         let (digest, size) = (request.digest(), cost(request));
-        if self.unreached.contains_key(&digest) {
+        if self.implausible.contains_key(&digest) {
             return Ok(false);
         }
-        if self.unreached_bytes.saturating_add(size) > limits.pending_bytes_max {
+        if self.implausible_bytes.saturating_add(size) > limits.pending_bytes_max {
             return Err(Answer::Overloaded);
         }
-        self.unreached_bytes += size;
-        self.unreached.insert(digest, request.clone());
+        self.implausible_bytes += size;
+        self.implausible.insert(digest, request.clone());
         Ok(true)
     }
 
@@ -363,28 +363,28 @@ impl Pending {
 
     /// Whether the acknowledged requests are within the pool's total bound.
     pub(crate) fn is_within(&self, limits: &Limits) -> bool {
-        self.bytes - self.unpromised_bytes + self.promised_bytes <= self.bytes_max(limits)
+        self.bytes - self.unpromised_bytes + self.orphan_bytes <= self.bytes_max(limits)
     }
 
     fn bytes_max(&self, limits: &Limits) -> usize {
         limits.pending_bytes_max.max(self.recovered_bytes.saturating_add(limits.fetched_bytes_reserve))
     }
 
-    fn has_capacity(&self, lane: Lane, size: usize, entrance: Entrance, limits: &Limits) -> bool {
+    fn has_capacity(&self, lane: Lane, size: usize, admission: Admission, limits: &Limits) -> bool {
         let of_lane = self.lanes.get(&lane).map_or(0, |queue| queue.bytes);
         let free =
-            limits.pending_bytes_max.saturating_sub(self.bytes + self.promised_bytes + limits.fetched_bytes_reserve);
+            limits.pending_bytes_max.saturating_sub(self.bytes + self.orphan_bytes + limits.fetched_bytes_reserve);
         let fits_with_reserve = self.bytes + size <= self.bytes_max(limits);
         // A member's share is the cost of the largest batch. A single request may be larger, so the share is checked
         // without the new request.
         let of_member = limits.batch_bytes_max.saturating_add(BATCH_REQUESTS_MAX * REQUEST_COST);
-        match entrance {
-            Entrance::NeededNext => true,
-            Entrance::Needed => fits_with_reserve,
-            Entrance::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
+        match admission {
+            Admission::NeededNext => true,
+            Admission::Needed => fits_with_reserve,
+            Admission::Offered(_) => of_lane / 2 < of_member && fits_with_reserve,
             // No lane outgrows the free space, so a few greedy ones leave capacity for all others.
-            Entrance::Brought(_) => of_lane < of_member && of_lane + size <= free,
-            Entrance::Asked(sponsor) => self.is_within_shares(lane, sponsor, size, free, limits),
+            Admission::Brought(_) => of_lane < of_member && of_lane + size <= free,
+            Admission::Asked(sponsor) => self.is_within_shares(lane, sponsor, size, free, limits),
         }
     }
 

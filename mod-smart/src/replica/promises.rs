@@ -23,11 +23,11 @@ use crate::sessions::RequestState;
 pub(super) struct Promises {
     progress: Progress,
     /// The replicas whose last STATUS was non-voting.
-    forgetful: BTreeSet<ReplicaId>,
+    non_voting: BTreeSet<ReplicaId>,
     /// When this replica last offered its pending requests to each readmitted replica.
     offered: BTreeMap<ReplicaId, Time>,
     /// How many consecutive probes of each replica were answered without an offer.
-    put_off: BTreeMap<ReplicaId, u8>,
+    deferred_offers: BTreeMap<ReplicaId, u8>,
 }
 
 /// How far a non-voting replica is with refetching the requests that it may have acknowledged.
@@ -36,13 +36,13 @@ enum Progress {
     /// Other conditions of the readmission are not met yet.
     #[default]
     NotBegun,
-    Regaining(Regaining),
+    Refetching(Refetching),
     /// The replica holds the requests again, or has waited long enough.
     Done,
 }
 
 #[derive(Debug)]
-struct Regaining {
+struct Refetching {
     since: Time,
     /// The replicas that have answered the probe since the refetching began.
     answered: Voters,
@@ -61,8 +61,8 @@ struct Lacking {
     asked: ReplicaId,
 }
 
-impl Regaining {
-    fn has_told(&self, replica: ReplicaId) -> bool {
+impl Refetching {
+    fn has_offered_and_replied(&self, replica: ReplicaId) -> bool {
         self.answered.contains(replica) && self.offers.contains_key(&replica)
     }
 
@@ -99,22 +99,22 @@ impl Regaining {
 }
 
 impl Promises {
-    fn regaining(&mut self) -> Option<&mut Regaining> {
+    fn refetching(&mut self) -> Option<&mut Refetching> {
         match &mut self.progress {
-            Progress::Regaining(regaining) => Some(regaining),
+            Progress::Refetching(refetching) => Some(refetching),
             _ => None,
         }
     }
 
     pub(super) fn note_answer(&mut self, sender: ReplicaId) {
-        if let Some(regaining) = self.regaining() {
-            regaining.answered.insert(sender);
+        if let Some(refetching) = self.refetching() {
+            refetching.answered.insert(sender);
         }
     }
 
     /// Whether the offer or the reply of this replica is still awaited.
     pub(super) fn awaits(&self, replica: ReplicaId) -> bool {
-        matches!(&self.progress, Progress::Regaining(regaining) if !regaining.has_told(replica))
+        matches!(&self.progress, Progress::Refetching(refetching) if !refetching.has_offered_and_replied(replica))
     }
 
     /// Ends the refetching, because this replica was readmitted.
@@ -124,30 +124,30 @@ impl Promises {
 
     /// Whether this request is being refetched.
     pub(super) fn lacks(&self, digest: Digest) -> bool {
-        matches!(&self.progress, Progress::Regaining(regaining) if regaining.lacking.contains_key(&digest))
+        matches!(&self.progress, Progress::Refetching(refetching) if refetching.lacking.contains_key(&digest))
     }
 
     /// Records the arrival of a request. Returns whether the request was being refetched.
     pub(super) fn regain(&mut self, digest: Digest) -> bool {
-        self.regaining().is_some_and(|regaining| regaining.lacking.remove(&digest).is_some())
+        self.refetching().is_some_and(|refetching| refetching.lacking.remove(&digest).is_some())
     }
 }
 
 impl Replica {
     /// Whether this non-voting replica has refetched the requests that it may have acknowledged. The first call starts
     /// the refetching.
-    pub(super) fn holds_what_it_promised(&mut self, now: Time, is_founding: bool, actions: &mut Vec<Action>) -> bool {
+    pub(super) fn has_refetched_requests(&mut self, now: Time, is_founding: bool, actions: &mut Vec<Action>) -> bool {
         let timeout = if is_founding { self.limits.founding_patience } else { self.limits.request_timeout_max };
         let is_done = match &self.promises.progress {
             Progress::NotBegun => {
                 let (offers, lacking) = (BTreeMap::new(), BTreeMap::new());
-                let regaining = Regaining { since: now, answered: Voters::NONE, offers, lacking };
-                self.promises.progress = Progress::Regaining(regaining);
+                let refetching = Refetching { since: now, answered: Voters::NONE, offers, lacking };
+                self.promises.progress = Progress::Refetching(refetching);
                 self.probe_again(actions);
                 false
             }
-            Progress::Regaining(regaining) => {
-                regaining.is_whole(self.view.n() - 1) || now >= regaining.since.after(timeout)
+            Progress::Refetching(refetching) => {
+                refetching.is_whole(self.view.n() - 1) || now >= refetching.since.after(timeout)
             }
             Progress::Done => true,
         };
@@ -161,12 +161,12 @@ impl Replica {
     /// it.
     pub(super) fn offer_promised(&mut self, now: Time, to: ReplicaId, actions: &mut Vec<Action>) {
         // An orphan can be offered only after this replica has resubmitted it. The peer will probe again.
-        let put_off = self.promises.put_off.entry(to).or_default();
-        if *put_off < PUT_OFF_MAX && (self.ended_at.is_some() || self.pending.has_promises_to_renew()) {
-            *put_off += 1;
+        let deferred_offers = self.promises.deferred_offers.entry(to).or_default();
+        if *deferred_offers < DEFERRED_OFFERS_MAX && (self.ended_at.is_some() || self.pending.has_orphans()) {
+            *deferred_offers += 1;
             return;
         }
-        *put_off = 0;
+        *deferred_offers = 0;
         let peer = self.peers.entry(to).or_default();
         if peer.bodies.left(now, self.limits.fetch_interval, BODIES_SERVED_BYTES_MAX) > 0 {
             let foremost = self.pending.foremost(BATCH_REQUESTS_MAX);
@@ -179,15 +179,15 @@ impl Replica {
     pub(super) fn on_offer(&mut self, sender: ReplicaId, offer: &[(RequestId, Digest)], actions: &mut Vec<Action>) {
         self.pending.note_offer(sender, offer, &self.limits);
         let lacking: Vec<_> = offer.iter().filter(|(id, digest)| self.is_lacking(*id, *digest)).copied().collect();
-        if self.promises.regaining().is_some() {
+        if self.promises.refetching().is_some() {
             // Offered requests that are already in the pool count as acknowledged from now on.
             for (_, digest) in offer {
                 self.pending.promise(*digest, &self.limits);
             }
         }
         let is_awaited = self.promises.awaits(sender);
-        let unasked = match self.promises.regaining() {
-            Some(regaining) if is_awaited => regaining.note(sender, lacking),
+        let unasked = match self.promises.refetching() {
+            Some(refetching) if is_awaited => refetching.note(sender, lacking),
             _ => lacking.into_iter().map(|(_, digest)| digest).collect(),
         };
         fetch(sender, unasked, actions);
@@ -200,30 +200,30 @@ impl Replica {
 
     /// Asks `from`, which has just sent missing bodies, for the rest. They may not have fitted into one message.
     pub(super) fn fetch_rest(&mut self, from: ReplicaId, actions: &mut Vec<Action>) {
-        if let Some(regaining) = self.promises.regaining() {
-            fetch(from, regaining.asked_of(from), actions);
+        if let Some(refetching) = self.promises.refetching() {
+            fetch(from, refetching.asked_of(from), actions);
         }
     }
 
     /// Asks again for offered bodies that did not arrive, each from another holder if there is one.
     pub(super) fn fetch_promised(&mut self, actions: &mut Vec<Action>) {
-        let Some(regaining) = self.promises.regaining() else { return };
-        let mut lacking = std::mem::take(&mut regaining.lacking);
+        let Some(refetching) = self.promises.refetching() else { return };
+        let mut lacking = std::mem::take(&mut refetching.lacking);
         lacking.retain(|digest, lacking| lacking.ids.iter().any(|id| self.is_lacking(*id, *digest)));
         for Lacking { holders, asked, .. } in lacking.values_mut() {
             let next = holders.iter().find(|holder| *holder > *asked);
             *asked = next.or_else(|| holders.iter().next()).unwrap_or(*asked);
         }
-        let Some(regaining) = self.promises.regaining() else { return };
-        regaining.lacking = lacking;
-        for replica in regaining.offers.keys() {
-            fetch(*replica, regaining.asked_of(*replica), actions);
+        let Some(refetching) = self.promises.refetching() else { return };
+        refetching.lacking = lacking;
+        for replica in refetching.offers.keys() {
+            fetch(*replica, refetching.asked_of(*replica), actions);
         }
     }
 
     /// Offers the pending requests to a replica that was just readmitted. A replica of an earlier release does not ask
     /// for them itself.
-    pub(super) fn offer_to_forgetful(
+    pub(super) fn offer_to_readmitted(
         &mut self,
         now: Time,
         sender: ReplicaId,
@@ -231,12 +231,12 @@ impl Replica {
         actions: &mut Vec<Action>,
     ) {
         if status.is_silent {
-            self.promises.forgetful.insert(sender);
+            self.promises.non_voting.insert(sender);
             return;
         }
         let interval = self.limits.readmission_interval;
         let is_offered = self.promises.offered.get(&sender).is_some_and(|at| now < at.after(interval));
-        if is_offered || !self.promises.forgetful.remove(&sender) {
+        if is_offered || !self.promises.non_voting.remove(&sender) {
             return;
         }
         self.promises.offered.insert(sender, now);
@@ -256,7 +256,7 @@ fn fetch(from: ReplicaId, digests: Vec<Digest>, actions: &mut Vec<Action>) {
 
 /// Most consecutive probes of one replica whose offer is deferred because of orphans. A client can end sessions
 /// continuously, and must not block the offer of all other requests.
-const PUT_OFF_MAX: u8 = 2;
+const DEFERRED_OFFERS_MAX: u8 = 2;
 
 /// Most offers of one replica that are recorded while its reply is missing.
 const OFFERS_MAX: usize = 4;
@@ -279,7 +279,7 @@ mod tests {
             sequence: Sequence(1),
         };
         let (mut replica, mut actions, digest) = (replica(), Vec::new(), Digest::of_batch(&[]));
-        assert!(!replica.holds_what_it_promised(Time(0), false, &mut actions));
+        assert!(!replica.has_refetched_requests(Time(0), false, &mut actions));
         for (sender, name) in [(1, 7), (2, 8), (3, 8)] {
             replica.on_offer(ReplicaId(sender), &[(id(name), digest)], &mut actions);
             replica.promises.note_answer(ReplicaId(sender));
@@ -287,7 +287,7 @@ mod tests {
         for (name, is_whole) in [(7, false), (8, true)] {
             assert!(replica.sessions.order(id(name), InstanceId(1)));
             replica.fetch_promised(&mut actions);
-            assert_eq!(replica.holds_what_it_promised(Time(1), false, &mut actions), is_whole);
+            assert_eq!(replica.has_refetched_requests(Time(1), false, &mut actions), is_whole);
         }
     }
 

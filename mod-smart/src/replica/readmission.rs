@@ -68,10 +68,10 @@ pub(crate) struct Readmission {
     /// The nonce of each replica's last answered probe.
     answered: BTreeMap<ReplicaId, u64>,
     /// The replicas that probed with two nonces: they lost their disk in between, and may have voted.
-    reborn: Voters,
+    lost_disk: Voters,
     /// Whether this replica was voting before its last restart, and its journal lacks the probes that it answered. The
     /// group had begun by then.
-    spoke_before: bool,
+    voted_before_restart: bool,
     /// Whether this replica's journal holds every probe that it answered while the group was new.
     remembers_probes: bool,
     /// Whether this replica has ever been non-voting, so that other members may still be.
@@ -116,15 +116,18 @@ struct Answered {
 impl Readmission {
     /// Restores the state from the journal.
     pub(crate) fn recover(
-        (silence, was_silent): (Option<Silence>, bool),
-        (has_past, founding): (bool, Founding),
+        silence: Option<Silence>,
+        was_silent: bool,
+        has_past: bool,
+        founding: Founding,
         me: ReplicaId,
         answered: &[(ReplicaId, u64)],
     ) -> Self {
         let silent =
             silence.map(|silence| Silent { silence, known: silence.until, answers: BTreeMap::new(), due: Time(0) });
         let remembers = answered.iter().any(|(replica, _)| *replica == me);
-        let mut readmission = Self { spoke_before: has_past && silent.is_none() && !remembers, ..Self::default() };
+        let mut readmission =
+            Self { voted_before_restart: has_past && silent.is_none() && !remembers, ..Self::default() };
         for (replica, nonce) in answered {
             readmission.answer(*replica, *nonce);
         }
@@ -150,15 +153,15 @@ impl Readmission {
     fn answer(&mut self, sender: ReplicaId, nonce: u64) -> bool {
         let earlier = self.answered.insert(sender, nonce);
         if earlier.is_some_and(|earlier| earlier != nonce) {
-            self.reborn.insert(sender);
+            self.lost_disk.insert(sender);
         }
         earlier != Some(nonce)
     }
 
     /// Whether the sender of a probe has run before and lost its disk. In crash-only mode all members take part when a
     /// group begins, so every replica that probes later has lost its disk.
-    fn is_reborn(&self, sender: ReplicaId) -> bool {
-        self.spoke_before || self.reborn.contains(sender)
+    fn has_lost_disk(&self, sender: ReplicaId) -> bool {
+        self.voted_before_restart || self.lost_disk.contains(sender)
     }
 
     /// Cancels the grants whose STOP, sent at `since`, expired without effect. Their replicas may then ask again.
@@ -179,7 +182,7 @@ impl Readmission {
 impl Silent {
     /// The readmission bounds that follow from the probe replies. A group with `f = 0` may never yield any, because it
     /// has lost too much.
-    fn until(&self, (me, founding): (ReplicaId, Founding), view: &View, window: u64, voting: Voters) -> Option<Until> {
+    fn until(&self, me: ReplicaId, founding: Founding, view: &View, window: u64, voting: Voters) -> Option<Until> {
         // If one peer has a decision and others know nothing, that decision may be all that is left of a group, which
         // must not be founded again. But once a peer that knew nothing votes as a founder, the decision is among the
         // first of a new group.
@@ -209,7 +212,7 @@ impl Silent {
     /// Whether no replica remembers anything that this one may have signed. That holds if all other members, or all
     /// founders, replied that they never received a statement of this replica or, in crash-only mode, that they have an
     /// empty history.
-    fn is_newcomer(&self, (me, founding): (ReplicaId, Founding), view: &View) -> bool {
+    fn is_newcomer(&self, me: ReplicaId, founding: Founding, view: &View) -> bool {
         let all = |is_so: fn(&Answered) -> bool| self.answers.values().all(is_so);
         let knows_nothing = |answer: &Answered| answer.is_pristine && answer.wants.0 == 0;
         let heard: Voters = self.answers.keys().copied().chain([me]).collect();
@@ -225,13 +228,13 @@ impl Silent {
 }
 
 /// The smallest number such that this replica and the replicas that report at most that number satisfy
-/// [`View::is_quorum_of_witnesses`].
+/// [`View::is_readmission_quorum`].
 fn lowest_of_quorum(me: ReplicaId, view: &View, mut named: Vec<(u64, ReplicaId)>) -> Option<u64> {
     named.sort_unstable();
     let mut voters: Voters = [me].into_iter().collect();
     named.into_iter().find_map(|(number, replica)| {
         voters.insert(replica);
-        view.is_quorum_of_witnesses(voters).then_some(number)
+        view.is_readmission_quorum(voters).then_some(number)
     })
 }
 
@@ -263,19 +266,19 @@ impl Replica {
         if is_new && !self.view.has_writes() && self.checkpoints.stable_instance().0 == 0 {
             actions.push(Action::Persist(Record::Answered(sender, nonce)));
         }
-        let is_reborn = self.readmission.is_reborn(sender);
+        let has_lost_disk = self.readmission.has_lost_disk(sender);
         // Every replica that has voted has probed before, so the journalled probes make up for the senders that a
         // restart forgets. Replicas that began as voters never probed, but such replicas also vouch for nobody: see
-        // `spoke_before`.
+        // `voted_before_restart`.
         let knows_its_past = !self.readmission.has_past || self.readmission.remembers_probes && self.delivered.0 == 0;
         let has_forgotten = self.readmission.founding == Founding::Past && self.delivered.0 == 0;
         let reply = ProbeReply {
             nonce,
             // In crash-only mode, messages that the sender sent before its disk loss may still be in flight.
-            is_pristine: !has_forgotten && self.is_pristine() && (self.view.has_writes() || !is_reborn),
+            is_pristine: !has_forgotten && self.is_pristine() && (self.view.has_writes() || !has_lost_disk),
             is_stranger: !has_forgotten
                 && knows_its_past
-                && !is_reborn
+                && !has_lost_disk
                 && !self.readmission.seen_voting.contains(sender),
             delivered: self.history.last(self.delivered),
             wants: self.regencies.highest_asked(),
@@ -325,7 +328,7 @@ impl Replica {
 
     fn update_bounds(&mut self, actions: &mut Vec<Action>) {
         let Readmission { silent: Some(silent), founding, seen_founding, .. } = &mut self.readmission else { return };
-        let until = silent.until((self.me, *founding), &self.view, self.limits.instances_open_max, *seen_founding);
+        let until = silent.until(self.me, *founding, &self.view, self.limits.instances_open_max, *seen_founding);
         if until != silent.silence.until {
             silent.silence.until = until;
             actions.push(Action::Persist(Record::Silent(silent.silence)));
@@ -362,14 +365,14 @@ impl Replica {
     pub(super) fn end_silence_if_due(&mut self, now: Time, actions: &mut Vec<Action>) {
         self.update_bounds(actions);
         let Some(silent) = &self.readmission.silent else { return };
-        if silent.is_newcomer((self.me, self.readmission.founding), &self.view) {
+        if silent.is_newcomer(self.me, self.readmission.founding, &self.view) {
             return self.end_silence(now, actions);
         }
         let Some(until) = silent.silence.until else { return };
         if self.delivered < until.delivered || self.checkpoints.stable_instance() < until.delivered {
             return;
         }
-        if !self.holds_what_it_promised(now, until.delivered.0 == 0, actions) {
+        if !self.has_refetched_requests(now, until.delivered.0 == 0, actions) {
             return;
         }
         if self.regencies.current > until.regency {
@@ -410,7 +413,7 @@ impl Replica {
     /// whichever it names. A grant at the founding of the group does not count against later ones.
     pub(super) fn grant_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
         let current = self.regencies.current;
-        if status.stance().readmission.is_none_or(|wish| wish <= current)
+        if status.leadership().readmission.is_none_or(|wish| wish <= current)
             || self.is_silent()
             || !self.regencies.is_synced()
         {

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::pending::Entrance;
+use super::pending::Admission;
 use super::readmission::{Founding, Readmission};
 use super::synchronization::{Asked, Regencies};
 use super::{LargeBatches, Replica};
@@ -113,7 +113,7 @@ impl Recovered {
             replica.checkpoints.restore(instance, manifest);
             if let Some(stable) = stable {
                 if stable.instance() <= instance {
-                    replica.history.stand_on(&stable);
+                    replica.history.note_stable_checkpoint(&stable);
                 }
                 replica.checkpoints.learn(stable);
             }
@@ -165,7 +165,7 @@ impl Recovered {
             Record::Body(request) => {
                 let unbounded = Limits { pending_bytes_max: usize::MAX, ..self.replica.limits.clone() };
                 let sessions = &self.replica.sessions;
-                let admitted = self.replica.pending.admit(Time(0), &request, Entrance::Needed, sessions, &unbounded);
+                let admitted = self.replica.pending.admit(Time(0), &request, Admission::Needed, sessions, &unbounded);
                 debug_assert_ne!(admitted, Err(crate::action::Answer::Overloaded));
                 self.replica.pending.renew(request.digest());
                 let id = request.value().id;
@@ -176,7 +176,7 @@ impl Recovered {
                     }
                     // This replica resubmitted the orphan, and the resubmission was ordered.
                     RequestState::Ordered if id.client == Client::Replica(self.replica.me) => {
-                        self.replica.pending.keep_promise(&request);
+                        self.replica.pending.release_orphan(&request);
                     }
                     _ => {}
                 }
@@ -192,10 +192,10 @@ impl Recovered {
                     self.sync = Some(sync);
                 }
             }
-            Record::Checkpointed(vote) => self.replica.checkpoints.say(vote),
+            Record::Checkpointed(vote) => self.replica.checkpoints.record_own_vote(vote),
             Record::Stable(stable) => {
                 if stable.instance() <= self.replica.delivered {
-                    self.replica.history.stand_on(&stable);
+                    self.replica.history.note_stable_checkpoint(&stable);
                 }
                 self.replica.checkpoints.learn(stable);
             }
@@ -237,8 +237,14 @@ impl Recovered {
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();
-        let past = (self.has_past, self.founding);
-        replica.readmission = Readmission::recover((self.silence, self.was_silent), past, replica.me, &self.answered);
+        replica.readmission = Readmission::recover(
+            self.silence,
+            self.was_silent,
+            self.has_past,
+            self.founding,
+            replica.me,
+            &self.answered,
+        );
         replica.readmission.is_founder = self.is_founder && self.silence.is_none();
         replica.checkpoints.begin_log(self.log.start(replica.delivered, replica.checkpoints.stable_instance()));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
@@ -311,7 +317,7 @@ impl Recovered {
         self.log.decided(found);
         if found <= replica.delivered {
             for request in decided.requests.iter().filter_map(|request| self.ended.remove(request)) {
-                replica.pending.keep_promise(&request);
+                replica.pending.release_orphan(&request);
             }
             replica.pending.ordered.decided_before(found, &decided.requests);
             replica.history.deliver(decided.proof, replica.limits.instances_open_max);
@@ -444,7 +450,7 @@ mod tests {
             let mut replica = read(records).0;
             assert_eq!(replica.take_orphans(9), std::slice::from_ref(&promised));
             assert_eq!(replica.take_orphans(9), [], "once");
-            assert!(replica.pending.is_empty() && replica.pending.has_promises_to_renew());
+            assert!(replica.pending.is_empty() && replica.pending.has_orphans());
         }
     }
 

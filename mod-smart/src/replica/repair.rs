@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::dropped::{DropReason, Handled, drop_if};
 use super::leader_timeout::StopReason;
-use super::pending::Entrance;
+use super::pending::Admission;
 use super::{Replica, send};
 use crate::action::{Action, Recipients};
 use crate::id::{Digest, Epoch, InstanceId, ReplicaId, Time};
@@ -153,7 +153,8 @@ impl Replica {
         &mut self,
         now: Time,
         sender: ReplicaId,
-        (id, digest): (InstanceId, Digest),
+        id: InstanceId,
+        digest: Digest,
         actions: &mut Vec<Action>,
     ) -> Handled {
         let requests = self.instances.get(&id).and_then(|instance| instance.batch(digest));
@@ -248,13 +249,13 @@ impl Replica {
         let (mut is_regained, mut handled, mut needed_bytes) = (false, Err(DropReason::Invalid), 0);
         for request in requests {
             let digest = request.digest();
-            let entrance = match (self.is_missing(digest), self.promises.lacks(digest)) {
-                (true, _) => Ok(Entrance::Needed),
-                (false, true) => Ok(Entrance::Asked(None)),
+            let admission = match (self.is_missing(digest), self.promises.lacks(digest)) {
+                (true, _) => Ok(Admission::Needed),
+                (false, true) => Ok(Admission::Asked(None)),
                 (false, false) => self.charge(sender, request),
             };
-            needed_bytes += if entrance == Ok(Entrance::Needed) { request.bytes().len() } else { 0 };
-            let is_new = entrance.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));
+            needed_bytes += if admission == Ok(Admission::Needed) { request.bytes().len() } else { 0 };
+            let is_new = admission.and_then(|it| self.admit(now, request, it).map_err(DropReason::of_refused_body));
             handled = handled.or(is_new.and_then(|is_new| drop_if(!is_new, DropReason::Duplicate)));
             if is_new == Ok(true) {
                 actions.push(Action::Persist(Record::Body(request.clone())));

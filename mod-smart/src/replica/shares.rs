@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use super::Replica;
 use super::dropped::{DropReason, drop_if};
-use super::pending::{Candidate, Entrance, Lane, Selection};
+use super::pending::{Admission, Candidate, Lane, Selection};
 use crate::id::{Client, Digest, InstanceId, ReplicaId, RequestId, Time};
 use crate::limits::Limits;
 use crate::quorum::View;
@@ -73,11 +73,11 @@ impl Names {
 
 impl Replica {
     /// Charges a body that no batch needs to the member that has sent it.
-    pub(super) fn charge(&self, member: ReplicaId, body: &Sealed<Request>) -> Result<Entrance, DropReason> {
+    pub(super) fn charge(&self, member: ReplicaId, body: &Sealed<Request>) -> Result<Admission, DropReason> {
         let name = body.value().id.client;
         let is_too_many = self.pending.names_with(member, name) > names_per_member(&self.view);
         drop_if(is_charged(name, &self.sessions, &self.view) && is_too_many, DropReason::RateLimited)?;
-        Ok(if self.pending.has_offered(member, body) { Entrance::Offered(member) } else { Entrance::Brought(member) })
+        Ok(if self.pending.has_offered(member, body) { Admission::Offered(member) } else { Admission::Brought(member) })
     }
 
     /// Charges the leader with the names in its batch whose requests no client has submitted here.

@@ -177,7 +177,7 @@ impl Replica {
     pub(super) fn lapse_deadline(&self) -> Option<Time> {
         let is_asking = self.regencies.is_synced() && self.regencies.wants(self.me) > self.regencies.current;
         let since = self.regencies.asking_since.filter(|_| is_asking && !self.is_silent() && !self.has_resigned())?;
-        Some(since.after(self.limits.request_timeout_max * TIMEOUTS_ASKING))
+        Some(since.after(self.limits.request_timeout_max * STOP_LIFETIME_TIMEOUTS))
     }
 
     /// Withdraws a STOP that no quorum joined. Otherwise `f` faulty replicas could depose a correct leader at any later
@@ -313,7 +313,7 @@ impl Replica {
 
     /// Whether this replica knows for certain what the leader is bound to, so that a proposal can prove the leader
     /// faulty.
-    pub(super) fn knows_what_binds(&self) -> bool {
+    pub(super) fn knows_leaders_bindings(&self) -> bool {
         self.regencies.begun() == Regency(0) || self.regencies.is_leaders
     }
 
@@ -431,9 +431,9 @@ impl Replica {
 
     /// Handles the regency fields of a peer's STATUS.
     pub(super) fn follow_regency(&mut self, now: Time, sender: ReplicaId, status: Status, actions: &mut Vec<Action>) {
-        self.offer_to_forgetful(now, sender, status, actions);
+        self.offer_to_readmitted(now, sender, status, actions);
         self.follow_resignation(now, sender, status, actions);
-        let wanted = status.stance().wish.unwrap_or_else(|| self.regencies.wants(sender));
+        let wanted = status.leadership().wish.unwrap_or_else(|| self.regencies.wants(sender));
         self.on_wish(now, sender, wanted.max(status.regency), actions);
         self.grant_regency(now, sender, status, actions);
     }
@@ -456,7 +456,7 @@ impl Replica {
             send(sender, Message::Stop(wants), actions);
         }
         // The leader answers a STOPDATA with its own SYNC, which is needed even if a forwarded one has arrived.
-        let lacks_its_sync = !synced || !self.knows_what_binds();
+        let lacks_its_sync = !synced || !self.knows_leaders_bindings();
         if lacks_its_sync && self.leader() == sender && status.regency <= current {
             self.send_stop_data(actions);
         }
@@ -465,14 +465,14 @@ impl Replica {
     /// Reports the leader for a proposal that contradicts the SYNC, from which the leader computes the same bindings.
     /// For instances up to `base()`, a leader of an earlier release may compute different bindings.
     pub(super) fn reject_unbound(&self, id: InstanceId, actions: &mut Vec<Action>) {
-        if self.knows_what_binds() && (self.binding(id).digest().is_some() || id > self.base()) {
+        if self.knows_leaders_bindings() && (self.binding(id).digest().is_some() || id > self.base()) {
             report(self.leader(), MisbehaviourKind::UnboundProposal, actions);
         }
     }
 }
 
 /// A STOP expires after this multiple of the longest timeout.
-const TIMEOUTS_ASKING: u32 = 2;
+const STOP_LIFETIME_TIMEOUTS: u32 = 2;
 
 #[cfg(test)]
 mod tests {

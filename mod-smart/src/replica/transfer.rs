@@ -79,20 +79,20 @@ impl Replica {
     ) -> Handled {
         let running = self.transfer.incoming.as_mut();
         // A helper that announces a newer state no longer has the requested one.
-        let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.is_gone(sender));
+        let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.dismiss_if_asked(sender));
         let is_asked = has_gone || self.catch_up.has_asked(sender);
         drop_if(!is_asked, DropReason::Unsolicited)?;
         drop_if(checkpoint.instance() <= self.delivered, DropReason::Delivered)?;
         drop_if(self.is_installing(), DropReason::Installing)?;
         let chunk_timeout = self.limits.fetch_interval * CHUNK_TIMEOUT_INTERVALS;
         match self.transfer.incoming.as_mut() {
-            Some(running) if checkpoint.instance() == running.instance() => running.trust_again(sender),
+            Some(running) if checkpoint.instance() == running.instance() => running.reset_failures(sender),
             Some(running) if checkpoint.instance() < running.instance() => return Err(DropReason::Superseded),
             Some(running) if running.is_progressing(now, &self.view) => {}
             _ => {
                 let earlier = self.transfer.incoming.take();
                 let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);
-                incoming.trust_again(sender);
+                incoming.reset_failures(sender);
                 if let Some(earlier) = earlier {
                     incoming.replace(earlier);
                 }
@@ -134,7 +134,8 @@ impl Replica {
         &mut self,
         now: Time,
         sender: ReplicaId,
-        (instance, index): (InstanceId, u32),
+        instance: InstanceId,
+        index: u32,
         actions: &mut Vec<Action>,
     ) -> Handled {
         let interval = self.limits.fetch_interval;
@@ -153,7 +154,8 @@ impl Replica {
         &mut self,
         now: Time,
         sender: ReplicaId,
-        (instance, index): (InstanceId, u32),
+        instance: InstanceId,
+        index: u32,
         chunk: Bytes,
         actions: &mut Vec<Action>,
     ) -> Handled {
@@ -185,9 +187,9 @@ impl Replica {
         let Some(incoming) = self.transfer.incoming.as_mut() else { return };
         let instance = incoming.instance();
         for (peer, _) in self.peers.iter().filter(|(peer, at)| **peer != self.me && at.delivered >= instance) {
-            incoming.meet(*peer);
+            incoming.add_helper(*peer);
         }
-        for (helper, index) in incoming.next_questions(now).into_iter().chain(incoming.repeated_questions(&self.view)) {
+        for (helper, index) in incoming.next_requests(now).into_iter().chain(incoming.repeated_requests(&self.view)) {
             send(helper, Message::FetchChunk(instance, index), actions);
         }
     }
@@ -224,7 +226,7 @@ impl Replica {
         self.sessions = sessions;
         self.delivered = instance;
         self.transfer.installed = Some(instance);
-        self.history.stand_on(&checkpoint);
+        self.history.note_stable_checkpoint(&checkpoint);
         self.instances = self.instances.split_off(&instance.next());
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);

@@ -207,7 +207,7 @@ fn where_replicas_only_crash_fewer_than_f_plus_one_heads_decide_nothing() {
 fn where_replicas_only_crash_witnesses_meet_every_quorum_in_another_than_the_one_that_forgot() {
     for view in crash_only_views().into_iter().filter(|view| view.f() > 0) {
         let quorums = smallest_quorums(&view);
-        for witnesses in all_sets(&view).filter(|set| view.is_quorum_of_witnesses(*set)) {
+        for witnesses in all_sets(&view).filter(|set| view.is_readmission_quorum(*set)) {
             for forgetful in witnesses.iter() {
                 let others = without(witnesses, [forgetful].into_iter().collect());
                 let meets = |&quorum: &Voters| !both(quorum, others).is_empty();
@@ -215,8 +215,8 @@ fn where_replicas_only_crash_witnesses_meet_every_quorum_in_another_than_the_one
             }
         }
         let all = Voters::from_bits((1 << view.n()) - 1);
-        assert!(view.is_quorum_of_witnesses(all), "{view:?}: all of them are enough");
-        assert!(!view.is_quorum_of_witnesses(Voters::NONE) && view.is_founding_quorum(all));
+        assert!(view.is_readmission_quorum(all), "{view:?}: all of them are enough");
+        assert!(!view.is_readmission_quorum(Voters::NONE) && view.is_founding_quorum(all));
     }
 }
 
@@ -226,7 +226,7 @@ fn where_replicas_only_crash_witnesses_are_left_when_one_forgot_and_the_other_fa
     for view in crash_only_views().into_iter().filter(|view| view.f() > 0) {
         for dead in sets_of(&view, view.f() - 1) {
             let there = without(Voters::from_bits((1 << view.n()) - 1), dead);
-            assert!(view.is_quorum_of_witnesses(there), "{view:?}: without {dead:?}");
+            assert!(view.is_readmission_quorum(there), "{view:?}: without {dead:?}");
         }
     }
 }

@@ -11,8 +11,8 @@ use super::EnvelopeDigest;
 use super::backoff::Backoff;
 use super::traffic::Traffic;
 use crate::limits::{
-    ENVELOPE_OVERHEAD_BYTES, FORWARD_DECISION_MAX, FORWARD_LEADER_BYTES_PER_S, FORWARDED_ENVELOPE_BYTES_MAX,
-    PATIENCE_MIN,
+    DISPATCH_TIMEOUT_MIN, ENVELOPE_OVERHEAD_BYTES, FORWARD_DECISION_MAX, FORWARD_LEADER_BYTES_PER_S,
+    FORWARDED_ENVELOPE_BYTES_MAX,
 };
 
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Forwarding {
     }
 
     /// Counts an envelope, and says whether to forward it.
-    pub(super) fn pays_for(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
+    pub(super) fn should_forward(&mut self, bytes: usize, traffic: &Traffic, now: Instant) -> bool {
         // Each switch from forwarding to submitting repeats the waiting envelopes, so switches must be rare.
         if self.own.add(bytes, now) > self.allowance {
             self.heavy_until = Some(now + HEAVY_FOR);
@@ -95,7 +95,7 @@ impl Forwarding {
     /// Takes the envelopes that may be forwarded now. They wait only a bounded time for the last submitted envelope,
     /// because that one may have been skipped.
     pub(super) fn take_ready(&mut self, now: Instant) -> Vec<EnvelopeDigest> {
-        self.submitted.take_if(|(_, at)| now >= *at + PATIENCE_MIN);
+        self.submitted.take_if(|(_, at)| now >= *at + DISPATCH_TIMEOUT_MIN);
         if self.submitted.is_some() { Vec::new() } else { std::mem::take(&mut self.deferred) }
     }
 }

@@ -22,7 +22,7 @@ impl Lag {
         self.is_lagging
     }
 
-    pub(super) fn on_progress(&mut self, (ours, theirs): (InstanceId, InstanceId), now: Instant) {
+    pub(super) fn on_progress(&mut self, ours: InstanceId, theirs: InstanceId, now: Instant) {
         if theirs <= ours {
             *self = Self::default();
             return;

@@ -429,7 +429,7 @@ fn late_requests_of_another_frontend_stretch_the_timeout_only_so_far() {
     group.run(2000 * MS);
     group.mute = Some(0);
     group.send(1, 3000 * MS, |_| vec![0, 1]);
-    assert!(group.inside == 0 && group.longest < 6 * PATIENCE_MIN, "{:?}", group.longest);
+    assert!(group.inside == 0 && group.longest < 6 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -472,7 +472,7 @@ fn a_leader_that_withholds_envelopes_delays_them_by_a_bounded_time_and_ever_more
         group.settle();
         group.mute = Some(0);
         group.send(4000, MS, to);
-        assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+        assert!(group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
         group.late = 0;
         group.send(4000, MS, to);
         assert!(group.late < 4000 * to(0).len() / 10, "{}", group.late);
@@ -484,7 +484,7 @@ fn a_leader_that_withholds_envelopes_delays_them_by_a_bounded_time_and_ever_more
 fn a_client_that_stops_sending_to_all_waits_once() {
     let mut group = with_gateway(10);
     group.send(1, 300 * MS, |_| vec![3]);
-    assert!(group.longest >= PATIENCE_MIN && group.inside == 0);
+    assert!(group.longest >= DISPATCH_TIMEOUT_MIN && group.inside == 0);
     group.settle();
     group.send(20, 300 * MS, |_| vec![3]);
     assert!(group.longest <= MS);
@@ -531,6 +531,6 @@ fn every_copy_leaves_once_and_in_time_whatever_clients_and_leaders_do() {
             group.send(random.u64(1..150), apart, |_| to.clone());
         }
         group.finish();
-        assert!(group.longest < 3 * PATIENCE_MIN, "seed {seed}: {:?}", group.longest);
+        assert!(group.longest < 3 * DISPATCH_TIMEOUT_MIN, "seed {seed}: {:?}", group.longest);
     }
 }

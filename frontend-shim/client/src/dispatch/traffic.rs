@@ -8,7 +8,7 @@ use mod_smart::Digest;
 
 use super::{Amount, OpenBlock};
 use crate::batching_delay::Latencies;
-use crate::limits::{GATHER_MAX, PATIENCE_MAX, PATIENCE_MIN, UNDER_WAY_MAX};
+use crate::limits::{DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, GATHER_MAX, UNDER_WAY_MAX};
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
@@ -43,7 +43,8 @@ struct Channel {
 impl Traffic {
     pub(super) fn on_request(
         &mut self,
-        (request, is_own): (Digest, bool),
+        request: Digest,
+        is_own: bool,
         channel: &ChannelId,
         amount: Amount,
         now: Instant,
@@ -51,7 +52,7 @@ impl Traffic {
         // Old entries are dropped: a request may never be delivered, or may have been delivered before it was reported
         // here.
         while self.in_flight.len() >= UNDER_WAY_MAX
-            || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
+            || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + DISPATCH_TIMEOUT_MAX)
         {
             self.remove(0);
         }
@@ -70,7 +71,7 @@ impl Traffic {
             self.decisions.add(took, now);
         } else {
             // A faulty frontend can have its request arrive long before any leader has to order it.
-            self.decisions.add(took.min(self.own_decisions.usual().max(PATIENCE_MIN)), now);
+            self.decisions.add(took.min(self.own_decisions.usual().max(DISPATCH_TIMEOUT_MIN)), now);
         }
         while self.in_flight.get(at).is_some_and(|it| it.request == request) {
             self.remove(at);

@@ -45,7 +45,8 @@ pub(super) enum Reason {
 impl<E> Waiting<E> {
     pub(super) const fn new(
         envelope: E,
-        (source, previous): (Source, Option<EnvelopeDigest>),
+        source: Source,
+        previous: Option<EnvelopeDigest>,
         reason: Reason,
         since: Instant,
     ) -> Self {
@@ -137,7 +138,7 @@ mod tests {
     #[test]
     fn an_envelope_that_comes_again_does_not_hide_an_older_one() {
         let (mut waiting, start) = (WaitingEnvelopes::new(), Instant::now());
-        let at = |second| Waiting::new((), (Source(0), None), Reason::Expected, start + Duration::from_secs(second));
+        let at = |second| Waiting::new((), Source(0), None, Reason::Expected, start + Duration::from_secs(second));
         (0..3).for_each(|number| waiting.insert([number; 32], at(number.into())));
         waiting.remove(&[1; 32]);
         waiting.insert([1; 32], at(9));

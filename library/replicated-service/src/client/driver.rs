@@ -68,9 +68,9 @@ struct Waiter {
 }
 
 /// A guard that forgets a direct question when its caller gives up, because the member may never answer.
-struct Asking<'a>(&'a Driver, Ticket);
+struct QuestionGuard<'a>(&'a Driver, Ticket);
 
-impl Drop for Asking<'_> {
+impl Drop for QuestionGuard<'_> {
     fn drop(&mut self) {
         self.0.lock().waiters.remove(&self.1);
     }
@@ -124,7 +124,7 @@ impl Driver {
         Ok((Arc::clone(&self.quota).acquire_many_owned(bytes).await.map_err(Error::node)?, Some(turn)))
     }
 
-    fn begin(&self, work: Work, mut waiter: Waiter) -> Result<Option<Asking<'_>>, Error> {
+    fn begin(&self, work: Work, mut waiter: Waiter) -> Result<Option<QuestionGuard<'_>>, Error> {
         let mut inner = self.lock();
         inner.last_ticket += 1;
         let (ticket, is_question) = (inner.last_ticket, matches!(work, Work::Ask(..)));
@@ -136,7 +136,7 @@ impl Driver {
         inner.waiters.insert(ticket, waiter);
         drop(inner);
         if is_question {
-            return Ok(Some(Asking(self, ticket)));
+            return Ok(Some(QuestionGuard(self, ticket)));
         }
         self.has_input.notify_one();
         Ok(None)

@@ -19,7 +19,7 @@ use service_protocol::message::ToClient;
 use tokio::time::Instant;
 
 use super::execution::{Execution, Job};
-use super::filling::Saved;
+use super::filling::CheckpointSaves;
 use super::peers::Peers;
 use crate::error::Error;
 use crate::key::{SecretKey, random};
@@ -46,13 +46,13 @@ pub(super) struct Hosted {
     /// The state that was just restored, or the state for the checkpoint that is due. `None` after a change of the
     /// membership, or while the service waits for a later state.
     pub(super) snapshot: Option<Snapshot>,
-    pub(super) saved: Saved,
+    pub(super) saved: CheckpointSaves,
     pub(super) reading_due: Instant,
 }
 
 impl Hosted {
     /// Restores the service from a checkpoint, whose pieces become the service's pages. See [`Job::Restore`].
-    pub(super) fn load(&mut self, pieces: Vec<Bytes>, saving: Option<Saved>) -> Result<(), Fault> {
+    pub(super) fn load(&mut self, pieces: Vec<Bytes>, saving: Option<CheckpointSaves>) -> Result<(), Fault> {
         let image = Image::decode(pieces).map_err(|cause| Error::node(format_args!("checkpoint: {cause}")))?;
         self.go_on_from(image, saving);
         // The state may already include this member's pending clock reading, and the others need a new one to begin
@@ -62,7 +62,7 @@ impl Hosted {
     }
 
     /// Replaces the state of the service.
-    pub(super) fn go_on_from(&mut self, image: Image, saving: Option<Saved>) {
+    pub(super) fn go_on_from(&mut self, image: Image, saving: Option<CheckpointSaves>) {
         self.snapshot = Some(image.encode());
         self.execution.send(Job::Restore(image, saving));
     }
@@ -133,12 +133,12 @@ impl Application for Hosted {
 }
 
 /// Checks the requests that other members pass on.
-pub(super) struct Rules {
+pub(super) struct RequestValidator {
     pub(super) membership: Membership,
     pub(super) keyring: Arc<VoteKeys>,
 }
 
-impl Validator for Rules {
+impl Validator for RequestValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
         let check = |request: &Sealed<Request>| validate(request.value(), &self.membership, &*self.keyring, &mut None);
         requests.iter().try_for_each(check).map_err(|invalid| Rejection::Malformed(invalid.to_string()))

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::Voters;
-use service_protocol::checkpoints::trail::{Footprint, is_astray};
+use service_protocol::checkpoints::trail::{Footprint, differs_from_group};
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
 use tokio::time::Instant;
@@ -20,7 +20,7 @@ pub(super) const LATE: Duration = Duration::from_secs(5);
 
 /// A member's report of its own health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
+pub(super) struct HealthReport {
     /// The number of the newest membership that the member knows.
     pub(super) membership: u64,
     pub(super) pace: Pace,
@@ -41,7 +41,7 @@ pub(super) enum Pace {
     Hangs = 4,
 }
 
-impl Standing {
+impl HealthReport {
     pub(super) fn encode(self, footprint: Option<Footprint>) -> Bytes {
         let (flags, footprint) = ([self.pace as u8, u8::from(self.is_silent)], footprint.map(|it| it.encode()));
         [&self.membership.to_be_bytes()[..], &flags[..], footprint.as_deref().unwrap_or_default()].concat().into()
@@ -89,7 +89,7 @@ pub(super) enum Occupant {
 }
 
 #[derive(Default)]
-pub(super) struct Census(Mutex<Poll>);
+pub(super) struct HealthReports(Mutex<Poll>);
 
 #[derive(Default)]
 struct Poll {
@@ -103,21 +103,21 @@ struct Poll {
 #[derive(Clone, Copy)]
 struct Answer {
     at: Instant,
-    standing: Standing,
+    health: HealthReport,
     /// Whether the member's footprint equalled this node's. `None` unless both had a footprint for the same decision.
     is_alike: Option<bool>,
 }
 
-impl Census {
-    pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: Standing) -> Shortages {
+impl HealthReports {
+    pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: HealthReport) -> Shortages {
         let (poll, view) = (self.lock(), membership.view());
         let fresh = |key: PublicKey| poll.answers.get(&key).copied().filter(|it| it.at.elapsed() <= LATE);
-        let standing = |key: PublicKey| {
-            let said = fresh(key).map(|it| it.standing);
+        let health = |key: PublicKey| {
+            let said = fresh(key).map(|it| it.health);
             if key == me { Some(own) } else { said.filter(|it| it.membership == membership.number()) }
         };
-        let those = |holds: fn(Option<Standing>) -> bool| -> Voters {
-            membership.places().filter(|(_, member)| holds(standing(member.key))).map(|(replica, _)| replica).collect()
+        let those = |holds: fn(Option<HealthReport>) -> bool| -> Voters {
+            membership.places().filter(|(_, member)| holds(health(member.key))).map(|(replica, _)| replica).collect()
         };
         let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
@@ -130,11 +130,19 @@ impl Census {
         let [alike, unlike] = [Some(true), Some(false)].map(|verdict| -> Voters {
             membership.places().filter(|(_, it)| is_alike(it.key) == verdict).map(|(replica, _)| replica).collect()
         });
-        Shortages { services, voters, sources, founders, answers, executors, equals: is_astray(view, alike, unlike) }
+        Shortages {
+            services,
+            voters,
+            sources,
+            founders,
+            answers,
+            executors,
+            equals: differs_from_group(view, alike, unlike),
+        }
     }
 
-    pub(super) fn note(&self, member: PublicKey, standing: Standing, is_alike: Option<bool>) {
-        self.lock().answers.insert(member, Answer { at: Instant::now(), standing, is_alike });
+    pub(super) fn note(&self, member: PublicKey, health: HealthReport, is_alike: Option<bool>) {
+        self.lock().answers.insert(member, Answer { at: Instant::now(), health, is_alike });
     }
 
     pub(super) fn occupant(&self) -> Occupant {
@@ -165,19 +173,19 @@ mod tests {
     use super::*;
     use crate::key::SecretKey;
 
-    const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp, is_silent: false };
-    const FILLING: Standing = Standing { pace: Pace::Fills, ..WELL };
+    const WELL: HealthReport = HealthReport { membership: 0, pace: Pace::KeepsUp, is_silent: false };
+    const FILLING: HealthReport = HealthReport { pace: Pace::Fills, ..WELL };
 
     /// The shortages that a healthy member of four finds, `age` after it got these answers.
-    async fn shortages(answers: &[Standing], age: Duration) -> Shortages {
+    async fn shortages(answers: &[HealthReport], age: Duration) -> Shortages {
         let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
-        let (mut builder, census) = (Membership::builder("test"), Census::default());
+        let (mut builder, census) = (Membership::builder("test"), HealthReports::default());
         for (id, key) in (1..).zip(&keys) {
             builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
         }
         census.begin();
         for (key, answer) in keys[1..].iter().zip(answers) {
-            census.note(*key, Standing::decode(&answer.encode(None)).unwrap().0, None);
+            census.note(*key, HealthReport::decode(&answer.encode(None)).unwrap().0, None);
         }
         tokio::time::advance(age).await;
         census.shortages(&builder.build().unwrap(), keys[0], WELL)
@@ -191,8 +199,8 @@ mod tests {
             (vec![WELL, WELL], LATE + Duration::from_millis(1), true),
             (vec![WELL], LATE, true),
             (vec![FILLING; 3], LATE, true),
-            (vec![WELL, Standing { pace: Pace::Lags, ..WELL }], LATE, true),
-            (vec![WELL, Standing { membership: 1, ..WELL }], LATE, true),
+            (vec![WELL, HealthReport { pace: Pace::Lags, ..WELL }], LATE, true),
+            (vec![WELL, HealthReport { membership: 1, ..WELL }], LATE, true),
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
         }
@@ -206,7 +214,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn services_that_hang_are_blamed_only_if_a_quorum_answers_and_needs_them() {
-        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| Standing { pace, ..WELL });
+        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| HealthReport { pace, ..WELL });
         for (answers, is_short) in [
             (vec![lags, hangs, hangs], true),
             (vec![lags, hangs], true),
@@ -219,14 +227,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn two_of_four_members_suffice_to_give_the_founding_state() {
-        let unfounded = Standing { pace: Pace::Unfounded, ..WELL };
+        let unfounded = HealthReport { pace: Pace::Unfounded, ..WELL };
         assert!(!shortages(&[unfounded; 2], Duration::ZERO).await.founders);
         assert!(shortages(&[unfounded; 3], Duration::ZERO).await.founders);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_members_that_say_so_count_as_lost() {
-        let silent = Standing { is_silent: true, ..WELL };
+        let silent = HealthReport { is_silent: true, ..WELL };
         for (answers, expected) in [
             (vec![], (false, false)),
             (vec![silent], (false, false)),

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
-use service_protocol::checkpoints::camps::Camps;
+use service_protocol::checkpoints::camps::SnapshotGroups;
 use service_protocol::checkpoints::dissent::Divergences;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::{Instant, timeout};
@@ -45,14 +45,14 @@ pub(super) struct Divergence {
     pub(super) membership: Membership,
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
-    pub(super) excused: Excused,
+    pub(super) ignored: IgnoredReports,
     /// A field rather than a local of [`Self::found`], because each step of the supervisor cancels that future.
     pub(super) backlog: Backlog,
 }
 
 /// Which of the replica's reports of its own divergence are ignored. The replica also reports a state that differs from
 /// one that it has signed itself. After its checkpoints were dropped, that difference is what the operator wants.
-pub(super) enum Excused {
+pub(super) enum IgnoredReports {
     Reports(u64),
     /// All reports are ignored until the replica has reached a stable checkpoint later than this one.
     Until(Option<InstanceId>),
@@ -82,10 +82,10 @@ impl Divergence {
     fn has_diverged(&mut self) -> bool {
         let reports = divergences(&self.misbehaviour).remove(&self.me).unwrap_or_default();
         let (stable, newest) = (self.checkpoints.stable_instance(), self.checkpoints.instances().last().copied());
-        if matches!(self.excused, Excused::Until(before) if before < stable && stable <= newest) {
-            self.excused = Excused::Reports(reports);
+        if matches!(self.ignored, IgnoredReports::Until(before) if before < stable && stable <= newest) {
+            self.ignored = IgnoredReports::Reports(reports);
         }
-        matches!(self.excused, Excused::Reports(excused) if reports > excused)
+        matches!(self.ignored, IgnoredReports::Reports(ignored) if reports > ignored)
     }
 }
 
@@ -114,12 +114,12 @@ pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option
     camps.is_split().then(|| format!("no quorum has equal snapshots ({camps}): {CAUSE}. {REMEDY}"))
 }
 
-async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> Camps<'a> {
+async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
     let ask = async |member: &Member| {
         let asking = async { Question::Unconfirmed.ask(&mut Link::visit(member, key).await?).await };
         timeout(VISIT_TIMEOUT, asking).await.ok()?.ok()?
     };
-    Camps::of(membership, &join_all(membership.members().iter().map(&ask)).await)
+    SnapshotGroups::of(membership, &join_all(membership.members().iter().map(&ask)).await)
 }
 
 /// How many checkpoints the member has taken since the last one that a quorum has signed.

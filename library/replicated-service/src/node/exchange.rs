@@ -35,8 +35,8 @@ pub(super) enum Question {
     Close,
     /// Asks for the instance and the digest of each checkpoint that no quorum is known to have signed.
     Unconfirmed,
-    /// Asks for the member's [`Standing`](super::census::Standing), and its last footprint up to this position.
-    Standing(Position),
+    /// Asks for the member's [`HealthReport`](super::census::HealthReport), and its last footprint up to this position.
+    HealthReport(Position),
 }
 
 /// What a member wants to read from another member's service with a [`Storage`](crate::Storage).
@@ -71,7 +71,7 @@ impl Question {
             Self::Close => (4, [0; 3]),
             Self::Unconfirmed => (5, [0; 3]),
             Self::Open(number, Export::Checkpoint((membership, instance))) => (6, [number, membership, instance.0]),
-            Self::Standing((membership, instance)) => (7, [0, membership, instance.0]),
+            Self::HealthReport((membership, instance)) => (7, [0, membership, instance.0]),
         };
         let mut writer = Writer::with_capacity(25);
         writer.u8(tag);
@@ -93,7 +93,7 @@ impl Question {
             (6, number, membership, instance) => {
                 Self::Open(number, Export::Checkpoint((membership, InstanceId(instance))))
             }
-            (7, _, membership, instance) => Self::Standing((membership, InstanceId(instance))),
+            (7, _, membership, instance) => Self::HealthReport((membership, InstanceId(instance))),
             (tag, ..) => return Err(CodecError::Tag(tag)),
         };
         reader.finish().map(|()| question)

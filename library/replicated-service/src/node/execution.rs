@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use mod_smart::{Decision, InstanceId, Sealed};
 use replica_host::work_pool::ClientRoom;
-use service_protocol::checkpoints::trail::Trail;
+use service_protocol::checkpoints::trail::RecentFootprints;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::exchange::Export;
 use super::exports::{Exports, Opened};
-use super::filling::{Fill, Filler, Saved};
+use super::filling::{CheckpointSaves, Fill, Filler};
 use super::peers::Peers;
 use crate::error::Error;
 
@@ -33,7 +33,7 @@ pub(super) enum Job {
     Reads(Vec<(Read, ClientRoom)>),
     /// Restores the service from an image. The second field tracks the saving of the image as a checkpoint, and is
     /// `None` if the image is durable already.
-    Restore(Image, Option<Saved>),
+    Restore(Image, Option<CheckpointSaves>),
     Recovered {
         membership: u64,
     },
@@ -42,7 +42,7 @@ pub(super) enum Job {
     /// Asks for the state after the last decision of this membership.
     Checkpoint {
         membership: u64,
-        saved: Saved,
+        saved: CheckpointSaves,
         answer: oneshot::Sender<Option<Image>>,
     },
     /// A barrier, answered when all earlier jobs are done.
@@ -109,7 +109,7 @@ pub(super) struct Progress {
     /// The difference between this member's latest clock reading and the agreed time, in microseconds.
     pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: watch::Sender<bool>,
-    trail: Mutex<Trail>,
+    trail: Mutex<RecentFootprints>,
     stop: CancellationToken,
     /// Why the thread has ended.
     ended: watch::Sender<Option<Error>>,
@@ -127,7 +127,7 @@ impl Progress {
         self.ended.borrow().is_some()
     }
 
-    pub(super) fn trail(&self) -> MutexGuard<'_, Trail> {
+    pub(super) fn trail(&self) -> MutexGuard<'_, RecentFootprints> {
         self.trail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -147,9 +147,9 @@ impl Execution {
         let quick = is_quick.then(|| Arc::clone(&server) as Arc<dyn QuickQueries>);
         let work = move || {
             let run = || {
-                let _dropping = Dropping(&server);
-                let around = Surroundings { peers: &peers, progress: &shown, filler, exports: Exports::default() };
-                run(&server, &receiver, around)
+                let _dropping = DropServiceGuard(&server);
+                let context = ThreadContext { peers: &peers, progress: &shown, filler, exports: Exports::default() };
+                run(&server, &receiver, context)
             };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
@@ -233,29 +233,29 @@ impl Execution {
 }
 
 /// A guard that drops the service on the service's own thread, although sessions still hold references to the lock.
-struct Dropping<'a, S>(&'a Locked<S>);
+struct DropServiceGuard<'a, S>(&'a Locked<S>);
 
-impl<S> Drop for Dropping<'_, S> {
+impl<S> Drop for DropServiceGuard<'_, S> {
     fn drop(&mut self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 }
 
 /// What the service's thread works with besides the server.
-struct Surroundings<'a> {
+struct ThreadContext<'a> {
     peers: &'a Peers,
     progress: &'a Progress,
     filler: Filler,
     exports: Exports,
 }
 
-fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
-    let (progress, me) = (around.progress, around.filler.key.public());
+fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut context: ThreadContext) -> Result<(), BadState> {
+    let (progress, me) = (context.progress, context.filler.key.public());
     for job in jobs.iter().take_while(|_| !progress.stop.is_cancelled()) {
         // A poisoned lock means that a query has panicked on another thread. That ends this thread with a panic too.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
-        let has_changed = perform(server, job, &mut around)?;
+        let has_changed = perform(server, job, &mut context)?;
         progress.reading.store(server.reading_of(me).unwrap_or(0), Ordering::Relaxed);
         progress.clock_offset.store(server.clock_offset_of(me).unwrap_or(0), Ordering::Relaxed);
         let number = server.membership().number();
@@ -264,23 +264,23 @@ fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: S
         progress.membership.store(number, Ordering::Relaxed);
         progress.served.send_if_modified(|before| std::mem::replace(before, serving) != serving);
         if has_changed {
-            let image = offered_image(server, &mut around);
+            let image = offered_image(server, &mut context);
             *progress.changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(image);
             progress.has_changed.notify_one();
         }
-        around.exports.open_due(server.storage());
+        context.exports.open_due(server.storage());
     }
     Ok(())
 }
 
 /// Performs one job. Returns whether the job has changed the membership.
-fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundings) -> Result<bool, BadState> {
-    let messages = &mut around.peers;
+fn perform<S: Service>(server: &mut Server<S>, job: Job, context: &mut ThreadContext) -> Result<bool, BadState> {
+    let messages = &mut context.peers;
     match job {
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             let has_changed = server.deliver(membership, instance, requests.iter().map(Sealed::value), messages);
             if let Some(footprint) = server.footprint() {
-                around.progress.trail().note(footprint);
+                context.progress.trail().note(footprint);
             }
             return Ok(has_changed);
         }
@@ -294,11 +294,11 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
                 }
             }
         }
-        Job::Restore(image, saving) => restore(server, image, saving.as_ref(), around)?,
-        Job::Export(export, answer) => around.exports.ask(export, answer),
+        Job::Restore(image, saving) => restore(server, image, saving.as_ref(), context)?,
+        Job::Export(export, answer) => context.exports.ask(export, answer),
         Job::Recovered { membership } => server.on_recovered(membership),
         Job::Image(answer) => drop(answer.send(server.image())),
-        Job::Checkpoint { membership, saved, answer } => checkpoint(server, membership, &saved, answer, around)?,
+        Job::Checkpoint { membership, saved, answer } => checkpoint(server, membership, &saved, answer, context)?,
         Job::Flush(answer) => _ = answer.send(()),
     }
     Ok(false)
@@ -309,49 +309,49 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
 fn restore<S: Service>(
     server: &mut Server<S>,
     image: Image,
-    saving: Option<&Saved>,
-    around: &mut Surroundings,
+    saving: Option<&CheckpointSaves>,
+    context: &mut ThreadContext,
 ) -> Result<(), BadState> {
     if !server.needs(&image) {
         return Ok(());
     }
-    *around.progress.trail() = Trail::default();
+    *context.progress.trail() = RecentFootprints::default();
     if let Some(storage) = server.storage() {
-        around.progress.is_filling.send_replace(true);
-        if around.filler.fill(storage, &image, saving)? == Fill::Outdated {
-            server.forgo(image, &mut around.peers);
+        context.progress.is_filling.send_replace(true);
+        if context.filler.fill(storage, &image, saving)? == Fill::Outdated {
+            server.forgo(image, &mut context.peers);
             return Ok(());
         }
-        around.progress.is_filling.send_replace(false);
-        around.exports.on_checkpoint(&image);
+        context.progress.is_filling.send_replace(false);
+        context.exports.on_checkpoint(&image);
     }
-    server.restore(image, &mut around.peers)
+    server.restore(image, &mut context.peers)
 }
 
 /// Answers with the state for the checkpoint that is due, if there is one.
 fn checkpoint<S: Service>(
     server: &mut Server<S>,
     membership: u64,
-    saved: &Saved,
+    saved: &CheckpointSaves,
     answer: oneshot::Sender<Option<Image>>,
-    around: &mut Surroundings,
+    context: &mut ThreadContext,
 ) -> Result<(), BadState> {
     if server.is_in(membership) {
-        drop(answer.send(Some(offered_image(server, around))));
+        drop(answer.send(Some(offered_image(server, context))));
         return Ok(());
     }
-    let fetch = |instance| around.filler.fetch_checkpoint(server.membership(), instance);
+    let fetch = |instance| context.filler.fetch_checkpoint(server.membership(), instance);
     let image = server.lacks_state_after(membership).and_then(fetch);
     // Answer first: the replica saves the image as a checkpoint, and the fill waits for that.
     drop(answer.send(image.clone()));
-    image.map_or(Ok(()), |image| restore(server, image, Some(saved), around))
+    image.map_or(Ok(()), |image| restore(server, image, Some(saved), context))
 }
 
 /// Takes an image of the present state, and offers it to other members if the service has a storage.
-fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) -> Image {
+fn offered_image<S: Service>(server: &mut Server<S>, context: &mut ThreadContext) -> Image {
     let image = server.image();
     if server.storage().is_some() {
-        around.exports.on_checkpoint(&image);
+        context.exports.on_checkpoint(&image);
     }
     image
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::{Buf as _, Bytes};
 use mod_smart::{InstanceId, Time};
 use replica_host::checkpoint::CheckpointStore;
-use service_protocol::checkpoints::aim::Aim;
+use service_protocol::checkpoints::aim::CopyVersionEstimate;
 use service_protocol::checkpoints::trail::Position;
 use service_protocol::executor::Image;
 use service_protocol::identity::PublicKey;
@@ -51,7 +51,7 @@ pub(super) enum Fill {
 
 /// Tracks whether a replica has saved a state as a checkpoint, because a fill must wait for that.
 #[derive(Clone, Default)]
-pub(super) struct Saved {
+pub(super) struct CheckpointSaves {
     /// The replica's checkpoint store, set once the replica has started. Weak, because the store locks its folder.
     store: Arc<OnceLock<Weak<CheckpointStore>>>,
     /// The instance of the state that the replica has yet to take for a checkpoint, or 0.
@@ -60,7 +60,7 @@ pub(super) struct Saved {
     left_out: Arc<AtomicU64>,
 }
 
-impl Saved {
+impl CheckpointSaves {
     pub(super) fn on_started(&self, checkpoints: &Arc<CheckpointStore>) {
         self.store.get_or_init(|| Arc::downgrade(checkpoints));
     }
@@ -131,7 +131,7 @@ impl Filler {
         &self,
         storage: &mut dyn Storage,
         image: &Image,
-        saving: Option<&Saved>,
+        saving: Option<&CheckpointSaves>,
     ) -> Result<Fill, BadState> {
         let (needed, position) = (storage.version_of(image.state()), position_of(image));
         if storage.version() < needed
@@ -259,8 +259,10 @@ impl Sources {
         let others: BTreeMap<_, _> = all.filter(|it| it.key != key.public()).map(|it| (it.key, it.clone())).collect();
         let (question, (sender, answers)) = (watch::Sender::new(Question::Close), mpsc::channel(1));
         let keys = others.keys().copied().collect();
-        let tasks =
-            others.into_values().map(|it| consult(it, key.clone(), question.subscribe(), sender.clone())).collect();
+        let tasks = others
+            .into_values()
+            .map(|it| relay_questions(it, key.clone(), question.subscribe(), sender.clone()))
+            .collect();
         Self { memberships, keys, question, answers, reserve: Duration::MAX, _tasks: tasks }
     }
 
@@ -276,7 +278,7 @@ impl Sources {
         self.reserve = LEASE * factor;
         for index in 0.. {
             self.reserve = self.reserve.saturating_add(RESERVE_PER_CHUNK * factor);
-            let chunk = self.chunk((number, version), index, CHUNK_TIMEOUT).await?;
+            let chunk = self.chunk(number, version, index, CHUNK_TIMEOUT).await?;
             let is_last = chunk.len() < CHUNK_BYTES;
             parts.send(Part::Chunk(chunk)).await.ok()?;
             if is_last {
@@ -310,12 +312,12 @@ impl Sources {
         };
         let mut chunks = Vec::<Bytes>::new();
         while chunks.last().is_none_or(|last| last.len() == CHUNK_BYTES) {
-            chunks.push(self.chunk((number, version), chunks.len() as u64, CHECKPOINT_CHUNK_TIMEOUT).await?);
+            chunks.push(self.chunk(number, version, chunks.len() as u64, CHECKPOINT_CHUNK_TIMEOUT).await?);
         }
         Some(chunks)
     }
 
-    async fn chunk(&mut self, (number, version): (u64, u64), index: u64, time_limit: Duration) -> Option<Bytes> {
+    async fn chunk(&mut self, number: u64, version: u64, index: u64, time_limit: Duration) -> Option<Bytes> {
         let is_of_version = |answer: &Bytes| version_in(answer) == Some(version);
         let answer = self.agreed(Question::Chunk(number, index), time_limit, is_of_version).await.ok()?;
         Some(answer.slice(size_of::<u64>()..))
@@ -329,7 +331,7 @@ impl Sources {
         if breaks >= BREAKS_MAX && self.have_checkpoint_after(position).await {
             return None;
         }
-        let (mut aim, mut have_moved_on, start) = (Aim::default(), false, Instant::now());
+        let (mut aim, mut have_moved_on, start) = (CopyVersionEstimate::default(), false, Instant::now());
         let mut warning_due = start + WARNING_PAUSE;
         let time = |instant: Instant| Time(instant.duration_since(start).as_nanos() as u64);
         // Every third download after stalls asks for a copy first, which a member that lacks the changes can give too.
@@ -416,11 +418,11 @@ impl Sources {
                 break answer;
             }
             if matches!(question, Question::Chunk(..)) {
-                let (now, mut patience) = (Instant::now(), self.patience(&answers, &is_valid));
-                if patience == LEASE {
-                    (held_since, patience) = (held_since.or(Some(now)), LEASE.min(self.reserve));
+                let (now, mut wait_limit) = (Instant::now(), self.wait_limit(&answers, &is_valid));
+                if wait_limit == LEASE {
+                    (held_since, wait_limit) = (held_since.or(Some(now)), LEASE.min(self.reserve));
                 }
-                deadline = deadline.min(now + patience);
+                deadline = deadline.min(now + wait_limit);
             }
         };
         self.reserve = self.reserve.saturating_sub(held_since.map_or(Duration::ZERO, |since| since.elapsed()));
@@ -442,11 +444,11 @@ impl Sources {
 
     /// How long the missing answers for a chunk are worth waiting for. A limit is needed, because a member may say "not
     /// ready" for ever.
-    fn patience(&self, answers: &Answers, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
+    fn wait_limit(&self, answers: &Answers, is_valid: impl Fn(&Bytes) -> bool) -> Duration {
         let awaited: Vec<_> = self.keys.iter().copied().filter(|key| !answers.contains_key(key)).collect();
         let may_win =
-            |chunk: &Bytes| self.suffice(&[agreeing(answers, |other| other == chunk), awaited.clone()].concat());
-        if self.suffice(&awaited) {
+            |chunk: &Bytes| self.are_enough(&[agreeing(answers, |other| other == chunk), awaited.clone()].concat());
+        if self.are_enough(&awaited) {
             CHUNK_TIMEOUT
         } else if answers.values().flatten().any(|chunk| is_valid(chunk) && may_win(chunk)) {
             // The members that have answered are needed for the next chunk too, and drop their exports after this time.
@@ -457,10 +459,10 @@ impl Sources {
     }
 
     fn is_believable(&self, answers: &Answers, agrees: impl Fn(&Bytes) -> bool) -> bool {
-        self.suffice(&agreeing(answers, agrees))
+        self.are_enough(&agreeing(answers, agrees))
     }
 
-    fn suffice(&self, members: &[PublicKey]) -> bool {
+    fn are_enough(&self, members: &[PublicKey]) -> bool {
         self.memberships.iter().any(|membership| {
             membership.view().is_believable(members.iter().filter_map(|key| membership.replica_of(*key)).collect())
         })
@@ -471,7 +473,7 @@ fn agreeing(answers: &Answers, agrees: impl Fn(&Bytes) -> bool) -> Vec<PublicKey
     answers.iter().filter(|(_, it)| it.as_ref().is_some_and(&agrees)).map(|it| *it.0).collect()
 }
 
-async fn consult(
+async fn relay_questions(
     member: Member,
     key: SecretKey,
     mut questions: watch::Receiver<Question>,

@@ -45,7 +45,7 @@ pub(super) async fn fetch(
     );
     let download = Mutex::new(download);
     let from = async |helper: &Member| {
-        while let Err(error) = download_from(helper, key, (number, &manifest), &download).await {
+        while let Err(error) = download_from(helper, key, number, &manifest, &download).await {
             tracing::debug!(member = helper.id, "no chunk of the founding state: {error:#}");
             tokio::time::sleep(RETRY_PAUSE).await;
         }
@@ -122,7 +122,8 @@ impl Download {
 async fn download_from(
     helper: &Member,
     key: &SecretKey,
-    (membership, manifest): (u64, &Manifest),
+    membership: u64,
+    manifest: &Manifest,
     download: &Mutex<Download>,
 ) -> anyhow::Result<()> {
     let (mut link, lock) =

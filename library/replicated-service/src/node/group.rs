@@ -29,12 +29,12 @@ use service_protocol::server::last_accepted;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Backlog, Divergence, Excused, Halt, divergences, unconfirmed};
+use super::application::{Answers, Fault, Hosted, RequestValidator};
+use super::divergence::{Backlog, Divergence, Halt, IgnoredReports, divergences, unconfirmed};
 use super::execution::Execution;
-use super::filling::Saved;
+use super::filling::CheckpointSaves;
 use super::peers::Peers;
-use super::store::{Beginning, JOURNAL};
+use super::store::{FoundingState, JOURNAL};
 use crate::error::Error;
 use crate::key::{SecretKey, contact};
 
@@ -131,9 +131,11 @@ impl Replica {
     /// Recovers the replica from `dir`. `founding` may be missing if the service has moved on to a later membership.
     pub(super) async fn start(
         host: &Host,
-        (membership, me): (&Membership, ReplicaId),
-        (dir, has_past): (PathBuf, bool),
-        founding: Option<Beginning>,
+        membership: &Membership,
+        me: ReplicaId,
+        dir: PathBuf,
+        has_past: bool,
+        founding: Option<FoundingState>,
     ) -> Result<Self, Error> {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
         let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
@@ -163,7 +165,7 @@ impl Replica {
             durability: host.durability,
             vote_key,
             mesh: (mesh, events),
-            validator: Arc::new(Rules { membership: membership.clone(), keyring: Arc::clone(&keyring) }),
+            validator: Arc::new(RequestValidator { membership: membership.clone(), keyring: Arc::clone(&keyring) }),
             clients: Arc::new(Answers { membership: number, peers: Arc::clone(&host.peers) }),
             client_pool: host.client_pool.clone(),
             member_pool: host.member_pool.clone(),
@@ -177,7 +179,7 @@ impl Replica {
             execution: Arc::clone(&host.execution),
             accepted: Arc::default(),
             snapshot: None,
-            saved: Saved::default(),
+            saved: CheckpointSaves::default(),
             reading_due: Instant::now(),
         };
         let make = |checkpoint: Option<Vec<Bytes>>| {
@@ -206,10 +208,10 @@ impl Replica {
             misbehaviour: Arc::clone(&misbehaviour),
             dissent: Mutex::new(Dissent::new(checkpoints.stable_instance())),
         });
-        let excused = if host.rewound == Some(number) {
-            Excused::Until(checkpoints.stable_instance())
+        let ignored = if host.rewound == Some(number) {
+            IgnoredReports::Until(checkpoints.stable_instance())
         } else {
-            Excused::Reports(0)
+            IgnoredReports::Reports(0)
         };
         let divergence = Divergence {
             me,
@@ -217,7 +219,7 @@ impl Replica {
             membership: membership.clone(),
             checkpoints,
             misbehaviour,
-            excused,
+            ignored,
             backlog: Backlog::default(),
         };
         Ok(Self { group, dir, faults, divergence, links })

@@ -43,7 +43,8 @@ impl Offers {
         &self,
         member: PublicKey,
         question: Question,
-        (execution, group): (Arc<Execution>, Option<Arc<Group>>),
+        execution: Arc<Execution>,
+        group: Option<Arc<Group>>,
     ) -> impl Future<Output = Option<Bytes>> + Send + 'static + use<> {
         let new = || Arc::new(Asker { thread: Arc::new(Semaphore::new(1)), offer: None.into() });
         let asker = Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(member).or_insert_with(new));
@@ -65,7 +66,7 @@ impl Offers {
                 Question::Close => offer.take().map(|_| Bytes::new()),
                 Question::Unconfirmed => Some(camps::encode(&group?.checkpoints()?.unconfirmed())),
                 // The session answers health questions itself, so that they wait behind no chunk.
-                Question::Standing(_) => None,
+                Question::HealthReport(_) => None,
             }
         }
     }

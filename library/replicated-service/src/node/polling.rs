@@ -10,7 +10,7 @@ use service_protocol::message::{Status, ToClient, ToMember};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-use super::census::{LATE, Occupant, Pace, Standing};
+use super::census::{HealthReport, LATE, Occupant, Pace};
 use super::exchange::Question;
 use super::shared::Shared;
 use crate::key::random;
@@ -83,7 +83,7 @@ async fn leads_here(shared: &Shared, membership: u64, own: &Member) -> anyhow::R
 
 async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
     loop {
-        if let Err(error) = converse(&shared, membership, &member).await {
+        if let Err(error) = poll_over_one_link(&shared, membership, &member).await {
             tracing::trace!(member = member.id, "it does not say how it is: {error:#}");
             shared.census.forget(member.key);
         }
@@ -92,14 +92,14 @@ async fn follow(shared: Arc<Shared>, membership: u64, member: Member) {
 }
 
 /// Asks one member for its health again and again over one connection. Returns when a new connection is due.
-async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
+async fn poll_over_one_link(shared: &Shared, membership: u64, member: &Member) -> anyhow::Result<()> {
     let mut link = Link::visit(member, &shared.host.key).await?;
     let progress = &shared.host.execution.progress;
-    let question = || Question::Standing(progress.trail().end());
+    let question = || Question::HealthReport(progress.trail().end());
     while let Ok(answer) = timeout(LATE, question().ask(&mut link)).await {
-        let Some((standing, footprint)) = answer?.as_deref().and_then(Standing::decode) else { break };
+        let Some((health, footprint)) = answer?.as_deref().and_then(HealthReport::decode) else { break };
         let is_alike = footprint.and_then(|it| progress.trail().is_alike(it));
-        shared.census.note(member.key, standing, is_alike);
+        shared.census.note(member.key, health, is_alike);
         sleep(PAUSE).await;
     }
     // A member of release 23865a62 tells only whether it serves, and may pass each question to its `Direct` handler.
@@ -107,10 +107,10 @@ async fn converse(shared: &Shared, membership: u64, member: &Member) -> anyhow::
         match link.ask(&ToMember::Ping { membership, awaited: None }).await? {
             ToClient::Status(status) => {
                 let pace = if status.is_serving { Pace::KeepsUp } else { Pace::Lags };
-                shared.census.note(member.key, Standing { membership, pace, is_silent: false }, None);
+                shared.census.note(member.key, HealthReport { membership, pace, is_silent: false }, None);
             }
             // The member knows the health question, and was only slow to answer it.
-            ToClient::Answer { result: Some(late), .. } if Standing::decode(&late).is_some() => break,
+            ToClient::Answer { result: Some(late), .. } if HealthReport::decode(&late).is_some() => break,
             _ => {}
         }
         sleep(PAUSE).await;

@@ -249,14 +249,14 @@ impl Session<'_> {
 
     fn on_exchange(&mut self, question: Bytes, permit: ClientRoom) -> anyhow::Result<()> {
         let (bytes, question) = (question.len(), exchange::Question::decode(question)?);
-        if let exchange::Question::Standing(end) = question {
+        if let exchange::Question::HealthReport(end) = question {
             let footprint = self.shared.host.execution.progress.trail().up_to(end);
-            let result = Some(NodeStatus::of(self.shared).standing().encode(footprint));
+            let result = Some(NodeStatus::of(self.shared).health().encode(footprint));
             self.send(&ToClient::Answer { id: EXCHANGE_ID, result });
             return Ok(());
         }
-        let parts = (Arc::clone(&self.shared.host.execution), self.shared.group.borrow().clone());
-        let answering = Box::pin(self.shared.offers.answer(self.peer.client, question, parts));
+        let (execution, group) = (Arc::clone(&self.shared.host.execution), self.shared.group.borrow().clone());
+        let answering = Box::pin(self.shared.offers.answer(self.peer.client, question, execution, group));
         self.questions.begin(Question { id: EXCHANGE_ID, bytes, answering, permit }, Arc::clone(self.connection));
         Ok(())
     }

@@ -8,7 +8,7 @@ use service_protocol::succession::Lineage;
 use tokio::sync::watch;
 
 use super::Direct;
-use super::census::Census;
+use super::census::HealthReports;
 use super::group::{Group, Host};
 use super::offers::Offers;
 use super::store::StoredFounding;
@@ -26,7 +26,7 @@ pub(super) struct Shared {
     pub(super) host: Host,
     pub(super) direct: Option<Arc<dyn Direct>>,
     pub(super) offers: Offers,
-    pub(super) census: Census,
+    pub(super) census: HealthReports,
     pub(super) probes: Probes,
     /// The known memberships. Each is durable before it appears here, except a newer one with which the node was
     /// started.

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
-use super::census::{LATE, Occupant, Pace, Shortages, Standing};
+use super::census::{HealthReport, LATE, Occupant, Pace, Shortages};
 use super::divergence::UNCONFIRMED_MAX;
 use super::shared::Shared;
 
@@ -91,11 +91,11 @@ impl NodeStatus {
             service_stall: shared.probes.stall.as_ref().and_then(|probe| probe()),
             service_trouble: shared.probes.trouble.as_ref().and_then(|probe| probe()),
         };
-        Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.standing()), ..own }
+        Self { shortages: shared.census.shortages(&membership, shared.host.key.public(), own.health()), ..own }
     }
 
     /// The health report that this node gives the other members.
-    pub(super) fn standing(&self) -> Standing {
+    pub(super) fn health(&self) -> HealthReport {
         let is_out_of_step = self.shortages.equals || self.repeats_transfers || is_late(self.lag);
         let pace = if self.is_filling {
             Pace::Fills
@@ -108,7 +108,7 @@ impl NodeStatus {
         } else {
             Pace::KeepsUp
         };
-        Standing { membership: self.membership, pace, is_silent: self.has_replica && !self.is_voting }
+        HealthReport { membership: self.membership, pace, is_silent: self.has_replica && !self.is_voting }
     }
 
     /// What is wrong, with what to do about it. `None` says that the group orders and executes, and this member votes
@@ -276,11 +276,11 @@ mod tests {
     #[test]
     fn a_group_that_orders_and_does_not_execute_is_a_trouble() {
         let mut status = well();
-        assert_eq!(status.standing().pace, Pace::KeepsUp);
+        assert_eq!(status.health().pace, Pace::KeepsUp);
         status.shortages.services = true;
         assert!(says(&status, "too few members"));
-        assert_eq!(NodeStatus { is_filling: true, ..well() }.standing().pace, Pace::Fills);
-        assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.standing().pace, Pace::Lags);
+        assert_eq!(NodeStatus { is_filling: true, ..well() }.health().pace, Pace::Fills);
+        assert_eq!(NodeStatus { lag: Some(2 * LATE), ..well() }.health().pace, Pace::Lags);
     }
 
     #[test]
@@ -298,7 +298,7 @@ mod tests {
         let shortages = Shortages { services: true, ..Shortages::default() };
         let stalled = NodeStatus { service_stall: Some("stall"), shortages, ..well() };
         let troubled = NodeStatus { service_trouble: Some("trouble"), shortages, ..well() };
-        assert_eq!([stalled.standing().pace, troubled.standing().pace], [Pace::Hangs, Pace::Lags]);
+        assert_eq!([stalled.health().pace, troubled.health().pace], [Pace::Hangs, Pace::Lags]);
         assert_eq!([stalled.trouble(), troubled.trouble()], [Some("stall"), Some("trouble")]);
         assert_eq!(NodeStatus { lag: None, since_decision: None, ..stalled }.trouble(), Some("stall"));
         assert!(says(&NodeStatus { lag: None, ..troubled }, "behind"));
@@ -320,7 +320,7 @@ mod tests {
     #[test]
     fn a_member_that_repeats_state_transfers_does_not_keep_up_however_recent_its_state_is() {
         let repeating = NodeStatus { repeats_transfers: true, ..well() };
-        assert_eq!(repeating.standing().pace, Pace::Lags);
+        assert_eq!(repeating.health().pace, Pace::Lags);
         assert!(says(&repeating, "one state transfer after another"));
         let mut late = NodeStatus { lag: None, since_decision: None, ..repeating };
         assert!(says(&late, "one state transfer after another"));
@@ -356,7 +356,7 @@ mod tests {
     fn a_member_that_would_lose_its_vote_at_a_restart_is_not_healthy_and_still_counts_for_the_others() {
         let status = NodeStatus { has_journal_flaw: true, ..well() };
         assert!(says(&status, "keep it running"));
-        assert_eq!(status.standing().pace, Pace::KeepsUp);
+        assert_eq!(status.health().pace, Pace::KeepsUp);
     }
 
     #[test]

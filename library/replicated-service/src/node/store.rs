@@ -42,13 +42,13 @@ pub(super) struct StoredFounding {
 }
 
 /// The state with which a membership begins.
-pub(super) enum Beginning {
+pub(super) enum FoundingState {
     InMemory(Image),
     /// A state in the data folder, read only if the replica has no checkpoint. Otherwise a start would hold two states.
     Stored(Arc<StoredFounding>),
 }
 
-impl Beginning {
+impl FoundingState {
     /// The founding state, read from the folder if necessary. May block.
     pub(super) fn image(&self) -> Result<Image, Error> {
         let founding = match self {

@@ -15,7 +15,7 @@ use service_protocol::supervisor::{Found, Founding, Step, Supervisor};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use super::census::Census;
+use super::census::HealthReports;
 use super::divergence::Halt;
 use super::execution::{Execution, Job};
 use super::filling::Filler;
@@ -25,7 +25,7 @@ use super::listening::{Listening, bind};
 use super::offers::Offers;
 use super::peers::Peers;
 use super::shared::Shared;
-use super::store::{Beginning, FOUNDING, GROUP, Store};
+use super::store::{FOUNDING, FoundingState, GROUP, Store};
 use super::{NodeConfig, founding};
 use crate::error::Error;
 
@@ -76,7 +76,7 @@ impl Running {
         let rewound = drops_unconfirmed.then_some(lineage.newest().number());
         let host =
             Host { key, folder: folder.id, execution, peers, client_pool, member_pool, meshes, durability, rewound };
-        let (offers, census) = (Offers::default(), Census::default());
+        let (offers, census) = (Offers::default(), HealthReports::default());
         let shared = Arc::new(Shared { host, direct, offers, census, probes, lineage: shown, group, founding });
         let mut parts = Parts { shared, store, replicas: BTreeMap::new() };
         let recovered = async {
@@ -242,22 +242,22 @@ impl Parts {
         }
     }
 
-    fn beginning(&self, founding: Founding) -> Result<Beginning, Error> {
+    fn beginning(&self, founding: Founding) -> Result<FoundingState, Error> {
         match founding {
-            Founding::InMemory(image) => Ok(Beginning::InMemory(image)),
+            Founding::InMemory(image) => Ok(FoundingState::InMemory(image)),
             Founding::Stored => {
                 let stored = self.shared.founding.borrow().clone();
-                stored.map(Beginning::Stored).ok_or_else(|| Error::node("no founding state is stored"))
+                stored.map(FoundingState::Stored).ok_or_else(|| Error::node("no founding state is stored"))
             }
         }
     }
 
-    async fn start(&mut self, membership: &Membership, founding: Option<Beginning>) -> Result<(), Error> {
+    async fn start(&mut self, membership: &Membership, founding: Option<FoundingState>) -> Result<(), Error> {
         let (host, dir) = (&self.shared.host, self.store.group_dir(membership.number()));
         let me = membership.replica_of(host.key.public()).ok_or_else(|| Error::node("this node is no member"))?;
         let number = membership.number();
         let has_past = self.store.blocking(move |store| store.has_decided(number)).await?;
-        match Replica::start(host, (membership, me), (dir.clone(), has_past), founding).await {
+        match Replica::start(host, membership, me, dir.clone(), has_past, founding).await {
             Ok(replica) => drop(self.replicas.insert(number, replica)),
             Err(error) => {
                 wait_until_released(&dir).await;

@@ -10,13 +10,13 @@ use mod_smart::Time;
 
 /// Estimates which storage version to request a copy of, from the versions that earlier rounds of requests reported.
 #[derive(Debug, Default)]
-pub struct Aim {
+pub struct CopyVersionEstimate {
     first: Option<(Time, u64)>,
     last: Option<(Time, u64)>,
     rounds: usize,
 }
 
-impl Aim {
+impl CopyVersionEstimate {
     /// Records a round of requests. `reached` is the time at which enough members had offered a copy, and the version
     /// that enough had reached. `None` if too few offered one.
     pub fn on_round(&mut self, reached: Option<(Time, u64)>) {

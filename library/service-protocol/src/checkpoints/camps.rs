@@ -10,12 +10,12 @@ use crate::membership::Membership;
 
 /// The members, partitioned by the snapshot digest that each reports for one checkpoint.
 #[derive(Debug)]
-pub struct Camps<'a> {
+pub struct SnapshotGroups<'a> {
     membership: &'a Membership,
     camps: Vec<Voters>,
 }
 
-impl<'a> Camps<'a> {
+impl<'a> SnapshotGroups<'a> {
     /// Groups the members by their `answers`, which come from [`encode`] and are in the order of the members. The
     /// members are at different checkpoints, so this takes a checkpoint that shows a split, or else the one that most
     /// members have.
@@ -52,7 +52,7 @@ impl<'a> Camps<'a> {
 }
 
 /// Prints the member ids of each set, as in `[1, 2] [3] unknown: [4]`.
-impl fmt::Display for Camps<'_> {
+impl fmt::Display for SnapshotGroups<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut camps: Vec<_> = self.camps.iter().map(|camp| self.ids(*camp)).collect();
         camps.sort_unstable();

@@ -37,9 +37,9 @@ impl Footprint {
 
 /// The last footprints of a member since its state was restored, in rising order.
 #[derive(Debug, Default)]
-pub struct Trail(VecDeque<Footprint>);
+pub struct RecentFootprints(VecDeque<Footprint>);
 
-impl Trail {
+impl RecentFootprints {
     /// Appends a footprint, unless its position is not beyond the last one.
     pub fn note(&mut self, footprint: Footprint) {
         if footprint.position > self.end() {
@@ -75,7 +75,7 @@ impl Trail {
 ///
 /// A difference does not tell which member is right, so it is no reason to stop.
 #[must_use]
-pub fn is_astray(view: &View, alike: Voters, unlike: Voters) -> bool {
+pub fn differs_from_group(view: &View, alike: Voters, unlike: Voters) -> bool {
     view.is_believable(unlike) && !view.is_quorum(alike)
 }
 

@@ -218,7 +218,8 @@ impl Calls {
         now: Time,
         view: &View,
         member: ReplicaId,
-        (number, outcome): (u64, Bytes),
+        number: u64,
+        outcome: Bytes,
         outputs: &mut Vec<Output>,
     ) {
         let is_believed = |flight: &mut Flight| {

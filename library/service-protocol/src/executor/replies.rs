@@ -53,7 +53,7 @@ impl Replies {
         self.entry(caller).map(|entry| entry.number)
     }
 
-    pub(super) fn judge(&self, caller: Caller, call: &Call) -> Verdict {
+    pub(super) fn classify(&self, caller: Caller, call: &Call) -> Verdict {
         match self.entry(caller) {
             Some(entry) if call.number <= entry.number => Verdict::Executed,
             Some(entry) if entry.is_certain => Verdict::New,

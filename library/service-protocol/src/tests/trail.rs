@@ -6,7 +6,7 @@ use mod_smart::{Client, InstanceId, ReplicaId, Voters};
 
 use super::server::request;
 use super::{Key, membership, text};
-use crate::checkpoints::trail::{FOOTPRINTS_MAX, Footprint, Trail, is_astray};
+use crate::checkpoints::trail::{FOOTPRINTS_MAX, Footprint, RecentFootprints, differs_from_group};
 use crate::command::Reading;
 use crate::membership::Membership;
 use crate::server::{Messages, Server};
@@ -38,8 +38,8 @@ impl Service for Stamped {
 }
 
 /// That of a member whose decisions are readings with these nonces.
-fn trail(stamp: &'static str, nonces: &[u8]) -> Trail {
-    let (mut server, mut trail) = (Server::new(Stamped(stamp), membership()), Trail::default());
+fn trail(stamp: &'static str, nonces: &[u8]) -> RecentFootprints {
+    let (mut server, mut trail) = (Server::new(Stamped(stamp), membership()), RecentFootprints::default());
     assert_eq!(server.footprint(), None);
     let (image, group, key) = (server.image(), membership().view().group(), Key(0));
     server.restore(image, &mut Messages::new()).unwrap();
@@ -52,7 +52,7 @@ fn trail(stamp: &'static str, nonces: &[u8]) -> Trail {
     trail
 }
 
-fn verdict(asker: &Trail, other: &Trail) -> Option<bool> {
+fn verdict(asker: &RecentFootprints, other: &RecentFootprints) -> Option<bool> {
     asker.is_alike(Footprint::decode(&other.up_to(asker.end())?.encode()).unwrap())
 }
 
@@ -73,7 +73,7 @@ fn another_past_or_stamp_shows_after_equal_decisions_whoever_is_ahead() {
 
 #[test]
 fn members_that_are_far_apart_get_no_verdict() {
-    let (behind, mut ahead) = (trail("", &[1]), Trail::default());
+    let (behind, mut ahead) = (trail("", &[1]), RecentFootprints::default());
     for instance in 1..=FOOTPRINTS_MAX as u64 + 1 {
         ahead.note(Footprint { position: (0, InstanceId(instance)), digest: [0; 32] });
     }
@@ -84,7 +84,7 @@ fn members_that_are_far_apart_get_no_verdict() {
 fn a_member_is_astray_only_if_a_correct_one_differs_and_no_quorum_is_alike() {
     let astray = |membership: &Membership, alike: u16, unlike: u16| {
         let voters = |places: std::ops::Range<u16>| places.map(ReplicaId).collect::<Voters>();
-        is_astray(membership.view(), voters(0..alike), voters(alike..alike + unlike))
+        differs_from_group(membership.view(), voters(0..alike), voters(alike..alike + unlike))
     };
     assert!(!astray(&membership(), 1, 1), "one of four may lie");
     assert!(astray(&membership(), 1, 2) && astray(&membership(), 2, 2));

@@ -26,7 +26,7 @@ use crate::replica::Replica;
 pub(super) struct Absence {
     /// When this replica started. A peer's silence counts only from this time on.
     pub(super) listens_since: Time,
-    heard: BTreeMap<ReplicaId, Heard>,
+    heard: BTreeMap<ReplicaId, LastHeard>,
     /// Whether this replica is reporting the leader of its current regency as absent. That regency has not begun.
     pub(super) is_reporting: bool,
     /// The leaders that this replica has reported as absent since its last delivery: at most `f`, each once.
@@ -38,7 +38,7 @@ pub(super) struct Absence {
 
 /// When a peer was last heard, and what its last STATUS said about leadership.
 #[derive(Debug, Default)]
-struct Heard {
+struct LastHeard {
     at: Time,
     /// The peer is non-voting, and does not ask for the regency in which it would vote again.
     abstains: bool,
@@ -53,8 +53,8 @@ impl Replica {
         heard.at = now;
         match message {
             Message::Status(status) => {
-                let stance = status.stance();
-                (heard.abstains, heard.reports) = (stance.abstains, stance.absent_leader);
+                let leadership = status.leadership();
+                (heard.abstains, heard.reports) = (leadership.abstains, leadership.absent_leader);
             }
             Message::Stop(_) => heard.abstains = false,
             _ => {}

@@ -53,7 +53,7 @@ impl Work {
 
     /// A batch above `batch_bytes_max` counts in proportion to its size, up to `growth` instances. Never less than
     /// `self`.
-    pub(in crate::replica) fn or_by_size(self, bytes: usize, growth: usize, limits: &Limits) -> Self {
+    pub(in crate::replica) fn scaled_for_large_batch(self, bytes: usize, growth: usize, limits: &Limits) -> Self {
         let batches = Self::INSTANCE.0 * bytes as u64 / limits.batch_bytes_max.max(1) as u64;
         Self(self.0.max(batches.min(Self::INSTANCE.0 * growth as u64)))
     }
@@ -95,7 +95,7 @@ impl Replica {
             return agreed;
         }
         let others = self.measured_under_others().map(|(leader, measured)| (measured.accept_time, leader));
-        agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNSHOWN_MAX))
+        agreed.min(self.confirmed(others, leader).unwrap_or_default().max(ACCEPT_TIME_UNCONFIRMED_MAX))
     }
 
     /// The smallest of `times` such that the replicas that report at most that time, together with `heard`, must
@@ -103,8 +103,8 @@ impl Replica {
     fn confirmed(&self, times: impl Iterator<Item = (Duration, ReplicaId)>, mut heard: Voters) -> Option<Duration> {
         let mut times: Vec<_> = times.collect();
         times.sort_unstable();
-        let is_last = |witness| heard.insert(witness) && self.view.is_any_correct(heard);
-        times.iter().map(|(_, witness)| *witness).position(is_last).map(|at| times[at].0)
+        let is_last = |replica| heard.insert(replica) && self.view.is_any_correct(heard);
+        times.iter().map(|(_, replica)| *replica).position(is_last).map(|at| times[at].0)
     }
 
     /// The measurements from the last regency of each other leader, where there are any.
@@ -175,7 +175,7 @@ const ACCEPT_TIMES_PER_FAIR_INSTANCE: u32 = 4;
 const WINDOWS_PER_LONG_WINDOW: u64 = 8;
 
 /// An accept time up to this is trusted under any leader. It suits a group that spans one or two continents.
-const ACCEPT_TIME_UNSHOWN_MAX: Duration = Duration::from_millis(50);
+const ACCEPT_TIME_UNCONFIRMED_MAX: Duration = Duration::from_millis(50);
 
 const PACE_DOUBLINGS_MAX: u32 = 8;
 

@@ -68,7 +68,7 @@ impl<'a> Selection<'a> {
 
     /// Whether this many requests and bytes exceed one member's part of a batch. All members together get a quarter of
     /// a batch.
-    fn exceeds_members_part(&self, (requests, bytes): (usize, usize)) -> bool {
+    fn exceeds_members_part(&self, requests: usize, bytes: usize) -> bool {
         let parts = 4 * self.members;
         requests > (self.limits.batch_requests_max / parts).max(1) || bytes > self.limits.batch_bytes_max / parts
     }
@@ -166,7 +166,7 @@ impl Pending {
                 let next = waiting.find(|it| selection.lacks(it));
                 let Some(next) = next.filter(|it| admits(Candidate::new(lane, it))) else { continue };
                 let got = (count + 1, bytes + next.request.bytes().len());
-                if has_parts && !lane.is_promised() && !is_due && selection.exceeds_members_part(got) {
+                if has_parts && !lane.is_promised() && !is_due && selection.exceeds_members_part(got.0, got.1) {
                     deferred.push_back((lane, untouched, (count, bytes)));
                     continue;
                 }

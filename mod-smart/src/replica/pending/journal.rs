@@ -16,7 +16,7 @@ impl Pending {
             waiting.marks = previous + 1;
             waiting.request.clone()
         })
-        .chain(self.ordered.all().chain(self.unreached.values()).chain(self.promised.values()).cloned())
+        .chain(self.ordered.all().chain(self.implausible.values()).chain(self.promised.values()).cloned())
         .collect()
     }
 
@@ -36,6 +36,6 @@ impl Pending {
 
     /// Ends the replay of the journal.
     pub(crate) fn begin(&mut self) {
-        self.recovered_bytes = self.bytes + self.promised_bytes;
+        self.recovered_bytes = self.bytes + self.orphan_bytes;
     }
 }

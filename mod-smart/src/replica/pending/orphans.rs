@@ -33,8 +33,8 @@ impl Pending {
     pub(crate) fn adopt_orphans(&mut self, requests: impl IntoIterator<Item = Sealed<Request>>) {
         for request in requests {
             let body = &request.value().body;
-            if self.is_for_us(request.value().id.client) && !self.promised.contains_key(body) {
-                self.promised_bytes += cost(&request);
+            if self.may_resubmit(request.value().id.client) && !self.promised.contains_key(body) {
+                self.orphan_bytes += cost(&request);
                 self.orphans.insert(body.clone());
                 self.promised.insert(body.clone(), request);
             }
@@ -43,7 +43,7 @@ impl Pending {
 
     /// Whether this replica may resubmit the orphans of `client`. A replica's request counts as that replica's vote, so
     /// no other replica may resubmit it.
-    fn is_for_us(&self, client: Client) -> bool {
+    fn may_resubmit(&self, client: Client) -> bool {
         match client {
             Client::Frontend(_) => true,
             Client::Replica(replica) => replica == self.me,
@@ -52,10 +52,10 @@ impl Pending {
 
     /// Releases the orphan that has this request's body, because the body is ordered or waits under this replica's own
     /// id.
-    pub(crate) fn keep_promise(&mut self, request: &Sealed<Request>) {
+    pub(crate) fn release_orphan(&mut self, request: &Sealed<Request>) {
         if let Some(promised) = self.promised.remove(&request.value().body) {
             self.orphans.remove(&request.value().body);
-            self.promised_bytes -= cost(&promised);
+            self.orphan_bytes -= cost(&promised);
         }
     }
 
@@ -66,7 +66,7 @@ impl Pending {
     }
 
     /// Whether an orphan has not been resubmitted yet.
-    pub(crate) fn has_promises_to_renew(&self) -> bool {
+    pub(crate) fn has_orphans(&self) -> bool {
         !self.promised.is_empty()
     }
 }

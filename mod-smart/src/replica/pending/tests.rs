@@ -15,7 +15,7 @@ fn request(client: u8, sequence: u64, body: &'static [u8]) -> Sealed<Request> {
 }
 
 fn admit(pending: &mut Pending, request: &Sealed<Request>, limits: &Limits) -> Result<bool, Answer> {
-    pending.admit(Time(0), request, Entrance::Asked(None), &Sessions::new(10), limits)
+    pending.admit(Time(0), request, Admission::Asked(None), &Sessions::new(10), limits)
 }
 
 fn next_batch(pending: &mut Pending, proposed: &[Digest], limits: &Limits) -> Vec<Digest> {
@@ -62,7 +62,7 @@ fn one_client_cannot_fill_the_quota_of_the_others() {
     assert_eq!(admit(&mut pending, &request(1, 3, b"x"), &limits), Err(Answer::Overloaded));
     assert_eq!(admit(&mut pending, &request(2, 1, b"x"), &limits), Ok(true));
     assert_eq!(admit(&mut pending, &request(3, 1, b"x"), &limits), Err(Answer::Overloaded), "the reserve");
-    let needed = pending.admit(Time(0), &request(3, 1, b"x"), Entrance::Needed, &Sessions::new(10), &limits);
+    let needed = pending.admit(Time(0), &request(3, 1, b"x"), Admission::Needed, &Sessions::new(10), &limits);
     assert_eq!(needed, Ok(true));
     pending.remove(request(1, 1, b"x").value().id);
     assert_eq!(pending.size(), (3, 3 * (size - REQUEST_COST)));
@@ -79,17 +79,17 @@ fn what_only_some_replicas_hold_keeps_no_batch_from_being_completed() {
         assert_eq!(admit(&mut pending, &request(client, 1, b"x"), &limits), Ok(true));
         assert!(pending.promise(request(client, 1, b"x").digest(), &limits));
     }
-    let mut need = |client, entrance, named: &[Digest]| {
+    let mut need = |client, admission, named: &[Digest]| {
         let needed = request(client, 1, b"x");
         pending.make_space(&named.iter().copied().collect());
-        let admitted = pending.admit(Time(0), &needed, entrance, &sessions, &limits);
+        let admitted = pending.admit(Time(0), &needed, admission, &sessions, &limits);
         (needed.digest(), admitted, pending.promise(needed.digest(), &limits))
     };
-    let (first, admitted, has_promise) = need(4, Entrance::Needed, &[]);
+    let (first, admitted, has_promise) = need(4, Admission::Needed, &[]);
     assert_eq!((admitted, has_promise), (Ok(true), false), "the reserve is not for promises");
-    assert_eq!(need(5, Entrance::Needed, &[first]).1, Err(Answer::Overloaded), "the first may still be decided");
-    assert_eq!(need(5, Entrance::NeededNext, &[first]).1, Ok(true));
-    assert_eq!(need(6, Entrance::Needed, &[]).1, Ok(true), "nobody needs the others any more");
+    assert_eq!(need(5, Admission::Needed, &[first]).1, Err(Answer::Overloaded), "the first may still be decided");
+    assert_eq!(need(5, Admission::NeededNext, &[first]).1, Ok(true));
+    assert_eq!(need(6, Admission::Needed, &[]).1, Ok(true), "nobody needs the others any more");
     assert!(pending.is_within(&limits));
     assert_eq!(pending.size().0, 4);
 }
@@ -106,7 +106,7 @@ fn of_two_bodies_under_one_id_the_ordered_one_wins_and_both_are_forgotten() {
     sessions.order(request(1, 1, b"one").value().id, InstanceId(1));
     pending.remove(request(1, 1, b"one").value().id);
     assert!(pending.is_empty());
-    assert_eq!(pending.admit(Time(0), &request(1, 1, b"two"), Entrance::Asked(None), &sessions, &limits), Ok(false));
+    assert_eq!(pending.admit(Time(0), &request(1, 1, b"two"), Admission::Asked(None), &sessions, &limits), Ok(false));
 }
 
 #[test]
@@ -118,6 +118,6 @@ fn a_promised_request_of_an_evicted_client_becomes_an_orphan() {
         sessions.order(request(client, 1, b"").value().id, InstanceId(client.into()));
     }
     pending.remove_ended(&sessions);
-    assert!(pending.is_empty() && pending.has_promises_to_renew());
+    assert!(pending.is_empty() && pending.has_orphans());
     assert_eq!(pending.take_orphans(9), [promised]);
 }

@@ -82,7 +82,7 @@ impl Incoming {
     /// helpers alone could serve an outdated state as slowly as they like.
     pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
         let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
-        self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
+        self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALL_TIMEOUTS)
     }
 
     pub(super) fn is_complete(&self) -> bool {
@@ -119,17 +119,17 @@ impl Incoming {
     }
 
     /// Adds a replica that has delivered the state's instance, and so may have the state.
-    pub(super) fn meet(&mut self, helper: ReplicaId) {
+    pub(super) fn add_helper(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default();
     }
 
     /// Resets the timeout count of a replica that has the state.
-    pub(super) fn trust_again(&mut self, helper: ReplicaId) {
+    pub(super) fn reset_failures(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default().failures = 0;
     }
 
     /// Handles a helper that announces a newer state. Dismisses it and returns `true` if a chunk was requested from it.
-    pub(super) fn is_gone(&mut self, helper: ReplicaId) -> bool {
+    pub(super) fn dismiss_if_asked(&mut self, helper: ReplicaId) -> bool {
         let is_asked = self.asked.values().any(|(asked, _)| *asked == helper);
         if is_asked {
             self.dismiss(helper);
@@ -158,7 +158,7 @@ impl Incoming {
         self.asked.remove(&index);
         self.missing.remove(&index);
         self.chunks.insert(index, chunk);
-        self.trust_again(sender);
+        self.reset_failures(sender);
         self.progress = now;
         Checked::Right
     }
@@ -176,7 +176,7 @@ impl Incoming {
 
     /// The next chunk requests. The helpers with the fewest timeouts get a few requests each. Every other helper gets
     /// one, because a faulty helper can be slow without a timeout.
-    pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
+    pub(super) fn next_requests(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
         while !self.is_searching
@@ -206,7 +206,7 @@ impl Incoming {
     }
 
     /// The further requests for the last chunks, after [`Self::ask_several`].
-    pub(super) fn repeated_questions(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
+    pub(super) fn repeated_requests(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
         let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
         let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };
         for (index, (first, _)) in &self.asked {
@@ -249,7 +249,7 @@ impl Incoming {
 }
 
 /// A transfer is stalled after this many chunk timeouts without a chunk.
-const STALLED: u32 = 3;
+const STALL_TIMEOUTS: u32 = 3;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -274,8 +274,8 @@ mod tests {
             assert_eq!(earlier.take(now, HELPER, index, vec![*chunk].into()), Checked::Right);
         }
         later.reuse(&earlier.into_received());
-        later.meet(HELPER);
-        assert_eq!((later.next_questions(now), later.is_complete()), (vec![(HELPER, 2)], false));
+        later.add_helper(HELPER);
+        assert_eq!((later.next_requests(now), later.is_complete()), (vec![(HELPER, 2)], false));
         assert_eq!(later.take(now, HELPER, 2, Bytes::from_static(b"d")), Checked::Right);
         assert!(later.is_complete());
         assert_eq!(later.into_state().2.concat(), b"bcd");
@@ -284,27 +284,27 @@ mod tests {
     #[test]
     fn one_helper_cannot_hold_back_the_last_chunk_of_state_after_state() {
         let (mut incoming, view) = (download(20, b"a"), View::flat(crate::GroupId([0; 32]), 4).unwrap());
-        (0..3).for_each(|helper| incoming.meet(ReplicaId(helper)));
-        assert_eq!(incoming.next_questions(Time::default()), [(ReplicaId(0), 0)]);
-        assert_eq!(incoming.repeated_questions(&view), []);
+        (0..3).for_each(|helper| incoming.add_helper(ReplicaId(helper)));
+        assert_eq!(incoming.next_requests(Time::default()), [(ReplicaId(0), 0)]);
+        assert_eq!(incoming.repeated_requests(&view), []);
         incoming.replace(download(10, b"b"));
-        assert_eq!(incoming.repeated_questions(&view), [(ReplicaId(1), 0)]);
-        assert_eq!(incoming.repeated_questions(&view), []);
+        assert_eq!(incoming.repeated_requests(&view), [(ReplicaId(1), 0)]);
+        assert_eq!(incoming.repeated_requests(&view), []);
     }
 
     #[test]
     fn a_long_search_asks_no_helper_and_does_not_stall_the_transfer() {
         let (mut incoming, late) = (download(10, b"aba"), Time::default().after(Duration::from_secs(60)));
         let view = View::crash_only(crate::GroupId([0; 32]), 3).unwrap();
-        incoming.meet(HELPER);
+        incoming.add_helper(HELPER);
         assert_eq!(incoming.begin_search().len(), 2);
         incoming.expire(late);
         assert!(
-            incoming.next_questions(late).is_empty()
+            incoming.next_requests(late).is_empty()
                 && incoming.is_progressing(late, &view)
                 && incoming.deadline() > late
         );
         incoming.end_search(late, &BTreeMap::from([(incoming.manifest.digests()[0], Bytes::from_static(b"a"))]));
-        assert_eq!((incoming.next_questions(late), incoming.is_progressing(late, &view)), (vec![(HELPER, 1)], true));
+        assert_eq!((incoming.next_requests(late), incoming.is_progressing(late, &view)), (vec![(HELPER, 1)], true));
     }
 }

@@ -10,7 +10,7 @@ fn tiny(number: u64) -> Copy {
 fn with_lost_probe() -> Group {
     let mut group = Group { mute: Some(1), ..with_gateway(10) };
     group.send(5, MS, |_| vec![1]);
-    group.run(2 * PATIENCE_MIN);
+    group.run(2 * DISPATCH_TIMEOUT_MIN);
     group.at(Duration::ZERO, 1, Event::Request(Digest([8; 32]), vec![tiny(51)], 1));
     group.mute = None;
     group.run(MS);
@@ -110,7 +110,7 @@ fn a_leader_that_withholds_envelopes_gains_no_time_by_changing_its_session() {
             group.pass_on(1, left);
         }
         group.finish();
-        assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+        assert!(group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
     }
 }
 
@@ -123,7 +123,7 @@ fn a_leader_that_withholds_envelopes_gains_no_time_from_flushes_of_another_chann
         group.dispatchers[1].flush_channel(&other, group.now, &mut Left::default());
     }
     group.finish();
-    assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+    assert!(group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn what_a_new_leader_lacks_is_submitted_soon_after_the_change_and_in_order() {
     group.finish();
     assert!(group.order.is_sorted());
     // The first probe has waited for the change, which lengthens the timeout.
-    assert!(group.longest <= change + 7 * PATIENCE_MIN, "{:?}", group.longest);
+    assert!(group.longest <= change + 7 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -146,12 +146,12 @@ fn no_envelope_waits_until_its_client_gives_up_however_often_the_leader_changes(
     }
     group.lag = [Duration::ZERO; MEMBERS];
     group.finish();
-    assert!(group.longest <= 2 * PATIENCE_MAX + MS, "{:?}", group.longest);
+    assert!(group.longest <= 2 * DISPATCH_TIMEOUT_MAX + MS, "{:?}", group.longest);
 }
 
 #[test]
 fn a_request_that_is_never_decided_delays_envelopes_for_long_only_if_our_own_are_slow_too() {
-    for (lag, bound) in [(Duration::ZERO, 2 * PATIENCE_MIN), (6000 * MS, 2 * PATIENCE_MAX + MS)] {
+    for (lag, bound) in [(Duration::ZERO, 2 * DISPATCH_TIMEOUT_MIN), (6000 * MS, 2 * DISPATCH_TIMEOUT_MAX + MS)] {
         let mut group = Group { lag: [lag; MEMBERS], mute: Some(0), ..with_gateway(10) };
         let copies = (group.next + 1..=group.next + 500).map(tiny).collect();
         group.at(Duration::ZERO, 1, Event::Request(Digest([9; 32]), copies, 0));
@@ -175,11 +175,11 @@ fn any_later_request_of_our_own_stands_in_for_a_lost_probe() {
 fn a_lost_probe_holds_up_no_envelope_that_comes_long_after_it() {
     let mut group = with_lost_probe();
     group.mute = Some(1);
-    group.run(5 * PATIENCE_MAX);
+    group.run(5 * DISPATCH_TIMEOUT_MAX);
     group.mute = None;
     group.settle();
-    group.send(1, 5 * PATIENCE_MAX, |_| vec![1]);
-    assert!(group.inside == 0 && group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+    group.send(1, 5 * DISPATCH_TIMEOUT_MAX, |_| vec![1]);
+    assert!(group.inside == 0 && group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]

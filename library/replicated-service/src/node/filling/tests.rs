@@ -128,7 +128,7 @@ async fn time_to_give_up(given: &[Option<Bytes>]) -> Duration {
     for (key, answer) in sources.keys.iter().zip(given) {
         sender.try_send((*key, Question::Chunk(1, 0), answer.clone())).unwrap();
     }
-    assert_eq!(timeout(PAUSED_DEADLINE, sources.chunk((1, 7), 0, CHUNK_TIMEOUT)).await.unwrap(), None);
+    assert_eq!(timeout(PAUSED_DEADLINE, sources.chunk(1, 7, 0, CHUNK_TIMEOUT)).await.unwrap(), None);
     start.elapsed()
 }
 
@@ -162,7 +162,7 @@ async fn a_failed_dial_does_not_decline_a_chunk() {
 
 #[test]
 fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
-    let (saved, start) = (Saved::default(), Instant::now());
+    let (saved, start) = (CheckpointSaves::default(), Instant::now());
     saved.on_offered(InstanceId(10));
     saved.on_decision();
     saved.on_offered(InstanceId(20));
@@ -176,7 +176,7 @@ fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
 #[test]
 fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
     let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
-    let saved = Saved::default();
+    let saved = CheckpointSaves::default();
     saved.on_started(&store);
     let application = Snapshot { pieces: vec![vec![0; 1 << 20].into(); 4097], chunking: Chunking::ByPiece };
     let checkpoint = SharedCheckpoint { instance: InstanceId(10), sessions: Bytes::new(), application };
@@ -188,7 +188,7 @@ fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
 
 #[test]
 fn a_fill_waits_until_its_checkpoint_is_durable_or_the_replica_has_ended() {
-    let (saved, stop) = (Saved::default(), CancellationToken::new());
+    let (saved, stop) = (CheckpointSaves::default(), CancellationToken::new());
     let may_begin = |time_limit| saved.wait_for(InstanceId(20), time_limit, &stop);
     assert!(!may_begin(Duration::ZERO));
     let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
