@@ -24,7 +24,7 @@ enum Read {
 
 #[derive(Default)]
 struct Map {
-    /// Ordered, so that equal maps have equal snapshots.
+    /// The map's entries. An ordered map, so that equal maps have equal snapshots.
     entries: BTreeMap<String, String>,
     /// Plays a malicious member, which gives every client a wrong result.
     lies: bool,

@@ -92,5 +92,5 @@ pub fn digests(requests: &[Sealed<Request>]) -> Vec<Digest> {
     requests.iter().map(Sealed::<Request>::digest).collect()
 }
 
-/// Small, so that a long catch-up takes several messages.
+/// Most decisions in one catch-up message. Small, so that a long catch-up takes several messages.
 const DECISIONS_MAX: usize = 20;

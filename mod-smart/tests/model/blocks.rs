@@ -19,7 +19,7 @@ const REGENCIES: u8 = 3;
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Replica {
     regency: u8,
-    /// What it signed: the block, and a regency if the rule is broken.
+    /// What the replica signed: the block, and a regency if the rule is dropped.
     signed: Option<u8>,
 }
 

@@ -88,9 +88,9 @@ pub fn select(rules: &Rules, view: &View, collects: &[(ReplicaId, Collect)]) -> 
 /// What one replica says of an instance where several are open at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WindowCollect {
-    /// It has not delivered it.
+    /// The replica has not delivered the instance.
     Open(Collect),
-    /// It has delivered a later one, and the proof of that one says nothing about this one.
+    /// The replica has delivered a later instance, whose proof says nothing about this instance.
     Passed,
 }
 
@@ -115,7 +115,7 @@ pub fn by_heads(view: &View) -> View {
     View::flat(view.group(), view.n()).unwrap()
 }
 
-/// All sets of `k` of these.
+/// All subsets of `of` that have `k` members.
 pub fn subsets<T: Copy>(of: &[T], k: usize) -> Vec<Vec<T>> {
     let chosen = (0..1_u32 << of.len()).filter(|mask| mask.count_ones() as usize == k);
     chosen.map(|mask| (0..of.len()).filter(|i| mask & 1 << i != 0).map(|i| of[i]).collect()).collect()

@@ -34,7 +34,7 @@ const REGENCIES_MAX: u8 = 4;
 pub struct OneInstance {
     pub rules: Rules,
     pub view: View,
-    /// Weighs what its place in the view says.
+    /// The faulty replica. Its weight follows from its place in the view.
     pub adversary: ReplicaId,
     /// Regencies `0..regencies`.
     pub regencies: u8,

@@ -27,7 +27,7 @@ enum Blame {
 
 const INSTANCES: usize = 2;
 
-/// Enough for a resignation, two proposals and a withdrawal.
+/// Most records on their way to the disk: enough for a resignation, two proposals and a withdrawal.
 const UNSYNCED_MAX: usize = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

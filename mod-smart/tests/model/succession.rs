@@ -45,7 +45,7 @@ enum Opening {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct Replica {
     group: usize,
-    /// What it executed, by group and instance.
+    /// The commands that the replica executed, by group and instance.
     executed: [[Command; INSTANCES]; GROUPS],
     instances: usize,
     has_moved: bool,
@@ -102,7 +102,7 @@ impl fmt::Display for Step {
 }
 
 impl Succession {
-    /// What stands in every signature.
+    /// The group id that every signature of this group covers.
     fn id(&self, group: usize) -> usize {
         if self.rules.incarnation_is_in_id { group } else { group % 2 }
     }

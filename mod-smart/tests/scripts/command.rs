@@ -41,7 +41,7 @@ pub enum Command {
     /// `wait 400ms`: time passes, and no message arrives.
     Wait(Duration),
     /// `settle`: whatever waits on the links arrives, and what follows from it, until nothing is in flight.
-    /// `settle 2s`: also the timers of so much time, and statements of standing.
+    /// `settle 2s`: also lets the timers run for that long, and delivers STATUS messages.
     Settle(Option<Duration>),
     /// `hand over r0 to 2`: the hand-over by the leader of a regency is delivered, and whoever runs is told.
     HandOver(u64, ReplicaId),
@@ -53,7 +53,7 @@ pub enum Command {
     Briefly(Box<Command>),
 }
 
-/// Which messages.
+/// Selects messages by kind and link.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Filter {
     /// `WRITE`, `STOPDATA`, or about one instance `WRITE/i3`; every kind but `STATUS` if none is named.
@@ -97,7 +97,7 @@ pub enum Speech {
 }
 
 impl Links {
-    /// Is this one of them?
+    /// Whether the link from `from` to `to` is one of these links.
     pub fn has(&self, from: ReplicaId, to: ReplicaId) -> bool {
         let is_in = |side: &Side, replica| side.as_ref().is_none_or(|side| side.contains(&replica));
         self.0.iter().any(|(a, b)| is_in(a, from) && is_in(b, to))

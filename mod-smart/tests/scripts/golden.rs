@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use crate::scripts::command::Command;
 use crate::scripts::stage::Stage;
 
-/// What comes of a command stands under it, so far from the margin.
+/// The indentation of a command's result, which stands under the command.
 const INDENT: &str = "    ";
 
 /// Runs the script with this name and compares. With `UPDATE_GOLDEN=1` it writes down what came of it instead.

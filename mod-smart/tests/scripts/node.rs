@@ -15,11 +15,11 @@ pub struct Node {
     pub replica: Option<Replica>,
     /// Every request delivered, in order.
     pub delivered: Vec<Digest>,
-    /// Where the script wants it to crash.
+    /// Where the script wants this replica to crash.
     pub crash_at: Option<CrashAt>,
     view: View,
     disk: Disk,
-    /// How many chunks its state is to have: it is padded.
+    /// How many chunks the replica's state is padded to.
     chunks: usize,
 }
 
@@ -30,14 +30,14 @@ pub enum CrashAt {
     Before(String),
 }
 
-/// What came of a list of actions.
+/// The result of performing a list of actions.
 #[derive(Debug, Default)]
 pub struct Performed {
-    /// In words, in order.
+    /// The effects in words, in order.
     pub effects: Vec<String>,
-    /// What leaves.
+    /// The messages that the replica sends.
     pub sent: Vec<(Recipients, Message)>,
-    /// What the replica hears at once: its own messages, and its shell.
+    /// The events that the replica gets at once: its own messages, and its host's answers.
     pub own: Vec<Event>,
 }
 

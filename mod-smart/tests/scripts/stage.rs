@@ -1,8 +1,8 @@
 //! The stage: a group in which only what the script commands happens.
 //!
-//! A message waits on its link until the script lets it arrive. What a replica says to itself arrives at once, and so
-//! does what its disk answers. Statements of standing (STATUS) wait aside, only the newest one of each link, until they
-//! are named.
+//! A message waits on its link until the script lets it arrive. A replica's messages to itself arrive at once, and so
+//! do the answers of its disk. STATUS messages wait separately, only the newest of each link, until a command names
+//! them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -25,7 +25,7 @@ use crate::scripts::node::Node;
 use crate::scripts::notation::{Notation, replicas};
 use crate::scripts::trace::{Cause, Scene, Step, Trace};
 
-/// Everything there is.
+/// The whole state of a script's run.
 #[derive(Debug)]
 pub struct Stage {
     view: View,
@@ -64,11 +64,11 @@ impl Parcel {
     }
 }
 
-/// Enough for every script; a script that needs more does not become quiescent.
+/// Most steps until a script's group must be quiescent. Enough for every script.
 const STEPS_MAX: usize = 20_000;
 
 impl Stage {
-    /// A group at the beginning of its life, with states of so many chunks.
+    /// A new group whose states have `chunks` chunks.
     pub fn new(view: View, limits: Limits, chunks: usize) -> Self {
         let nodes = view.replicas().map(|me| Node::new(me, &view, &limits, chunks)).collect();
         let pairs = view.replicas().flat_map(|from| view.replicas().map(move |to| (from, to)));

@@ -5,9 +5,9 @@ use mod_smart::ReplicaId;
 /// What happened at one replica: an event, and what it said to itself because of it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Scene {
-    /// At whom.
+    /// The replica at which the events happened.
     pub replica: ReplicaId,
-    /// One event after the other.
+    /// The events, in order.
     pub steps: Vec<Step>,
 }
 

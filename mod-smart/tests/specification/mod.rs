@@ -55,7 +55,7 @@ const CRASH_ONLY: Group = Group { certificate: 1, ..THREE };
 /// Replicas that only crash, with weights for `f = 1` and `delta = 1`.
 const CRASH_ONLY_WEIGHTED: Group = Group { weights: &[2, 1, 1, 1], quorum: 3, ..CRASH_ONLY };
 
-/// What was done before: a last delivery was proven alone, and certificates bound what lies below it.
+/// The rules without which a last delivery is proven alone, and certificates bind the instances below it.
 const OLD_RULES: &[Rule] = &[Rule::ProofsBeside, Rule::BaseBeforeCertificates];
 
 /// Two windows have to pass before a replica without a disk speaks again, so the window is small.

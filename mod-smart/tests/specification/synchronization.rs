@@ -16,7 +16,7 @@
 
 use stateright::{Model, Property, Representative};
 
-/// The most that is explored.
+/// Most instances that are explored.
 const INSTANCES_MAX: usize = 3;
 const REGENCIES: usize = 3;
 
@@ -96,7 +96,7 @@ pub struct State {
 struct Replica {
     weight: usize,
     lies: bool,
-    /// Its disk was lost, and it says nothing until it has delivered this instance.
+    /// Set if the replica's disk was lost: it votes again only once it has delivered this instance.
     silent_until: Option<usize>,
     /// The last instance delivered.
     delivered: usize,
@@ -128,7 +128,7 @@ enum Claim {
         epoch: usize,
         batch: Batch,
     },
-    /// It is not above the base, but there is no proof of it.
+    /// The instance is not above the base, but the STOPDATA has no proof of it.
     Delivered,
     Proof,
 }
@@ -229,7 +229,7 @@ impl State {
         self.decided[instance].contains(&true)
     }
 
-    /// What these weigh together with the adversary.
+    /// The total weight of these voters and the adversary.
     fn weight(&self, voters: &[usize]) -> usize {
         let counts = |at: &usize| self.replicas[*at].lies || voters.contains(at);
         (0..self.replicas.len()).filter(counts).map(|at| self.replicas[at].weight).sum()

@@ -75,7 +75,7 @@ fn four(twins: impl IntoIterator<Item = u16>) -> Group {
 /// The variable that asks for another number of rounds or regencies.
 const ROUNDS_WANTED: &str = "TWINS_ROUNDS";
 
-/// Rounds that are asked for, or so many.
+/// The number of rounds that the environment asks for, or else `default`.
 fn rounds(default: u32) -> u32 {
     std::env::var(ROUNDS_WANTED).map_or(default, |text| text.parse().expect("a number of rounds"))
 }

@@ -25,7 +25,7 @@ pub struct Regencies {
 }
 
 impl Regencies {
-    /// All schedules of so many regencies.
+    /// All schedules with this many regencies.
     pub fn all(group: Group, regencies: u32) -> Self {
         let every = rounds(&group);
         Self { group, rounds: vec![every; regencies as usize - 1] }

@@ -42,9 +42,9 @@ pub struct Space {
 #[derive(Clone, Debug)]
 pub struct Schedule {
     pub group: Group,
-    /// One after the other.
+    /// The rounds, in order.
     pub rounds: Vec<Round>,
-    /// How it ends.
+    /// How the schedule ends.
     pub ending: Ending,
 }
 
@@ -82,7 +82,7 @@ pub enum Ending {
     OneCopy,
     /// Everybody stays. With copies mirror images are one, and no round is torn: that keeps the test short.
     Whole,
-    /// This one has crashed for good.
+    /// This process has crashed for good.
     Without(usize),
 }
 
@@ -170,7 +170,7 @@ impl Schedule {
 }
 
 impl Partition {
-    /// All partitions of so many processes.
+    /// All partitions of this many processes into two sides.
     pub fn all(processes: usize) -> impl Iterator<Item = Self> {
         (0..1 << (processes - 1)).map(Self)
     }

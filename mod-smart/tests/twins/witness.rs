@@ -60,7 +60,7 @@ pub struct Foretold {
 /// Everything up to an instance: what the header of a block commits to.
 type History = Vec<(InstanceId, Vec<Digest>)>;
 
-/// Everything that was seen of one schedule.
+/// Records everything that the processes do in one schedule, and finds violations.
 #[derive(Debug)]
 pub struct Witness {
     view: View,
@@ -72,7 +72,8 @@ pub struct Witness {
     signed: BTreeMap<(InstanceId, History), Voters>,
     regencies: Vec<Regency>,
     decided: BTreeMap<InstanceId, BTreeMap<usize, (Digest, Vec<Digest>)>>,
-    /// Which correct processes hold or have delivered it: all of them must deliver it, while one of these is there.
+    /// For each request, the correct processes that hold or have delivered it. All correct processes must deliver the
+    /// request, as long as one of these holders is there.
     held: BTreeMap<Digest, BTreeSet<usize>>,
     proposals: BTreeMap<(ReplicaId, InstanceId, Epoch), Digest>,
     votes: BTreeMap<(ReplicaId, VoteKind, InstanceId, Epoch), Digest>,
@@ -283,7 +284,7 @@ impl Witness {
         })
     }
 
-    /// That the network has been whole for long, and something is owed.
+    /// The violation that a request is still undelivered although the network has been whole for long.
     pub fn stuck(&self) -> Violation {
         let delivered = |process: usize| (self.name(process), self.delivered[process].requests.len());
         Violation::Stuck { delivered: self.correct().map(delivered).collect(), owed: self.held.len() }

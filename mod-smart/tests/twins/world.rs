@@ -93,8 +93,8 @@ fn length(length: Length, view: &View) -> Duration {
 }
 
 /// How long after the network healed everything must be delivered everywhere. Each round may have been a regency that
-/// brought nothing, and each but the first of these doubles the timeout. After that one more leader, the twin, may have
-/// to be stopped. The rest of the time is for statements of standing and for fetching.
+/// delivered nothing, and each but the first of these doubles the timeout. After that one more leader, the twin, may
+/// have to be stopped. The rest of the time is for STATUS messages and for fetching.
 pub const fn regained_max(rounds: u32) -> Duration {
     Duration::from_millis(((2 * REQUEST_TIMEOUT_MS) << rounds.saturating_sub(1)) + 1_000)
 }
@@ -124,7 +124,7 @@ struct World {
 struct Process {
     id: ReplicaId,
     replica: Replica,
-    /// When it wants to be woken.
+    /// When the process wants to be woken.
     due: Time,
     side: u8,
     is_removed: bool,
@@ -226,7 +226,7 @@ impl World {
         }
     }
 
-    /// Runs for so long, or until something is so. Says whether it became so.
+    /// Runs for `span`, or until `is_so` holds. Returns whether it held.
     fn run_until(&mut self, span: Duration, is_so: impl Fn(&Self) -> bool) -> bool {
         let end = self.now.after(span);
         while !is_so(self) {

@@ -11,7 +11,8 @@ use crate::worlds::world::{GROUP, Packet, SECOND, World, check_all_delivered, lo
 const LAGGARD: u16 = 2;
 const ADVERSARY: ReplicaId = ReplicaId(3);
 
-/// A group whose laggard is down, and has missed so many decisions of so many bytes. The others' logs have them all.
+/// A group whose laggard is down, and has missed `decisions` decisions of `bytes` bytes each. The others' logs have
+/// them all.
 fn world_with_laggard(decisions: u64, bytes: usize) -> World {
     let limits = Limits { batch_requests_max: 1, checkpoint_interval: 10_000, ..Limits::default() };
     let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, 1);

@@ -77,7 +77,7 @@ const PAGES: usize = 60;
 /// The chunks of such a state that differ between two checkpoints: pages, the session windows, what was delivered.
 const CHANGED: usize = PAGES / CHANGING_PAGE_EVERY + 2;
 
-/// Like [`world_with_straggler`], with a state of pages. The straggler, replica 3, has an old checkpoint.
+/// A group with a state of pages, whose replica 3 was down so long that it has only an old checkpoint.
 fn world_with_pages(seed: u64) -> World {
     let limits = Limits { batch_requests_max: 2, checkpoint_interval: 20, ..Limits::default() };
     let mut world = World::new(View::flat(GROUP, 4).unwrap(), limits, seed);

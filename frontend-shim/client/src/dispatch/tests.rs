@@ -17,7 +17,7 @@ struct Copy {
     number: u64,
     channel: ChannelId,
     bytes: usize,
-    /// When its client sent it; `None` if it was forwarded.
+    /// When the client sent this copy of the envelope; `None` if a member forwarded it.
     sent: Option<Instant>,
 }
 
@@ -46,7 +46,7 @@ enum Event {
     Decision(Digest, Vec<EnvelopeDigest>, usize),
 }
 
-/// What left one dispatcher in one step.
+/// The outputs of one dispatcher in one step.
 #[derive(Default)]
 struct Left {
     submitted: Vec<Copy>,
@@ -93,7 +93,7 @@ impl Outlet<Copy> for Left {
     }
 }
 
-/// Requests are ordered as they are made, and decided a fixed time later.
+/// A simulated group, which orders requests as they are made and decides them a fixed time later.
 struct Group {
     now: Instant,
     dispatchers: Vec<Dispatcher<Copy>>,
@@ -107,12 +107,12 @@ struct Group {
     far: Option<(usize, Duration)>,
     /// How much later each member executes a decision.
     lag: [Duration; MEMBERS],
-    /// Until then nobody leads, and nothing is decided.
+    /// Until this time nobody leads, and nothing is decided.
     leaderless_until: Option<Instant>,
     /// A member whose frontend makes no requests.
     mute: Option<usize>,
     random: fastrand::Rng,
-    /// Of a hundred dispatch messages.
+    /// The percentage of dispatch messages that are lost.
     lost: u8,
     next: u64,
     order: Vec<u64>,
@@ -127,9 +127,9 @@ struct Group {
     abridged: usize,
     /// Copies that clients have sent, and that have not left a dispatcher.
     inside: usize,
-    /// The longest time for which one stayed there.
+    /// The longest time for which a client's copy stayed in a dispatcher.
     longest: Duration,
-    /// How many stayed for longer than a batch is gathered.
+    /// How many copies stayed in a dispatcher for longer than a batch is gathered.
     late: usize,
 }
 
@@ -171,7 +171,7 @@ impl Group {
         self.events.insert((self.now + after, self.count), (member, event));
     }
 
-    /// Sends so many envelopes of one client, this far apart, each to the members that `to` names.
+    /// Sends `count` envelopes of one client at intervals of `apart`, each to the members that `to` names.
     fn send(&mut self, count: u64, apart: Duration, to: impl Fn(u64) -> Vec<usize>) {
         for _ in 0..count {
             self.next += 1;
@@ -186,7 +186,7 @@ impl Group {
         }
     }
 
-    /// Lets everything end, and begins to count anew.
+    /// Runs the group until all is decided, and resets the counters.
     fn settle(&mut self) {
         self.run(20 * MS);
         (self.requests, self.duplicates, self.forwards, self.abridged, self.longest) = (0, 0, 0, 0, Duration::ZERO);

@@ -25,7 +25,7 @@ impl Signer for Key {
     }
 }
 
-/// A queue with the bound of a real one.
+/// A link whose queue has the bound of a real link.
 #[derive(Clone, Default)]
 struct TestLink {
     frames: Rc<RefCell<Vec<Bytes>>>,
@@ -109,7 +109,8 @@ impl World {
         }
     }
 
-    /// Gives up what is due after this time. Only the client of the body "awaited" has not timed out.
+    /// Lets `time` pass, and gives up the requests that are due. Only the client of the body "awaited" has not timed
+    /// out.
     fn gives_up_after(&mut self, time: Duration) -> bool {
         self.now += time;
         let now = self.now;

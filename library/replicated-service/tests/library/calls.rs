@@ -131,7 +131,7 @@ async fn a_member_whose_snapshot_differs_stops_and_says_what_to_do() {
     world.end().await;
 }
 
-/// Its snapshot is not that of the others, even after it has restored theirs.
+/// A service whose snapshot differs from the others', even after it has restored theirs.
 struct Stubborn;
 
 impl Service for Stubborn {
@@ -164,7 +164,7 @@ async fn an_operation_that_has_waited_for_capacity_is_not_passed_by_a_later_one(
     world.end().await;
 }
 
-/// Answers with the name of its thread.
+/// A service that answers with the name of the thread that runs it.
 struct Quick(bool);
 
 impl Service for Quick {

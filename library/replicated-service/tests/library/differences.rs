@@ -88,8 +88,8 @@ async fn an_answer_that_differs_fails_alone_and_split_checkpoints_have_a_way_bac
     world.end().await;
 }
 
-/// Its snapshots are those of the others until its first operation. At the next checkpoint only a member with a gate
-/// differs, once that opens. From then on all differ, so that no later checkpoint is confirmed.
+/// A service whose snapshots equal the others' until its first operation. At the next checkpoint only a member with a
+/// gate differs, once the gate opens. From then on all differ, so that no later checkpoint is confirmed.
 struct Parting {
     id: u32,
     /// Opens when its sender is dropped.

@@ -84,7 +84,7 @@ async fn claim_ports(folder: &str) -> LocalGroup {
     group.unwrap()
 }
 
-/// This test program again, as a member. It is killed when this is dropped.
+/// A child process that runs this test program as a member. Dropping the value kills the process.
 struct Member(Child);
 
 impl Member {

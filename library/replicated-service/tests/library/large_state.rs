@@ -111,7 +111,7 @@ impl Group {
         std::fs::read_dir(folder).into_iter().flatten().flatten().filter_map(read).max().unwrap_or_default()
     }
 
-    /// Orders empty operations until each of these members has saved so many more checkpoints.
+    /// Orders empty operations until each of these members has saved `count` more checkpoints.
     async fn pass_checkpoints(&self, count: usize, members: &[u32], membership: u64) {
         for _ in 0..count {
             let before: Vec<_> = members.iter().map(|id| (*id, self.checkpoint(*id, membership).0)).collect();

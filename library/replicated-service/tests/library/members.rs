@@ -114,7 +114,7 @@ async fn a_member_that_was_down_at_a_change_votes_at_once_although_another_never
     world.end().await;
 }
 
-/// Restores no state until the sender is dropped.
+/// A service that restores no state until the channel's sender is dropped.
 struct Gated(Log, Receiver<()>);
 
 impl Service for Gated {
@@ -310,7 +310,7 @@ async fn a_folder_that_lacks_a_part_is_refused_and_loses_nothing() {
     world.end().await;
 }
 
-/// Where members only crash, one is believed.
+/// In a crash-only group, the word of a single member is trusted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_starts_with_a_file_which_was_not_ordered_misleads_nobody() {
     let settings = WrittenSettings { fault_model: Some(FaultModel::Crash), ..WrittenSettings::default() };

@@ -73,7 +73,7 @@ async fn a_connection_that_waits_to_write_ends_when_its_client_connects_again() 
     world.end().await;
 }
 
-/// Each is more than the buffers of a socket hold.
+/// How many answers the member sends. Each is larger than the buffers of a socket.
 const ANSWERS: usize = 2;
 
 struct Verbose {

@@ -15,12 +15,12 @@ use crate::world::{TIMEOUT, World, number, until, until_truncated};
 #[derive(Clone, Default)]
 struct Disk(Arc<Mutex<(Vec<Bytes>, Vec<&'static str>)>>);
 
-/// Appends each operation to its disk, unless it is empty. The version is their number.
+/// A service that appends each non-empty operation to its disk. The disk's version is the number of operations.
 struct Appender {
     disk: Disk,
     count: u64,
     keeps_changes: bool,
-    /// Of how many operations it has the results, which a member needs that executes them on a copy.
+    /// For how many operations the service keeps results. A member that executes them on a copy needs those results.
     results_kept: u64,
     lies: bool,
     /// How long a snapshot takes.
@@ -55,7 +55,7 @@ impl Appender {
     }
 }
 
-/// A few of them are more than one chunk.
+/// The size of an operation. A few operations fill more than one chunk.
 const OPERATION_BYTES: usize = 512 << 10;
 
 impl Service for Appender {
@@ -198,7 +198,7 @@ async fn an_empty_disk_is_filled_although_the_others_can_no_longer_fill_it_for_t
     world.end().await;
 }
 
-/// What makes it harder.
+/// A complication in filling a lost disk.
 #[derive(Clone, Copy, PartialEq)]
 enum Twist {
     /// It has lost its newest checkpoint too, and reaches the next one long before the others have taken that.
@@ -351,7 +351,7 @@ fn a_sound_service_passes_a_trial_with_and_without_its_changes() {
     }
 }
 
-/// Counts its operations, and has one flaw.
+/// A service that counts its operations, and has one flaw.
 #[derive(Default)]
 struct Flawed {
     flaw: &'static str,

@@ -31,7 +31,7 @@ fn sizes(map: &PagedMap) -> Vec<usize> {
     map.snapshot().pages().iter().map(Bytes::len).collect()
 }
 
-/// The pages of `after` that are not the memory of one of `before`.
+/// How many pages of `after` share their memory with no page of `before`.
 fn new_pages(before: &State, after: &State) -> usize {
     after.pages().iter().filter(|page| before.pages().iter().all(|old| old.as_ptr() != page.as_ptr())).count()
 }

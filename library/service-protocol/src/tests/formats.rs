@@ -14,7 +14,8 @@ use crate::server::Server;
 use crate::service::{At, BadState, Service, State};
 use crate::succession::Lineage;
 
-/// Its state is the random number of its last operation, which members of different releases must agree on too.
+/// A service whose state is the random number of its last operation. Members of different releases must agree on that
+/// number too.
 struct Dice(Bytes);
 
 impl Service for Dice {

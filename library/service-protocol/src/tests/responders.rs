@@ -28,7 +28,7 @@ struct World {
     manners: [Manner; 4],
     is_subscribed: [bool; 4],
     now: Time,
-    /// That of the last operation, which is also its ticket and the number of its call.
+    /// The number of the last operation, which is also its ticket and the number of its call.
     number: u64,
     arrivals: BTreeMap<(Time, u64, ReplicaId), ToClient>,
 }

@@ -16,7 +16,7 @@ use crate::outcome::{Failure, Outcome};
 use crate::server::{Messages, Query, Server, last_accepted};
 use crate::service::{At, BadState, Service, State};
 
-/// Keeps its operations as pages, and answers with their number.
+/// A service that keeps its operations as pages, and answers with their count.
 #[derive(Default)]
 pub(super) struct Log(Vec<Bytes>);
 

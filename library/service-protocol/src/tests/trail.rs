@@ -12,7 +12,7 @@ use crate::membership::Membership;
 use crate::server::{Messages, Server};
 use crate::service::{At, BadState, Service, State};
 
-/// Has nothing but its stamp.
+/// A service whose only state is its stamp.
 struct Stamped(&'static str);
 
 impl Service for Stamped {
@@ -37,7 +37,7 @@ impl Service for Stamped {
     }
 }
 
-/// That of a member whose decisions are readings with these nonces.
+/// The footprints of a member whose decisions are clock readings with these nonces.
 fn trail(stamp: &'static str, nonces: &[u8]) -> RecentFootprints {
     let (mut server, mut trail) = (Server::new(Stamped(stamp), membership()), RecentFootprints::default());
     assert_eq!(server.footprint(), None);

@@ -31,7 +31,7 @@ fn shows(decided_in: u8) -> Vec<Collect> {
     all
 }
 
-/// All ways to take one of each.
+/// The Cartesian product of `options`.
 fn product<C: Copy>(options: &[Vec<C>]) -> Vec<Vec<C>> {
     options.iter().fold(vec![Vec::new()], |rows, column| {
         rows.iter().flat_map(|row| column.iter().map(move |&cell| [row.as_slice(), &[cell]].concat())).collect()
@@ -55,12 +55,13 @@ fn says(decided_in: u8, who: &Who) -> Vec<Collect> {
     }
 }
 
-/// What each may report in a window: the same, or that it has delivered a later instance.
+/// What a replica may report when several instances are open: anything that `says` allows, or that it has delivered a
+/// later instance.
 fn says_in_window(decided_in: u8, who: &Who) -> Vec<WindowCollect> {
     says(decided_in, who).into_iter().map(WindowCollect::Open).chain([WindowCollect::Passed]).collect()
 }
 
-/// Sets of collects for which something is so, and all sets of them.
+/// Counts the sets of collects that satisfy a predicate, and all sets of collects.
 fn count<C: Copy>(
     view: &View,
     says: impl Fn(u8, &Who) -> Vec<C>,

@@ -61,7 +61,7 @@ impl Marks {
 pub struct Replica {
     pub regency: u8,
     pub delivered: u8,
-    /// What it had delivered when it left each regency, as its last STOPDATA for that one says.
+    /// What the replica had delivered when it left each regency, as its last STOPDATA for that regency says.
     pub reported: [u8; MAX],
     pub wrote: Marks,
     /// Certificates, each with the ACCEPT that follows.

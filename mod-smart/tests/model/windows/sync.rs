@@ -125,7 +125,7 @@ pub fn reported(me: &Replica, regency: u8) -> Option<u8> {
     }
 }
 
-/// Whose collects these are.
+/// The senders of these collects.
 fn heard(collects: &Collects) -> Voters {
     (0..).zip(collects).filter(|(_, said)| said.is_some()).map(|(who, _)| ReplicaId(who)).collect()
 }

@@ -20,7 +20,7 @@ fn triple(rules: Rules, view: View) -> Windows {
     Windows { view, regencies: 3, pace: Pace::Together, ..pair(rules, 2) }
 }
 
-/// Three replicas, of which nobody lies: two are a quorum, and so many are waited for.
+/// A view of three replicas, none of which lies. Two are a quorum, and a leader waits for two.
 fn three() -> View {
     View::flat(GroupId([1; 32]), 3).unwrap()
 }

@@ -11,7 +11,7 @@ use crate::worlds::world::{GROUP, SECOND, World};
 const BUSY_KEY: u8 = 1;
 const OTHER_KEY: u8 = 2;
 
-/// Has capacity for fewer than 500 empty requests.
+/// Limits whose pool has capacity for fewer than 500 empty requests.
 fn small_pool() -> Limits {
     Limits { pending_bytes_max: 3 << 18, fetched_bytes_reserve: 1 << 18, ..Limits::default() }
 }

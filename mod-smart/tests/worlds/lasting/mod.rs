@@ -18,7 +18,7 @@ use crate::kit::keys::request;
 const ADVERSARY: ReplicaId = ReplicaId(3);
 const STEP: Duration = Duration::from_millis(10);
 
-/// The adversary sends this to these members.
+/// The adversary sends `message` to the members in `to`.
 fn say(world: &mut World, to: impl IntoIterator<Item = u16>, message: &Message) {
     to.into_iter().for_each(|to| world.post(ReplicaId(to), Packet::Bytes(ADVERSARY, message.encode())));
 }

@@ -8,7 +8,7 @@ use mod_smart::{Digest, InstanceId};
 /// Every instance delivered, with the requests that were executed: the whole state of the toy application.
 pub type Delivered = Vec<(InstanceId, Vec<Digest>)>;
 
-/// One of so many pages changes with each delivery. The others never do.
+/// One in this many pages changes with each delivery. The others never do.
 pub const CHANGING_PAGE_EVERY: usize = 5;
 
 /// The application's snapshot: what was delivered, and as many bytes and pages more as a test wants the state to have.

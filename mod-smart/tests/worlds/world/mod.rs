@@ -28,31 +28,31 @@ pub struct Node {
     pub replica: Option<Replica>,
     pub disk: Disk,
     pub delivered: Delivered,
-    /// What was delivered tentatively beyond that.
+    /// What the node has delivered tentatively beyond its decided deliveries.
     pub ahead: Delivered,
     pub reports: Vec<Misbehaviour>,
-    /// How often it was started: what it said to itself before a crash does not arrive after it.
+    /// How often the node was started. Its messages to itself from before a crash do not arrive after the crash.
     life: u64,
     /// The last life of every other node that it heard of.
     lives: BTreeMap<ReplicaId, u64>,
-    /// Everything it ever signed, whatever became of its disk.
+    /// Everything that the node ever signed, whatever became of its disk.
     pub said: Said,
-    /// Bytes that its application adds to its state. Whoever has another number has diverged.
+    /// Bytes that the node's application adds to its state. A node with another number has diverged.
     pub padding: usize,
-    /// Pages that its application adds to its state, which is then cut by piece.
+    /// Pages that the node's application adds to its state, which is then cut by piece.
     pub pages: usize,
     pub skips_checkpoints: bool,
-    /// How long it takes to save a checkpoint, during which it skips others.
+    /// How long the node takes to save a checkpoint, during which it skips other checkpoints.
     pub save_time: Duration,
     saving_until: Time,
-    /// The bytes that it can receive in a second from all other nodes together, if that is bounded.
+    /// The bytes that the node can receive in a second from all other nodes together, if that is bounded.
     pub downlink: Option<u32>,
     receiving_until: Time,
-    /// How long it holds back each chunk that it sends.
+    /// How long the node holds back each chunk that it sends.
     pub chunk_delay: Duration,
-    /// No commit completes, so none of its actions is performed.
+    /// Whether no journal commit completes, so that none of the node's actions is performed.
     pub is_disk_stalled: bool,
-    /// What becomes of the messages it sends, if it lies.
+    /// If the node lies: rewrites or drops each message that it sends.
     pub lie: Option<fn(Message) -> Option<Message>>,
 }
 
@@ -94,7 +94,8 @@ pub struct World {
 
 pub enum Packet {
     Bytes(ReplicaId, Bytes),
-    /// The same in a certain life of its sender: a link gives nothing of an earlier one after something of a later one.
+    /// A message, with the life of its sender. A link delivers nothing from an earlier life after something from a
+    /// later one.
     Sent(ReplicaId, u64, Bytes),
     Request(Bytes),
     Connected(ReplicaId),
@@ -226,7 +227,7 @@ impl World {
         self.start_knowing(node, Founding::Unknown);
     }
 
-    /// The same where its host knows this.
+    /// Starts a node that finds no journal on its disk, and whose host knows `founding` about the group's beginning.
     pub fn start_knowing(&mut self, node: u16, founding: Founding) {
         self.nodes[usize::from(node)].disk.journal.clear();
         let recovered = self.begin_life(node).knowing(founding);
@@ -268,12 +269,12 @@ impl World {
         }
     }
 
-    /// Runs for so long.
+    /// Runs the world for `span`.
     pub fn run(&mut self, span: Duration) {
         self.run_until(span, |_| false);
     }
 
-    /// Runs for so long, or until something is so. Says whether it became so.
+    /// Runs the world for `span`, or until `is_so` holds. Returns whether it held.
     pub fn run_until(&mut self, span: Duration, is_so: impl Fn(&Self) -> bool) -> bool {
         let end = self.now.after(span);
         let mut steps = 0_u64;

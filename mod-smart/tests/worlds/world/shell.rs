@@ -19,7 +19,7 @@ pub struct Said {
     checkpoints: BTreeMap<InstanceId, Digest>,
     /// The highest regency of anything signed.
     highest: Option<Regency>,
-    /// The same before the disk was lost.
+    /// The highest regency of anything signed before the disk was lost.
     forgotten: Option<Regency>,
 }
 

@@ -14,7 +14,7 @@ pub fn submit(world: &mut World, sequences: RangeInclusive<u64>) {
     sequences.for_each(|sequence| world.submit(&World::request(1, sequence)));
 }
 
-/// Submits them in a steady flow.
+/// Submits these requests of client 1 in a steady flow.
 pub fn load(world: &mut World, sequences: RangeInclusive<u64>) {
     load_every(world, sequences, Duration::from_millis(4));
 }

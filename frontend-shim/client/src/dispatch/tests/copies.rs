@@ -30,7 +30,7 @@ fn a_slow_group_or_a_member_that_lags_adds_hardly_any_copies_to_the_load() {
 
 #[test]
 fn a_member_that_the_group_has_left_behind_gives_envelopes_up_instead_of_adding_copies() {
-    // It falls behind at once, or executes at half the speed until it lags by 6 s.
+    // Member 2 falls behind at once, or executes at half the speed until it lags by 6 s.
     for (at_once, steps) in [(6000 * MS, 0), (Duration::ZERO, 600)] {
         let mut group = with_gateway(10);
         group.lag[2] = at_once;
@@ -58,7 +58,7 @@ fn a_member_that_lags_gives_up_nothing_of_clients_that_send_only_to_it() {
     assert_eq!(group.given_up, 0);
 }
 
-/// No quorum could answer a gateway then.
+/// If the whole group is slow, no quorum could answer a gateway in place of a member that gives an envelope up.
 #[test]
 fn a_group_that_is_slow_as_a_whole_gives_no_envelope_up() {
     let mut group = Group { lag: [6000, 6500, 7000, 7500].map(|ms| ms * MS), ..with_gateway(10) };
@@ -219,7 +219,8 @@ const PROBE: Digest = Digest([8; 32]);
 const FOREIGN: Digest = Digest([9; 32]);
 
 impl Behind {
-    /// A gateway has sent envelope 51 so often, which has become the probe. 100 more wait, and are not overdue.
+    /// A member to which a gateway has sent envelope 51 `tries` times. That envelope has become the probe. 100 more
+    /// wait, and are not overdue.
     fn with_probe(tries: usize) -> Self {
         let mut group = with_gateway(10);
         let mut it = Self { dispatcher: group.dispatchers.remove(2), now: group.now, left: Left::default() };
@@ -245,7 +246,7 @@ impl Behind {
         self.dispatcher.on_decision((requests.iter().copied(), &ordered), None, self.now, &mut self.left);
     }
 
-    /// How many were submitted since the last call.
+    /// How many envelopes were submitted since the last call.
     fn submitted(&mut self) -> usize {
         std::mem::take(&mut self.left.submitted).len()
     }

@@ -11,12 +11,12 @@ const STEP: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Debug)]
 struct Submitted {
-    /// Its place in [`Frontend::submitted`].
+    /// The envelope's index in [`Frontend::submitted`].
     number: usize,
     channel: ChannelId,
     bytes: usize,
     since: Instant,
-    /// Do correct nodes ignore a request with it, until they are repaired?
+    /// Whether correct nodes ignore a request that holds this envelope, until they are repaired.
     is_refused: bool,
 }
 
@@ -51,7 +51,7 @@ enum Fate {
     TurnedAway,
 }
 
-/// What the relay does, before three correct nodes and one that acknowledges everything.
+/// A model of the relay, connected to three correct nodes and one that acknowledges everything.
 struct Frontend {
     table: InFlight<(Ticket, Submitted), Key, TestLink>,
     lanes: Lanes<Submitted>,
@@ -306,7 +306,7 @@ struct Source {
     name: String,
     /// Steps from one envelope to the next.
     period: u32,
-    /// The nodes refuse one in so many of its envelopes.
+    /// The nodes refuse one in this many of the channel's envelopes.
     refused_one_in: Option<u32>,
 }
 

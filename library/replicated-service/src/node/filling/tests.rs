@@ -13,7 +13,7 @@ use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Longer than the slowest download here.
+/// A time limit on the paused clock, longer than the slowest download in these tests.
 const PAUSED_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
 type Answering = mpsc::Sender<(PublicKey, Question, Option<Bytes>)>;
@@ -30,7 +30,7 @@ fn unanswered() -> (Sources, Answering) {
     (Sources { memberships, keys, question, answers, reserve: Duration::MAX, _tasks: JoinSet::new() }, sender)
 }
 
-/// What a member does with a question that comes at this millisecond: how many it takes, and what it answers.
+/// How a member treats a question that comes at this millisecond: how many milliseconds it takes, and what it answers.
 type Conduct = fn(Question, u64) -> (u64, Option<Bytes>);
 
 fn sources_of(others: [Conduct; 3]) -> Sources {
@@ -93,7 +93,7 @@ async fn busy_members_copy_one_version_although_one_is_slow_and_the_third_always
     assert!(is_copy_shared([AHEAD, slow, |_, _| (0, named(u64::MAX))]).await);
 }
 
-/// A member that has 20 full chunks of version 0, and takes so many seconds for each.
+/// A member that has 20 full chunks of version 0, and takes `seconds` for each.
 fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
     match question {
         Question::Chunk(_, 0..20) => (seconds * 1000, Some(vec![0; size_of::<u64>() + CHUNK_BYTES].into())),
@@ -101,7 +101,7 @@ fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
     }
 }
 
-/// Whether a download ends well for which one member declines, so that it needs this one.
+/// Whether a download succeeds if one member declines, so that the download depends on the member `needed`.
 async fn is_downloaded(stalls: u32, needed: Conduct) -> bool {
     let mut sources = sources_of([|question, _| taking(0, question), |_, _| (0, None), needed]);
     let (parts, _unread) = mpsc::channel(32);

@@ -24,7 +24,7 @@ use crate::link::{Link, frame};
 use crate::node::execution::Job;
 use crate::node::{Node, NodeConfig};
 
-/// Its snapshots and fills wait while the test holds the lock.
+/// A service whose snapshots and fills wait while the test holds the lock.
 struct Gated(Arc<Mutex<()>>);
 
 impl Service for Gated {
