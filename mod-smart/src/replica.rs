@@ -1,9 +1,10 @@
 //! One member of an ordering group: Mod-SMaRt (thesis, algorithms 1 to 4) over VP-Consensus.
 //!
-//! A replica owns its parts, which are plain values that do not know it; this file moves data between them. It is
-//! total: no event fails, blocks or panics. This file holds event dispatch and delivery. `replica/` holds the parts,
-//! and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout, synchronization,
-//! retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after a disk loss.
+//! A replica owns its parts, which are plain values with no reference back to the replica. No event fails, blocks or
+//! panics. This file dispatches events, moves data between the parts and delivers decisions. `replica/` holds the
+//! parts, and one file for each sub-protocol: ordering, early proposals, shares, deadlines, leader timeout,
+//! synchronization, retransmission, hand-over, catch-up, checkpoints, state transfer, crash recovery, readmission after
+//! a disk loss.
 
 mod catch_up;
 mod checkpoints;
@@ -35,7 +36,7 @@ pub use readmission::Founding;
 pub use recovery::{Recovered, RecoveryError, Restored};
 
 use self::instance::{Instance, Instances};
-use self::pending::{Entrance, Pending};
+use self::pending::{Admission, Pending};
 use self::pipeline::distance::Distance;
 use crate::action::{Action, Answer, Decision, Misbehaviour, MisbehaviourKind, Recipients};
 use crate::event::Event;
@@ -78,7 +79,7 @@ pub struct Replica {
     promises: promises::Promises,
     hand_overs: hand_over::HandOvers,
     status_due: Time,
-    /// When a session ended whose requests were not yet removed from the pool.
+    /// When a client session ended whose requests have not been removed from the pool yet.
     ended_at: Option<Time>,
     /// The last delivery and the regency at which unneeded bodies were last dropped. No more can be dropped until
     /// either changes.
@@ -167,8 +168,8 @@ impl Replica {
         self.pending.take_orphans(count_max)
     }
 
-    /// Drops the requests of ended sessions. This scans the whole pool, and a client with many identities can end a
-    /// session in every instance, so it is rate-limited.
+    /// Drops the requests of ended sessions. The removal scans the whole pool, and a client with many identities can
+    /// end a session in every instance, so the removal is rate-limited.
     fn remove_ended_when_due(&mut self, now: Time) {
         if self.ended_deadline().is_some_and(|due| now >= due) {
             self.ended_at = None;
@@ -199,19 +200,17 @@ impl Replica {
             .fold(self.status_due, Time::min)
     }
 
-    /// The last delivered instance.
     #[must_use]
     pub const fn delivered(&self) -> InstanceId {
         self.delivered
     }
 
-    /// The regency this replica is in.
     #[must_use]
     pub const fn regency(&self) -> Regency {
         self.regencies.current
     }
 
-    /// Whether that regency has begun here, that is, its SYNC has arrived.
+    /// Whether the current regency has begun on this replica, that is, its SYNC has arrived.
     #[must_use]
     pub fn is_synced(&self) -> bool {
         self.regencies.is_synced()
@@ -223,13 +222,12 @@ impl Replica {
         self.regencies.reason
     }
 
-    /// The leader of the current regency.
     #[must_use]
     pub fn leader(&self) -> ReplicaId {
         self.view.leader(self.regencies.current)
     }
 
-    /// How many requests wait, and how many bytes they are.
+    /// The number of pending requests, and their total size in bytes.
     #[must_use]
     pub fn pending(&self) -> (usize, usize) {
         self.pending.size()
@@ -247,7 +245,8 @@ impl Replica {
         self.sessions.lowest_session(client)
     }
 
-    /// The session number that the host tells a client whose session has ended. The next evictions do not end it.
+    /// The session number that the host recommends to a client whose session has ended. The number is high enough to
+    /// survive the next evictions of clients.
     #[must_use]
     pub fn next_session(&self, client: Client) -> SessionId {
         self.sessions.next_session(client)
@@ -265,14 +264,14 @@ impl Replica {
         self.peers.values().map(|peer| peer.delivered).max().unwrap_or_default().max(self.delivered)
     }
 
-    /// The highest instance that a correct replica has delivered, as far as this one has been told.
+    /// The highest instance that a correct replica has delivered, according to the peers' reports.
     #[must_use]
     pub fn highest_believed(&self) -> InstanceId {
         let ahead = self.peers.iter().filter(|(_, peer)| peer.delivered > self.delivered);
         self.view.highest_believable(ahead.map(|(id, peer)| (*id, peer.delivered))).unwrap_or(self.delivered)
     }
 
-    /// Checks the relations between the parts. Run after each event in tests and simulation.
+    /// Checks the invariants between the replica's parts. Runs after each event in tests and simulation.
     ///
     /// # Errors
     /// Names the relation that does not hold.
@@ -303,15 +302,15 @@ impl Replica {
             Message::Status(status) => self.on_status(now, sender, status, actions),
             Message::FetchBodies(digests) => self.on_fetch_bodies(now, sender, &digests, actions),
             Message::Bodies(requests) => self.on_bodies(now, sender, &requests, actions),
-            Message::FetchBatch(instance, digest) => self.on_fetch_batch(now, sender, (instance, digest), actions),
+            Message::FetchBatch(instance, digest) => self.on_fetch_batch(now, sender, instance, digest, actions),
             Message::Batch(instance, requests) => self.on_batch(now, instance, requests, actions),
             Message::Stop(regency) => self.on_stop(now, sender, regency, actions),
             Message::StopData(collect) => self.on_stop_data(now, collect, actions),
             Message::Sync(sync) => self.on_sync(now, sender, sync, actions),
             Message::Checkpoint(signed) => self.on_checkpoint(signed, actions),
             Message::Stable(checkpoint, manifest) => self.on_stable(now, sender, checkpoint, manifest, actions),
-            Message::FetchChunk(instance, index) => self.on_fetch_chunk(now, sender, (instance, index), actions),
-            Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, (instance, index), chunk, actions),
+            Message::FetchChunk(instance, index) => self.on_fetch_chunk(now, sender, instance, index, actions),
+            Message::Chunk(instance, index, chunk) => self.on_chunk(now, sender, instance, index, chunk, actions),
             Message::Probe(nonce) => self.on_probe(now, sender, nonce, actions),
             Message::ProbeReply(reply) => self.on_probe_reply(sender, &reply),
             Message::Offer(requests) => {
@@ -328,8 +327,8 @@ impl Replica {
     /// answer of `Held` is a promise that survives a crash.
     fn on_request(&mut self, now: Time, mut request: Sealed<Request>, actions: &mut Vec<Action>) {
         let (id, digest, sponsor) = (request.value().id, request.digest(), request.sponsor.take());
-        let entrance = if self.is_missing(digest) { Entrance::Needed } else { Entrance::Asked(sponsor) };
-        let answer = match self.admit(now, &request, entrance) {
+        let admission = if self.is_missing(digest) { Admission::Needed } else { Admission::Asked(sponsor) };
+        let answer = match self.admit(now, &request, admission) {
             Ok(is_new) => {
                 self.promises.regain(digest);
                 // A body may be kept because a batch names it, although it will never be ordered for its client.
@@ -354,9 +353,9 @@ impl Replica {
     }
 
     /// Admits a request. If a batch needs it and the pool is full, bodies that no batch needs are dropped first.
-    pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, entrance: Entrance) -> Result<bool, Answer> {
-        let admitted = self.pending.admit(now, request, entrance, &self.sessions, &self.limits);
-        if entrance != Entrance::Needed || admitted != Err(Answer::Overloaded) {
+    pub(crate) fn admit(&mut self, now: Time, request: &Sealed<Request>, admission: Admission) -> Result<bool, Answer> {
+        let admitted = self.pending.admit(now, request, admission, &self.sessions, &self.limits);
+        if admission != Admission::Needed || admitted != Err(Answer::Overloaded) {
             return admitted;
         }
         let now_open = (self.delivered, self.regencies.current);
@@ -366,8 +365,8 @@ impl Replica {
         // Each replica's pool may be full of different bodies from batches that were never decided.
         let next = self.instances.get(&self.delivered.next());
         let is_next = next.is_some_and(|next| next.incomplete().any(|it| it.missing.contains(&request.digest())));
-        let entrance = if is_next { Entrance::NeededNext } else { Entrance::Needed };
-        self.pending.admit(now, request, entrance, &self.sessions, &self.limits)
+        let admission = if is_next { Admission::NeededNext } else { Admission::Needed };
+        self.pending.admit(now, request, admission, &self.sessions, &self.limits)
     }
 
     /// Delivers what is decided and complete, in instance order (Alg. 1 lines 15 to 20).
@@ -385,7 +384,7 @@ impl Replica {
                 return self.fetch_decided_bodies(now, next, actions);
             };
             self.leader_timeout.voted(now, next);
-            self.judge_leader(now, &proof, &bodies);
+            self.measure_leader(now, &proof, &bodies);
             self.deliver(now, Decided { proof, requests }, bodies, actions);
             self.checkpoint_if_due(actions);
             self.catch_up.advanced();
@@ -415,7 +414,7 @@ impl Replica {
             self.pending.on_ordered(&request);
             has_ended |= self.sessions.ends_another(id);
             if self.sessions.order(id, instance) {
-                self.pending.keep_promise(&request);
+                self.pending.release_orphan(&request);
                 requests.push(request);
             } else if is_promised && self.sessions.state_of(id) == RequestState::Ended {
                 // An earlier request of the batch ended its session.
@@ -458,8 +457,8 @@ impl Replica {
         }
     }
 
-    /// Whether this replica may vote and propose: its regency has begun, and it is neither silent nor installing a
-    /// state.
+    /// Whether this replica may vote and propose: its regency has begun, and it is neither awaiting readmission nor
+    /// installing a state.
     pub(crate) fn is_voting(&self) -> bool {
         self.regencies.is_synced() && !self.is_silent() && !self.is_installing()
     }
@@ -478,9 +477,9 @@ impl Replica {
         Some(self.instances.entry(id).or_default())
     }
 
-    /// Whether a message about this instance shows that its sender is far ahead. The distance is large enough to be
-    /// sure, and small enough that the others' logs, which hold at least a checkpoint interval, still have the missing
-    /// decisions.
+    /// Whether a message about instance `id` shows that its sender is far ahead. The threshold is large enough to rule
+    /// out a brief lag. It is small enough that the peers' logs, which hold at least a checkpoint interval, still have
+    /// the missing decisions.
     pub(crate) fn is_far_ahead(&self, id: InstanceId) -> bool {
         let early = (self.limits.instances_early_max / 2).min(self.limits.checkpoint_interval / 2);
         id.0 > self.delivered.0 + self.limits.instances_open_max + early

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::pending::Entrance;
+use super::pending::Admission;
 use super::readmission::{Founding, Readmission};
 use super::synchronization::{Asked, Regencies};
 use super::{LargeBatches, Replica};
@@ -29,7 +29,7 @@ use crate::synchronization::Sync;
 /// The newest checkpoint that is durable here.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Restored {
-    /// The instance after which it was taken.
+    /// The instance after which the checkpoint was taken.
     pub instance: InstanceId,
     /// The session windows, as [`Action::TakeCheckpoint`] or [`Action::InstallState`] gave them.
     pub sessions: Bytes,
@@ -48,7 +48,7 @@ pub struct Recovered {
     log: Log,
     /// The checkpoint whose certificate the host has stored.
     kept_stable: Option<InstanceId>,
-    /// A checkpoint was due after this instance, and its mark was not read yet.
+    /// An instance after which a checkpoint was due, and whose mark has not been read from the journal yet.
     unmarked: Option<InstanceId>,
     silence: Option<Silence>,
     was_silent: bool,
@@ -58,7 +58,7 @@ pub struct Recovered {
     ended: BTreeMap<Digest, Sealed<Request>>,
     /// Whether there was a checkpoint or a record to start from.
     has_past: bool,
-    /// Whether all there was is the record with which a replica begins.
+    /// Whether the journal held nothing but a new replica's first record, `Record::Silent` without bounds.
     has_only_begun: bool,
     founding: Founding,
     proposed: Vec<Propose>,
@@ -78,9 +78,9 @@ pub enum RecoveryError {
     /// A decision is missing between the checkpoint (or the decision before) and this decision or mark.
     #[error("the journal goes from instance {delivered} to {found}")]
     Gap {
-        /// The last instance read.
+        /// The last instance that the checkpoint or the journal covers before the gap.
         delivered: InstanceId,
-        /// The next one found.
+        /// The instance of the first record after the gap.
         found: InstanceId,
     },
     /// A decision names a body that no earlier record holds.
@@ -94,7 +94,7 @@ pub enum RecoveryError {
 }
 
 impl Recovered {
-    /// Begins with a checkpoint, or with nothing.
+    /// Begins a recovery from a checkpoint, or from the empty state.
     ///
     /// # Errors
     /// The checkpoint does not decode.
@@ -113,7 +113,7 @@ impl Recovered {
             replica.checkpoints.restore(instance, manifest);
             if let Some(stable) = stable {
                 if stable.instance() <= instance {
-                    replica.history.stand_on(&stable);
+                    replica.history.note_stable_checkpoint(&stable);
                 }
                 replica.checkpoints.learn(stable);
             }
@@ -146,7 +146,7 @@ impl Recovered {
         Self { founding, ..self }
     }
 
-    /// See [`Replica::allow_large_batches`]. The journal may hold a proposal of one.
+    /// Applies [`Replica::allow_large_batches`] before the replay, because the journal may hold a large proposal.
     #[must_use]
     pub fn allowing(mut self, large_batches: LargeBatches) -> Self {
         self.replica.allow_large_batches(large_batches);
@@ -165,7 +165,7 @@ impl Recovered {
             Record::Body(request) => {
                 let unbounded = Limits { pending_bytes_max: usize::MAX, ..self.replica.limits.clone() };
                 let sessions = &self.replica.sessions;
-                let admitted = self.replica.pending.admit(Time(0), &request, Entrance::Needed, sessions, &unbounded);
+                let admitted = self.replica.pending.admit(Time(0), &request, Admission::Needed, sessions, &unbounded);
                 debug_assert_ne!(admitted, Err(crate::action::Answer::Overloaded));
                 self.replica.pending.renew(request.digest());
                 let id = request.value().id;
@@ -174,9 +174,9 @@ impl Recovered {
                         self.replica.pending.adopt_orphans([request.clone()]);
                         self.ended.insert(request.digest(), request);
                     }
-                    // This replica resubmitted the orphan, and it was ordered.
+                    // This replica resubmitted the orphan, and the resubmission was ordered.
                     RequestState::Ordered if id.client == Client::Replica(self.replica.me) => {
-                        self.replica.pending.keep_promise(&request);
+                        self.replica.pending.release_orphan(&request);
                     }
                     _ => {}
                 }
@@ -192,14 +192,15 @@ impl Recovered {
                     self.sync = Some(sync);
                 }
             }
-            Record::Checkpointed(vote) => self.replica.checkpoints.say(vote),
+            Record::Checkpointed(vote) => self.replica.checkpoints.record_own_vote(vote),
             Record::Stable(stable) => {
                 if stable.instance() <= self.replica.delivered {
-                    self.replica.history.stand_on(&stable);
+                    self.replica.history.note_stable_checkpoint(&stable);
                 }
                 self.replica.checkpoints.learn(stable);
             }
-            // A transferred state is lost, and no decision may be left to show that. Votes may be gone with it.
+            // A mark beyond the last delivery shows that a transferred state is lost, even if no later decision is left
+            // to show the gap. Votes may have been lost with that state.
             Record::Mark(found) if found > self.replica.delivered => {
                 return Err(RecoveryError::Gap { delivered: self.replica.delivered, found });
             }
@@ -214,7 +215,7 @@ impl Recovered {
             }
             Record::Silent(silence) => (self.silence, self.was_silent) = (Some(silence), true),
             Record::Readmitted => {
-                // The bound is at most two windows beyond what a quorum has delivered.
+                // The readmission bound is at most two windows beyond what a quorum has delivered.
                 let margin = 2 * self.replica.limits.instances_open_max;
                 let is_first = |silence: Silence| silence.until.is_none_or(|until| until.delivered.0 <= margin);
                 self.is_founder = self.silence.take().is_some_and(is_first) && self.replica.delivered.0 == 0;
@@ -227,8 +228,8 @@ impl Recovered {
     /// Ends the replay. Returns the replica and appends the messages that it resends.
     #[must_use]
     pub fn finish(mut self, actions: &mut Vec<Action>) -> Replica {
-        // In crash-only mode the first commit has a second record. Without it the commit was torn, and nothing was
-        // sent.
+        // In crash-only mode a new replica's first journal commit has two records. If the second is missing, the commit
+        // was torn, and nothing was sent.
         if let Some(silence) = self.silence.filter(|_| self.has_only_begun && !self.replica.view.has_writes()) {
             (self.has_past, self.has_only_begun) = (false, false);
             return self.finish_silent(silence.nonce, actions);
@@ -236,8 +237,14 @@ impl Recovered {
         let replica = &mut self.replica;
         replica.pending.remove_ended(&replica.sessions);
         replica.pending.begin();
-        let past = (self.has_past, self.founding);
-        replica.readmission = Readmission::recover((self.silence, self.was_silent), past, replica.me, &self.answered);
+        replica.readmission = Readmission::recover(
+            self.silence,
+            self.was_silent,
+            self.has_past,
+            self.founding,
+            replica.me,
+            &self.answered,
+        );
         replica.readmission.is_founder = self.is_founder && self.silence.is_none();
         replica.checkpoints.begin_log(self.log.start(replica.delivered, replica.checkpoints.stable_instance()));
         replica.regencies = Regencies::recover(self.asked, self.entered, self.sync, replica.me);
@@ -310,7 +317,7 @@ impl Recovered {
         self.log.decided(found);
         if found <= replica.delivered {
             for request in decided.requests.iter().filter_map(|request| self.ended.remove(request)) {
-                replica.pending.keep_promise(&request);
+                replica.pending.release_orphan(&request);
             }
             replica.pending.ordered.decided_before(found, &decided.requests);
             replica.history.deliver(decided.proof, replica.limits.instances_open_max);
@@ -339,7 +346,7 @@ impl Recovered {
 /// The range of decisions that the journal can serve.
 #[derive(Debug, Default)]
 struct Log {
-    /// The first and the last decision in it.
+    /// The first and the last decision in the journal.
     range: Option<(InstanceId, InstanceId)>,
     /// The last instance that is missing between two decisions, because of a state transfer.
     gap: InstanceId,
@@ -357,9 +364,10 @@ impl Log {
         self.range = Some((first, last.max(instance)));
     }
 
-    /// The last instance whose decision or bodies may be missing. A truncated journal holds at least three marks, and
-    /// the bodies of every decision after its second one, which lies before the `stable` checkpoint. Any other journal
-    /// is whole, even if it begins after a transferred state, and no state may exist that could replace its decisions.
+    /// The last instance whose decision or bodies may be missing from the journal. A truncated journal holds at least
+    /// three marks, and the bodies of every decision after its second mark, which lies before the `stable` checkpoint.
+    /// Any other journal is complete, even if it begins after a transferred state, and there may be no state that could
+    /// replace its decisions.
     fn start(&self, delivered: InstanceId, stable: InstanceId) -> InstanceId {
         let Some((first, last)) = self.range else { return delivered };
         if last < delivered {
@@ -442,7 +450,7 @@ mod tests {
             let mut replica = read(records).0;
             assert_eq!(replica.take_orphans(9), std::slice::from_ref(&promised));
             assert_eq!(replica.take_orphans(9), [], "once");
-            assert!(replica.pending.is_empty() && replica.pending.has_promises_to_renew());
+            assert!(replica.pending.is_empty() && replica.pending.has_orphans());
         }
     }
 

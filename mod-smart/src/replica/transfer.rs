@@ -67,8 +67,8 @@ impl Replica {
         self.transfer.installing.is_some()
     }
 
-    /// The requested decisions are no longer kept, but the state after them is. Certificate and manifest are already
-    /// verified.
+    /// Handles a stable checkpoint that a peer sent because it no longer keeps the requested decisions. Certificate and
+    /// manifest are already verified.
     pub(super) fn on_stable(
         &mut self,
         now: Time,
@@ -79,24 +79,25 @@ impl Replica {
     ) -> Handled {
         let running = self.transfer.incoming.as_mut();
         // A helper that announces a newer state no longer has the requested one.
-        let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.is_gone(sender));
+        let has_gone = running.is_some_and(|r| checkpoint.instance() > r.instance() && r.dismiss_if_asked(sender));
         let is_asked = has_gone || self.catch_up.has_asked(sender);
         drop_if(!is_asked, DropReason::Unsolicited)?;
         drop_if(checkpoint.instance() <= self.delivered, DropReason::Delivered)?;
         drop_if(self.is_installing(), DropReason::Installing)?;
         let chunk_timeout = self.limits.fetch_interval * CHUNK_TIMEOUT_INTERVALS;
         match self.transfer.incoming.as_mut() {
-            Some(running) if checkpoint.instance() == running.instance() => running.trust_again(sender),
+            Some(running) if checkpoint.instance() == running.instance() => running.reset_failures(sender),
             Some(running) if checkpoint.instance() < running.instance() => return Err(DropReason::Superseded),
             Some(running) if running.is_progressing(now, &self.view) => {}
             _ => {
                 let earlier = self.transfer.incoming.take();
                 let mut incoming = Incoming::new(now, chunk_timeout, checkpoint, manifest);
-                incoming.trust_again(sender);
+                incoming.reset_failures(sender);
                 if let Some(earlier) = earlier {
                     incoming.replace(earlier);
                 }
-                // The last state came too late if the replica has not reached the next checkpoint from it.
+                // The previous transferred state came too late if the replica could not reach the next checkpoint from
+                // it.
                 let interval = self.limits.checkpoint_interval;
                 if self.transfer.installed.is_some_and(|last| self.delivered.0 - last.0 < interval) {
                     incoming.ask_several();
@@ -113,7 +114,7 @@ impl Replica {
         Ok(())
     }
 
-    /// The host has searched its own states. The rest is fetched.
+    /// Takes the chunks that the host found in its own states, and fetches the rest from peers.
     pub(super) fn on_chunks_found(
         &mut self,
         now: Time,
@@ -133,7 +134,8 @@ impl Replica {
         &mut self,
         now: Time,
         sender: ReplicaId,
-        (instance, index): (InstanceId, u32),
+        instance: InstanceId,
+        index: u32,
         actions: &mut Vec<Action>,
     ) -> Handled {
         let interval = self.limits.fetch_interval;
@@ -152,7 +154,8 @@ impl Replica {
         &mut self,
         now: Time,
         sender: ReplicaId,
-        (instance, index): (InstanceId, u32),
+        instance: InstanceId,
+        index: u32,
         chunk: Bytes,
         actions: &mut Vec<Action>,
     ) -> Handled {
@@ -184,9 +187,9 @@ impl Replica {
         let Some(incoming) = self.transfer.incoming.as_mut() else { return };
         let instance = incoming.instance();
         for (peer, _) in self.peers.iter().filter(|(peer, at)| **peer != self.me && at.delivered >= instance) {
-            incoming.meet(*peer);
+            incoming.add_helper(*peer);
         }
-        for (helper, index) in incoming.next_questions(now).into_iter().chain(incoming.repeated_questions(&self.view)) {
+        for (helper, index) in incoming.next_requests(now).into_iter().chain(incoming.repeated_requests(&self.view)) {
             send(helper, Message::FetchChunk(instance, index), actions);
         }
     }
@@ -215,7 +218,7 @@ impl Replica {
         });
     }
 
-    /// The state is durable and the application has loaded it, so the core continues from it too.
+    /// Continues from a transferred state, once the state is durable and the application has loaded it.
     pub(super) fn on_state_installed(&mut self, now: Time, instance: InstanceId, actions: &mut Vec<Action>) {
         let installed = self.transfer.installing.take_if(|installing| installing.checkpoint.instance() == instance);
         let Some(Installing { checkpoint, manifest, sessions }) = installed else { return };
@@ -223,12 +226,13 @@ impl Replica {
         self.sessions = sessions;
         self.delivered = instance;
         self.transfer.installed = Some(instance);
-        self.history.stand_on(&checkpoint);
+        self.history.note_stable_checkpoint(&checkpoint);
         self.instances = self.instances.split_off(&instance.next());
         self.pending.remove_ended(&self.sessions);
         self.pending.ordered.delivered(instance);
         self.checkpoints.install(checkpoint, manifest);
-        // A replica that goes from state to state takes no checkpoint, yet it journals every request.
+        // A replica that goes from one state transfer to the next takes no checkpoint, yet journals every request. So
+        // its journal is truncated here.
         self.mark(instance, actions);
         self.truncate(instance, actions);
         self.leader_timeout.progressed(now, instance);

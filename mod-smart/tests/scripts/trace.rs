@@ -5,9 +5,9 @@ use mod_smart::ReplicaId;
 /// What happened at one replica: an event, and what it said to itself because of it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Scene {
-    /// At whom.
+    /// The replica at which the events happened.
     pub replica: ReplicaId,
-    /// One event after the other.
+    /// The events, in order.
     pub steps: Vec<Step>,
 }
 
@@ -61,8 +61,8 @@ impl Trace {
         lines
     }
 
-    /// Only what the group has got from it, and no reasons: who delivered what, who is accused of what, who entered which
-    /// regency.
+    /// Only what the group has got from it, and no reasons: who delivered what, who is accused of what, who entered
+    /// which regency.
     pub fn into_brief_lines(self) -> Vec<String> {
         let mut outcomes: Vec<(String, Vec<ReplicaId>)> = Vec::new();
         for Scene { replica, steps } in self.scenes {

@@ -8,16 +8,18 @@ use mod_smart::Digest;
 
 use super::{Amount, OpenBlock};
 use crate::batching_delay::Latencies;
-use crate::limits::{GATHER_MAX, PATIENCE_MAX, PATIENCE_MIN, UNDER_WAY_MAX};
+use crate::limits::{DISPATCH_TIMEOUT_MAX, DISPATCH_TIMEOUT_MIN, GATHER_MAX, UNDER_WAY_MAX};
 
 #[derive(Debug, Default)]
 pub(super) struct Traffic {
-    /// The requests that have reached our node and are not delivered, oldest first. One entry for each channel.
+    /// The requests that have reached our node and are not delivered, oldest first. A request has one entry for each of
+    /// its channels.
     in_flight: VecDeque<InFlight>,
     channels: BTreeMap<ChannelId, Channel>,
-    /// From a request's arrival to its delivery.
+    /// The times from a request's arrival at our node to its delivery.
     pub(super) decisions: Latencies,
-    /// The same for this frontend's requests. They include the path to the leader, and the leader timeout bounds them.
+    /// The times from arrival to delivery for this frontend's own requests. They include the path to the leader, and
+    /// the leader timeout bounds them.
     pub(super) own_decisions: Latencies,
     /// When two envelopes were last in flight at the same time.
     overlapped_at: Option<Instant>,
@@ -41,14 +43,16 @@ struct Channel {
 impl Traffic {
     pub(super) fn on_request(
         &mut self,
-        (request, is_own): (Digest, bool),
+        request: Digest,
+        is_own: bool,
         channel: &ChannelId,
         amount: Amount,
         now: Instant,
     ) {
-        // A request may never be delivered, or have been delivered before it came this way.
+        // Old entries are dropped: a request may never be delivered, or may have been delivered before it was reported
+        // here.
         while self.in_flight.len() >= UNDER_WAY_MAX
-            || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + PATIENCE_MAX)
+            || self.in_flight.front().is_some_and(|oldest| now >= oldest.since + DISPATCH_TIMEOUT_MAX)
         {
             self.remove(0);
         }
@@ -67,7 +71,7 @@ impl Traffic {
             self.decisions.add(took, now);
         } else {
             // A faulty frontend can have its request arrive long before any leader has to order it.
-            self.decisions.add(took.min(self.own_decisions.usual().max(PATIENCE_MIN)), now);
+            self.decisions.add(took.min(self.own_decisions.usual().max(DISPATCH_TIMEOUT_MIN)), now);
         }
         while self.in_flight.get(at).is_some_and(|it| it.request == request) {
             self.remove(at);
@@ -91,7 +95,7 @@ impl Traffic {
         self.overlapped_at.is_some_and(|at| now < at + BUSY_FOR)
     }
 
-    /// Would these envelopes complete a block, after those that are in flight? Yes if that is not known.
+    /// Whether `more` envelopes would complete a block, on top of the envelopes in flight. True if that is not known.
     pub(super) fn completes_block(&self, channel: &ChannelId, more: Amount) -> bool {
         let Some(Channel { open: Some(open), in_flight }) = self.channels.get(channel) else { return true };
         let before = (open.content.envelopes + in_flight.envelopes) % open.capacity.envelopes.max(1);
@@ -103,7 +107,8 @@ impl Traffic {
         before + more.envelopes >= open.capacity.envelopes || bytes_before + more.bytes > open.capacity.bytes
     }
 
-    /// How long an envelope may wait for others. A channel's batch timer starts only when the envelope is ordered.
+    /// How long an envelope may wait to be batched with others. At most a quarter of the channel's batch timeout,
+    /// because the batch timer starts only when the envelope is ordered.
     pub(super) fn gather_max(&self, channel: &ChannelId) -> Duration {
         let open = self.channels.get(channel).and_then(|channel| channel.open);
         open.map_or(Duration::ZERO, |open| (open.timeout / 4).min(GATHER_MAX))

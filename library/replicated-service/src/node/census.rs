@@ -1,7 +1,7 @@
-//! What the other members say of themselves. Only a node's status goes by it.
+//! The health that the other members report of themselves. Only a node's status depends on these reports.
 //!
-//! The order shows that a quorum votes, and not that it executes: a replica votes on while its service is filled, waits
-//! for a later state, hangs, or has another state than the rest.
+//! Decisions show that a quorum votes, but not that it executes: a replica keeps voting while its service is filled,
+//! waits for a later state, hangs, or has a different state from the rest.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,37 +9,39 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use mod_smart::Voters;
-use service_protocol::checkpoints::trail::{Footprint, is_astray};
+use service_protocol::checkpoints::trail::{Footprint, differs_from_group};
 use service_protocol::identity::PublicKey;
 use service_protocol::membership::Membership;
 use tokio::time::Instant;
 
-/// A group decides several times a second even when it is idle, and its members are asked twice a second.
+/// After this time a decision or a health report counts as late. A group decides several times a second even when it is
+/// idle, and its members are asked twice a second.
 pub(super) const LATE: Duration = Duration::from_secs(5);
 
-/// What a member says of itself.
+/// A member's report of its own health.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Standing {
-    /// The number of the newest that it knows.
+pub(super) struct HealthReport {
+    /// The number of the newest membership that the member knows.
     pub(super) membership: u64,
     pub(super) pace: Pace,
-    /// Whether its replica runs, and waits to be readmitted.
+    /// Whether the member's replica runs but does not vote, because it waits to be readmitted.
     pub(super) is_silent: bool,
 }
 
-/// How a member's service follows the order.
+/// How well a member's service keeps up with the decisions.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Pace {
     KeepsUp = 0,
     Lags = 1,
     Fills = 2,
-    /// It lacks the state with which its membership begins.
+    /// The member lacks the state with which its membership begins.
     Unfounded = 3,
-    /// Its service says that it hangs. A lag alone tells no cause, since all lag while the group does not order.
+    /// The member's service reports that it hangs. A lag alone shows no cause, since all members lag while the group
+    /// does not order.
     Hangs = 4,
 }
 
-impl Standing {
+impl HealthReport {
     pub(super) fn encode(self, footprint: Option<Footprint>) -> Bytes {
         let (flags, footprint) = ([self.pace as u8, u8::from(self.is_silent)], footprint.map(|it| it.encode()));
         [&self.membership.to_be_bytes()[..], &flags[..], footprint.as_deref().unwrap_or_default()].concat().into()
@@ -55,43 +57,43 @@ impl Standing {
     }
 }
 
-/// What the group has too few of.
+/// The ways in which the group has too few healthy members, going by the members' reports.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Shortages {
     /// No quorum is known to keep up.
     pub(super) services: bool,
-    /// So many say that they wait to be readmitted that the rest are no quorum, even with those that do not answer.
+    /// So many members wait to be readmitted that the rest are no quorum, even counting those that do not answer.
     pub(super) voters: bool,
-    /// So many say that they are being filled that the rest would not be believed.
+    /// So many members are being filled that the rest are too few to be trusted as sources.
     pub(super) sources: bool,
-    /// So many say that they lack the founding state that the rest would not be believed.
+    /// So many members lack the founding state that the rest are too few to be trusted as its sources.
     pub(super) founders: bool,
-    /// No quorum answers at all, although the others have had the time.
+    /// No quorum answers the health questions at all, although the members have had enough time.
     pub(super) answers: bool,
-    /// A quorum answers, but only with members that say that their services hang.
+    /// A quorum answers, but only if members whose services hang are counted.
     pub(super) executors: bool,
-    /// Too few have this member's state, and it is believed that others have another.
+    /// No quorum shares this member's state, and a correct member has a different one.
     pub(super) equals: bool,
 }
 
-/// Whom a node finds at the address of its own member.
+/// Who answers when a node dials the address that the membership gives for its own key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Occupant {
-    /// Itself, as far as it knows. Not every network lets a node reach its own address.
+    /// The node itself, as far as it knows. Not every network lets a node reach its own address.
     #[default]
     Itself,
-    /// Another node with its key.
+    /// Another node with the same key.
     Twin,
-    /// Nobody, and the last change has moved the member there.
+    /// Nobody answers, and the last membership change has moved the member to that address.
     Nobody,
 }
 
 #[derive(Default)]
-pub(super) struct Census(Mutex<Poll>);
+pub(super) struct HealthReports(Mutex<Poll>);
 
 #[derive(Default)]
 struct Poll {
-    /// Since when the members are asked.
+    /// When this node began to ask the members of the newest membership.
     began: Option<Instant>,
     /// The last answer of each other member.
     answers: BTreeMap<PublicKey, Answer>,
@@ -101,21 +103,21 @@ struct Poll {
 #[derive(Clone, Copy)]
 struct Answer {
     at: Instant,
-    standing: Standing,
-    /// Whether its footprint was this member's, if both had one for the same decision.
+    health: HealthReport,
+    /// Whether the member's footprint equalled this node's. `None` unless both had a footprint for the same decision.
     is_alike: Option<bool>,
 }
 
-impl Census {
-    pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: Standing) -> Shortages {
+impl HealthReports {
+    pub(super) fn shortages(&self, membership: &Membership, me: PublicKey, own: HealthReport) -> Shortages {
         let (poll, view) = (self.lock(), membership.view());
         let fresh = |key: PublicKey| poll.answers.get(&key).copied().filter(|it| it.at.elapsed() <= LATE);
-        let standing = |key: PublicKey| {
-            let said = fresh(key).map(|it| it.standing);
+        let health = |key: PublicKey| {
+            let said = fresh(key).map(|it| it.health);
             if key == me { Some(own) } else { said.filter(|it| it.membership == membership.number()) }
         };
-        let those = |holds: fn(Option<Standing>) -> bool| -> Voters {
-            membership.places().filter(|(_, member)| holds(standing(member.key))).map(|(replica, _)| replica).collect()
+        let those = |holds: fn(Option<HealthReport>) -> bool| -> Voters {
+            membership.places().filter(|(_, member)| holds(health(member.key))).map(|(replica, _)| replica).collect()
         };
         let services = !view.is_quorum(those(|said| said.is_some_and(|it| it.pace == Pace::KeepsUp)));
         let voters = !view.is_quorum(those(|said| said.is_none_or(|it| !it.is_silent)));
@@ -128,11 +130,19 @@ impl Census {
         let [alike, unlike] = [Some(true), Some(false)].map(|verdict| -> Voters {
             membership.places().filter(|(_, it)| is_alike(it.key) == verdict).map(|(replica, _)| replica).collect()
         });
-        Shortages { services, voters, sources, founders, answers, executors, equals: is_astray(view, alike, unlike) }
+        Shortages {
+            services,
+            voters,
+            sources,
+            founders,
+            answers,
+            executors,
+            equals: differs_from_group(view, alike, unlike),
+        }
     }
 
-    pub(super) fn note(&self, member: PublicKey, standing: Standing, is_alike: Option<bool>) {
-        self.lock().answers.insert(member, Answer { at: Instant::now(), standing, is_alike });
+    pub(super) fn note(&self, member: PublicKey, health: HealthReport, is_alike: Option<bool>) {
+        self.lock().answers.insert(member, Answer { at: Instant::now(), health, is_alike });
     }
 
     pub(super) fn occupant(&self) -> Occupant {
@@ -147,7 +157,7 @@ impl Census {
         self.lock().answers.remove(&member);
     }
 
-    /// The members of another membership are asked from now on.
+    /// Discards all answers, because the members of another membership are asked from now on.
     pub(super) fn begin(&self) {
         *self.lock() = Poll { began: Some(Instant::now()), ..Poll::default() };
     }
@@ -163,19 +173,19 @@ mod tests {
     use super::*;
     use crate::key::SecretKey;
 
-    const WELL: Standing = Standing { membership: 0, pace: Pace::KeepsUp, is_silent: false };
-    const FILLING: Standing = Standing { pace: Pace::Fills, ..WELL };
+    const WELL: HealthReport = HealthReport { membership: 0, pace: Pace::KeepsUp, is_silent: false };
+    const FILLING: HealthReport = HealthReport { pace: Pace::Fills, ..WELL };
 
-    /// What one of four members, which is well, makes of these answers after this time.
-    async fn shortages(answers: &[Standing], age: Duration) -> Shortages {
+    /// The shortages that a healthy member of four finds, `age` after it got these answers.
+    async fn shortages(answers: &[HealthReport], age: Duration) -> Shortages {
         let keys: Vec<_> = (0..4).map(|_| SecretKey::generate().unwrap().public()).collect();
-        let (mut builder, census) = (Membership::builder("test"), Census::default());
+        let (mut builder, census) = (Membership::builder("test"), HealthReports::default());
         for (id, key) in (1..).zip(&keys) {
             builder = builder.member(id, format!("127.0.0.1:{id}"), *key);
         }
         census.begin();
         for (key, answer) in keys[1..].iter().zip(answers) {
-            census.note(*key, Standing::decode(&answer.encode(None)).unwrap().0, None);
+            census.note(*key, HealthReport::decode(&answer.encode(None)).unwrap().0, None);
         }
         tokio::time::advance(age).await;
         census.shortages(&builder.build().unwrap(), keys[0], WELL)
@@ -189,8 +199,8 @@ mod tests {
             (vec![WELL, WELL], LATE + Duration::from_millis(1), true),
             (vec![WELL], LATE, true),
             (vec![FILLING; 3], LATE, true),
-            (vec![WELL, Standing { pace: Pace::Lags, ..WELL }], LATE, true),
-            (vec![WELL, Standing { membership: 1, ..WELL }], LATE, true),
+            (vec![WELL, HealthReport { pace: Pace::Lags, ..WELL }], LATE, true),
+            (vec![WELL, HealthReport { membership: 1, ..WELL }], LATE, true),
         ] {
             assert_eq!(shortages(&answers, age).await.services, is_short, "{answers:?} after {age:?}");
         }
@@ -204,7 +214,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn services_that_hang_are_blamed_only_if_a_quorum_answers_and_needs_them() {
-        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| Standing { pace, ..WELL });
+        let [hangs, lags] = [Pace::Hangs, Pace::Lags].map(|pace| HealthReport { pace, ..WELL });
         for (answers, is_short) in [
             (vec![lags, hangs, hangs], true),
             (vec![lags, hangs], true),
@@ -217,14 +227,14 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn two_of_four_members_suffice_to_give_the_founding_state() {
-        let unfounded = Standing { pace: Pace::Unfounded, ..WELL };
+        let unfounded = HealthReport { pace: Pace::Unfounded, ..WELL };
         assert!(!shortages(&[unfounded; 2], Duration::ZERO).await.founders);
         assert!(shortages(&[unfounded; 3], Duration::ZERO).await.founders);
     }
 
     #[tokio::test(start_paused = true)]
     async fn only_members_that_say_so_count_as_lost() {
-        let silent = Standing { is_silent: true, ..WELL };
+        let silent = HealthReport { is_silent: true, ..WELL };
         for (answers, expected) in [
             (vec![], (false, false)),
             (vec![silent], (false, false)),

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use mod_smart::{InstanceId, MisbehaviourKind, ReplicaId};
 use replica_host::checkpoint::CheckpointStore;
 use replica_host::replica::misbehaviour::MisbehaviourCounts;
-use service_protocol::checkpoints::camps::Camps;
+use service_protocol::checkpoints::camps::SnapshotGroups;
 use service_protocol::checkpoints::dissent::Divergences;
 use service_protocol::membership::{Member, Membership};
 use tokio::time::{Instant, timeout};
@@ -17,7 +17,8 @@ use crate::error::Error;
 use crate::key::SecretKey;
 use crate::link::{Link, VISIT_TIMEOUT};
 
-/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so it has no variant there.
+/// Why a node or a replica cannot go on. Users match a divergence as [`Error::Node`], so [`Error`] has no variant for
+/// it.
 #[derive(Clone, Debug)]
 pub(super) enum Halt {
     Diverged,
@@ -37,29 +38,29 @@ impl Halt {
     }
 }
 
-/// What a replica has found out about its checkpoints.
+/// Watches a replica's checkpoints for a state that differs from the quorum's.
 pub(super) struct Divergence {
     pub(super) me: ReplicaId,
     pub(super) key: SecretKey,
     pub(super) membership: Membership,
     pub(super) checkpoints: Arc<CheckpointStore>,
     pub(super) misbehaviour: Arc<MisbehaviourCounts>,
-    pub(super) excused: Excused,
-    /// Kept here, since each step of the supervisor cancels [`Self::found`].
+    pub(super) ignored: IgnoredReports,
+    /// A field rather than a local of [`Self::found`], because each step of the supervisor cancels that future.
     pub(super) backlog: Backlog,
 }
 
-/// The replica also reports a state that differs from one that it has signed itself. After its checkpoints were
-/// dropped, that is what the operator wants.
-pub(super) enum Excused {
+/// Which of the replica's reports of its own divergence are ignored. The replica also reports a state that differs from
+/// one that it has signed itself. After its checkpoints were dropped, that difference is what the operator wants.
+pub(super) enum IgnoredReports {
     Reports(u64),
-    /// All, until it has reached a later checkpoint of a quorum than this one.
+    /// All reports are ignored until the replica has reached a stable checkpoint later than this one.
     Until(Option<InstanceId>),
 }
 
 impl Divergence {
-    /// Waits until a quorum has signed another state than this member's. It must then stop, or its wrong results would
-    /// count as a Byzantine member's do.
+    /// Waits until a quorum has signed a state that differs from this member's. The member must then stop, or its wrong
+    /// results would count like those of a Byzantine member.
     pub(super) async fn found(&mut self) {
         let mut told = 0;
         while !self.has_diverged() {
@@ -81,10 +82,10 @@ impl Divergence {
     fn has_diverged(&mut self) -> bool {
         let reports = divergences(&self.misbehaviour).remove(&self.me).unwrap_or_default();
         let (stable, newest) = (self.checkpoints.stable_instance(), self.checkpoints.instances().last().copied());
-        if matches!(self.excused, Excused::Until(before) if before < stable && stable <= newest) {
-            self.excused = Excused::Reports(reports);
+        if matches!(self.ignored, IgnoredReports::Until(before) if before < stable && stable <= newest) {
+            self.ignored = IgnoredReports::Reports(reports);
         }
-        matches!(self.excused, Excused::Reports(excused) if reports > excused)
+        matches!(self.ignored, IgnoredReports::Reports(ignored) if reports > ignored)
     }
 }
 
@@ -94,7 +95,7 @@ pub(super) fn divergences(misbehaviour: &MisbehaviourCounts) -> Divergences {
     reports.map(|(replica, _, count)| (replica, count)).collect()
 }
 
-/// Since when too many checkpoints are unconfirmed.
+/// Since when too many checkpoints have lacked a quorum's signatures.
 #[derive(Default)]
 pub(super) struct Backlog {
     since: Option<Instant>,
@@ -113,12 +114,12 @@ pub(crate) async fn split_of(membership: &Membership, key: &SecretKey) -> Option
     camps.is_split().then(|| format!("no quorum has equal snapshots ({camps}): {CAUSE}. {REMEDY}"))
 }
 
-async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> Camps<'a> {
+async fn camps<'a>(membership: &'a Membership, key: &SecretKey) -> SnapshotGroups<'a> {
     let ask = async |member: &Member| {
         let asking = async { Question::Unconfirmed.ask(&mut Link::visit(member, key).await?).await };
         timeout(VISIT_TIMEOUT, asking).await.ok()?.ok()?
     };
-    Camps::of(membership, &join_all(membership.members().iter().map(&ask)).await)
+    SnapshotGroups::of(membership, &join_all(membership.members().iter().map(&ask)).await)
 }
 
 /// How many checkpoints the member has taken since the last one that a quorum has signed.
@@ -135,10 +136,12 @@ const REMEDY: &str = "Mend that, and start every member once with `NodeConfig::d
                       If the program does not offer that, or the members' storages differ, move the data of a trusted \
                       member to a new group";
 
-/// A member that catches up passes a few checkpoints before it learns their certificates.
+/// How many checkpoints without a quorum's signatures count as trouble. A member that catches up passes a few
+/// checkpoints before it learns their certificates.
 pub(super) const UNCONFIRMED_MAX: u64 = 4;
 
-/// A member that replays a long journal passes many checkpoints before it learns a certificate.
+/// How long too many unconfirmed checkpoints may last before an error is logged. A member that replays a long journal
+/// passes many checkpoints before it learns a certificate.
 const BACKLOG_TIME_MAX: Duration = Duration::from_secs(10);
 
 const LOOK_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,4 +1,5 @@
-//! The thread that owns the service. It takes jobs in order, so the service may block without holding up any vote.
+//! The thread that owns the service. The thread takes jobs in order, so the service may block without holding up any
+//! vote.
 
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, mpsc};
 
 use mod_smart::{Decision, InstanceId, Sealed};
 use replica_host::work_pool::ClientRoom;
-use service_protocol::checkpoints::trail::Trail;
+use service_protocol::checkpoints::trail::RecentFootprints;
 use service_protocol::executor::Image;
 use service_protocol::identity::Peer;
 use service_protocol::membership::Membership;
@@ -17,11 +18,12 @@ use tokio_util::sync::CancellationToken;
 
 use super::exchange::Export;
 use super::exports::{Exports, Opened};
-use super::filling::{Fill, Filler, Saved};
+use super::filling::{CheckpointSaves, Fill, Filler};
 use super::peers::Peers;
 use crate::error::Error;
 
-/// Work for the thread. A job that a client or the group can cause holds a permit, which bounds the queue in bytes.
+/// Work for the service's thread. A job that a client or the group can cause holds a permit, which bounds the queue in
+/// bytes.
 pub(super) enum Job {
     Deliver {
         membership: u64,
@@ -29,8 +31,9 @@ pub(super) enum Job {
         _permit: OwnedSemaphorePermit,
     },
     Reads(Vec<(Read, ClientRoom)>),
-    /// With the checkpoints among which it is being saved, unless it is durable already.
-    Restore(Image, Option<Saved>),
+    /// Restores the service from an image. The second field tracks the saving of the image as a checkpoint, and is
+    /// `None` if the image is durable already.
+    Restore(Image, Option<CheckpointSaves>),
     Recovered {
         membership: u64,
     },
@@ -39,24 +42,24 @@ pub(super) enum Job {
     /// Asks for the state after the last decision of this membership.
     Checkpoint {
         membership: u64,
-        saved: Saved,
+        saved: CheckpointSaves,
         answer: oneshot::Sender<Option<Image>>,
     },
-    /// Is answered when the jobs before it are done.
+    /// A barrier, answered when all earlier jobs are done.
     Flush(oneshot::Sender<()>),
-    /// Opens an export of the service's storage. The answer is dropped if there is none.
+    /// Opens an export of the service's storage. The answer channel is dropped if there is nothing to export.
     Export(Export, oneshot::Sender<Opened>),
 }
 
-/// What a client wants of the present state.
+/// A client's read of the present state.
 pub(super) enum Read {
-    /// With the last instance that the replica had accepted when it came.
+    /// A query, with the last instance that the replica had accepted when the query arrived.
     Query(Query, Option<InstanceId>),
     /// The reply to the call with this number.
     Reply(Peer, u64),
 }
 
-/// The handle of the thread.
+/// The handle of the thread that runs the service.
 pub(super) struct Execution {
     jobs: mpsc::Sender<Job>,
     quota: Arc<Semaphore>,
@@ -65,19 +68,20 @@ pub(super) struct Execution {
     pub(super) progress: Arc<Progress>,
 }
 
-/// A start that is given up must not leave the thread waiting for other members.
+/// Cancels the thread's work, so that an abandoned start does not leave the thread waiting for other members.
 impl Drop for Execution {
     fn drop(&mut self) {
         self.progress.stop.cancel();
     }
 }
 
-/// Hides the type of the service.
+/// Runs queries on the caller's thread. A trait object, to hide the type of the service.
 trait QuickQueries: Send + Sync {
     fn try_query(&self, query: Query, accepted: Option<InstanceId>, answer: &mut Messages) -> Option<Query>;
 }
 
-/// The thread holds the lock during each job, and takes the server out when it ends.
+/// The server behind its lock. The service's thread holds the lock during each job, and takes the server out when it
+/// ends.
 type Locked<S> = Mutex<Option<Server<S>>>;
 
 impl<S: Service> QuickQueries for Locked<S> {
@@ -89,10 +93,10 @@ impl<S: Service> QuickQueries for Locked<S> {
     }
 }
 
-/// What the thread makes known.
+/// The state that the service's thread publishes to the node's other tasks.
 #[derive(Default)]
 pub(super) struct Progress {
-    /// The membership under which it served after its last job. See [`Self::serving`].
+    /// The membership under which the service was serving after its last job. See [`Self::serving`].
     pub(super) served: watch::Sender<Option<u64>>,
     pub(super) calls: AtomicU64,
     /// The membership that the state has reached.
@@ -102,17 +106,18 @@ pub(super) struct Progress {
     has_changed: Notify,
     /// The latest reading of this member's clock that the service has executed, or 0.
     pub(super) reading: AtomicU64,
-    /// The microseconds between that and the agreed time.
+    /// The difference between this member's latest clock reading and the agreed time, in microseconds.
     pub(super) clock_offset: AtomicU64,
     pub(super) is_filling: watch::Sender<bool>,
-    trail: Mutex<Trail>,
+    trail: Mutex<RecentFootprints>,
     stop: CancellationToken,
     /// Why the thread has ended.
     ended: watch::Sender<Option<Error>>,
 }
 
 impl Progress {
-    /// The membership under which it serves. A fill is one job, which can take hours.
+    /// The membership under which the service serves. `None` during a fill: a fill is one job that can take hours, so
+    /// `served` is outdated meanwhile.
     pub(super) fn serving(&self) -> Option<u64> {
         let served = *self.served.borrow();
         served.filter(|_| !*self.is_filling.borrow())
@@ -122,7 +127,7 @@ impl Progress {
         self.ended.borrow().is_some()
     }
 
-    pub(super) fn trail(&self) -> MutexGuard<'_, Trail> {
+    pub(super) fn trail(&self) -> MutexGuard<'_, RecentFootprints> {
         self.trail.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -142,9 +147,9 @@ impl Execution {
         let quick = is_quick.then(|| Arc::clone(&server) as Arc<dyn QuickQueries>);
         let work = move || {
             let run = || {
-                let _dropping = Dropping(&server);
-                let around = Surroundings { peers: &peers, progress: &shown, filler, exports: Exports::default() };
-                run(&server, &receiver, around)
+                let _dropping = DropServiceGuard(&server);
+                let context = ThreadContext { peers: &peers, progress: &shown, filler, exports: Exports::default() };
+                run(&server, &receiver, context)
             };
             let why = match catch_unwind(AssertUnwindSafe(run)) {
                 Ok(Ok(())) => "the node has stopped".to_owned(),
@@ -161,9 +166,10 @@ impl Execution {
         Ok(Self { jobs, quota: Arc::new(Semaphore::new(DECISIONS_BYTES_MAX)), quick, progress })
     }
 
-    /// Gives the server a query on the caller's thread. Returns it if the service is busy or its queries may block.
+    /// Runs a query on the caller's thread. Returns the query if the service is busy or its queries may block.
     ///
-    /// It may pass decisions that wait for the thread, because `accepted` covers all that it must reflect.
+    /// The query may overtake decisions that wait for the thread, because `accepted` covers all that the answer must
+    /// reflect.
     pub(super) fn query_at_once(
         &self,
         query: Query,
@@ -176,12 +182,12 @@ impl Execution {
         }
     }
 
-    /// A job for a thread that has ended is dropped; [`Self::ended`] tells.
+    /// Queues a job. If the thread has ended, the job is dropped, and [`Self::ended`] gives the reason.
     pub(super) fn send(&self, job: Job) {
         drop(self.jobs.send(job));
     }
 
-    /// Waits while too many decisions wait for the service.
+    /// Queues a decision for the service. Waits while too many decisions are queued.
     pub(super) async fn deliver(&self, membership: u64, decision: Decision) -> Result<(), Error> {
         let bytes: usize = decision.requests.iter().map(|request| request.bytes().len()).sum();
         let charge = bytes.clamp(DECISION_BYTES_MIN, DECISIONS_BYTES_MAX) as u32;
@@ -226,30 +232,30 @@ impl Execution {
     }
 }
 
-/// Drops the service on its own thread, although sessions still know the lock.
-struct Dropping<'a, S>(&'a Locked<S>);
+/// A guard that drops the service on the service's own thread, although sessions still hold references to the lock.
+struct DropServiceGuard<'a, S>(&'a Locked<S>);
 
-impl<S> Drop for Dropping<'_, S> {
+impl<S> Drop for DropServiceGuard<'_, S> {
     fn drop(&mut self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 }
 
-/// What the thread has beside the server.
-struct Surroundings<'a> {
+/// What the service's thread works with besides the server.
+struct ThreadContext<'a> {
     peers: &'a Peers,
     progress: &'a Progress,
     filler: Filler,
     exports: Exports,
 }
 
-fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: Surroundings) -> Result<(), BadState> {
-    let (progress, me) = (around.progress, around.filler.key.public());
+fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut context: ThreadContext) -> Result<(), BadState> {
+    let (progress, me) = (context.progress, context.filler.key.public());
     for job in jobs.iter().take_while(|_| !progress.stop.is_cancelled()) {
-        // A query that has panicked on another thread ends this one in the same way.
+        // A poisoned lock means that a query has panicked on another thread. That ends this thread with a panic too.
         let mut locked = server.lock().unwrap_or_else(|_| resume_unwind(Box::new(())));
         let Some(server) = locked.as_mut() else { break };
-        let has_changed = perform(server, job, &mut around)?;
+        let has_changed = perform(server, job, &mut context)?;
         progress.reading.store(server.reading_of(me).unwrap_or(0), Ordering::Relaxed);
         progress.clock_offset.store(server.clock_offset_of(me).unwrap_or(0), Ordering::Relaxed);
         let number = server.membership().number();
@@ -258,23 +264,23 @@ fn run<S: Service>(server: &Locked<S>, jobs: &mpsc::Receiver<Job>, mut around: S
         progress.membership.store(number, Ordering::Relaxed);
         progress.served.send_if_modified(|before| std::mem::replace(before, serving) != serving);
         if has_changed {
-            let image = offered_image(server, &mut around);
+            let image = offered_image(server, &mut context);
             *progress.changed.lock().unwrap_or_else(PoisonError::into_inner) = Some(image);
             progress.has_changed.notify_one();
         }
-        around.exports.open_due(server.storage());
+        context.exports.open_due(server.storage());
     }
     Ok(())
 }
 
-/// Returns whether the job has changed the membership.
-fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundings) -> Result<bool, BadState> {
-    let messages = &mut around.peers;
+/// Performs one job. Returns whether the job has changed the membership.
+fn perform<S: Service>(server: &mut Server<S>, job: Job, context: &mut ThreadContext) -> Result<bool, BadState> {
+    let messages = &mut context.peers;
     match job {
         Job::Deliver { membership, decision: Decision { instance, ref requests, .. }, .. } => {
             let has_changed = server.deliver(membership, instance, requests.iter().map(Sealed::value), messages);
             if let Some(footprint) = server.footprint() {
-                around.progress.trail().note(footprint);
+                context.progress.trail().note(footprint);
             }
             return Ok(has_changed);
         }
@@ -288,63 +294,64 @@ fn perform<S: Service>(server: &mut Server<S>, job: Job, around: &mut Surroundin
                 }
             }
         }
-        Job::Restore(image, saving) => restore(server, image, saving.as_ref(), around)?,
-        Job::Export(export, answer) => around.exports.ask(export, answer),
+        Job::Restore(image, saving) => restore(server, image, saving.as_ref(), context)?,
+        Job::Export(export, answer) => context.exports.ask(export, answer),
         Job::Recovered { membership } => server.on_recovered(membership),
         Job::Image(answer) => drop(answer.send(server.image())),
-        Job::Checkpoint { membership, saved, answer } => checkpoint(server, membership, &saved, answer, around)?,
+        Job::Checkpoint { membership, saved, answer } => checkpoint(server, membership, &saved, answer, context)?,
         Job::Flush(answer) => _ = answer.send(()),
     }
     Ok(false)
 }
 
-/// Goes on from an image, once the storage is filled for it, or else waits for a later one.
+/// Restores the service from an image, once the storage is filled for it. If the image is outdated, the service waits
+/// for a later one.
 fn restore<S: Service>(
     server: &mut Server<S>,
     image: Image,
-    saving: Option<&Saved>,
-    around: &mut Surroundings,
+    saving: Option<&CheckpointSaves>,
+    context: &mut ThreadContext,
 ) -> Result<(), BadState> {
     if !server.needs(&image) {
         return Ok(());
     }
-    *around.progress.trail() = Trail::default();
+    *context.progress.trail() = RecentFootprints::default();
     if let Some(storage) = server.storage() {
-        around.progress.is_filling.send_replace(true);
-        if around.filler.fill(storage, &image, saving)? == Fill::Outdated {
-            server.forgo(image, &mut around.peers);
+        context.progress.is_filling.send_replace(true);
+        if context.filler.fill(storage, &image, saving)? == Fill::Outdated {
+            server.forgo(image, &mut context.peers);
             return Ok(());
         }
-        around.progress.is_filling.send_replace(false);
-        around.exports.on_checkpoint(&image);
+        context.progress.is_filling.send_replace(false);
+        context.exports.on_checkpoint(&image);
     }
-    server.restore(image, &mut around.peers)
+    server.restore(image, &mut context.peers)
 }
 
 /// Answers with the state for the checkpoint that is due, if there is one.
 fn checkpoint<S: Service>(
     server: &mut Server<S>,
     membership: u64,
-    saved: &Saved,
+    saved: &CheckpointSaves,
     answer: oneshot::Sender<Option<Image>>,
-    around: &mut Surroundings,
+    context: &mut ThreadContext,
 ) -> Result<(), BadState> {
     if server.is_in(membership) {
-        drop(answer.send(Some(offered_image(server, around))));
+        drop(answer.send(Some(offered_image(server, context))));
         return Ok(());
     }
-    let fetch = |instance| around.filler.fetch_checkpoint(server.membership(), instance);
+    let fetch = |instance| context.filler.fetch_checkpoint(server.membership(), instance);
     let image = server.lacks_state_after(membership).and_then(fetch);
-    // The replica saves it, for which the fill waits.
+    // Answer first: the replica saves the image as a checkpoint, and the fill waits for that.
     drop(answer.send(image.clone()));
-    image.map_or(Ok(()), |image| restore(server, image, Some(saved), around))
+    image.map_or(Ok(()), |image| restore(server, image, Some(saved), context))
 }
 
-/// The present state, which other members may then ask for.
-fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) -> Image {
+/// Takes an image of the present state, and offers it to other members if the service has a storage.
+fn offered_image<S: Service>(server: &mut Server<S>, context: &mut ThreadContext) -> Image {
     let image = server.image();
     if server.storage().is_some() {
-        around.exports.on_checkpoint(&image);
+        context.exports.on_checkpoint(&image);
     }
     image
 }
@@ -352,5 +359,6 @@ fn offered_image<S: Service>(server: &mut Server<S>, around: &mut Surroundings) 
 /// Most bytes of decisions that wait for the service.
 const DECISIONS_BYTES_MAX: usize = 64 << 20;
 
-/// So at most 64 decisions wait, and a slow service slows the votes of its member before it lags far.
+/// The least that a decision counts against the queue's quota. So at most 64 decisions wait, and a slow service slows
+/// its member's votes before it lags far.
 const DECISION_BYTES_MIN: usize = 1 << 20;

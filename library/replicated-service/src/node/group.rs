@@ -29,12 +29,12 @@ use service_protocol::server::last_accepted;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::application::{Answers, Fault, Hosted, Rules};
-use super::divergence::{Backlog, Divergence, Excused, Halt, divergences, unconfirmed};
+use super::application::{Answers, Fault, Hosted, RequestValidator};
+use super::divergence::{Backlog, Divergence, Halt, IgnoredReports, divergences, unconfirmed};
 use super::execution::Execution;
-use super::filling::Saved;
+use super::filling::CheckpointSaves;
 use super::peers::Peers;
-use super::store::{Beginning, JOURNAL};
+use super::store::{FoundingState, JOURNAL};
 use crate::error::Error;
 use crate::key::{SecretKey, contact};
 
@@ -52,19 +52,19 @@ pub(super) struct Host {
     pub(super) rewound: Option<u64>,
 }
 
-/// What sessions need of a replica.
+/// The parts of a running replica that client sessions use.
 pub(super) struct Group {
     pub(super) membership: Membership,
     pub(super) keyring: Arc<VoteKeys>,
     pub(super) inbox: mpsc::Sender<Event>,
     pub(super) status: watch::Receiver<ReplicaStatus>,
     pub(super) protocol: Arc<ProtocolMetrics>,
-    /// Whether the group had made a decision before this start, even if the replica has lost it.
+    /// Whether the group had made a decision before this start, even if the replica has lost that decision.
     pub(super) has_past: bool,
     accepted: Arc<AtomicU64>,
     /// Weak, because the store locks its folder.
     checkpoints: Weak<CheckpointStore>,
-    /// Weak, because it holds the journal's folder.
+    /// The damage that the replica has found on its disk. Weak, because the value holds the journal's folder.
     damage: Weak<DamageSeen>,
     misbehaviour: Arc<MisbehaviourCounts>,
     dissent: Mutex<Dissent>,
@@ -84,12 +84,12 @@ impl Group {
         self.checkpoints().map_or(0, |checkpoints| unconfirmed(&checkpoints, &self.membership))
     }
 
-    /// See [`DamageSeen::write_fault`].
+    /// Whether the replica has lost votes and cannot record that in its folder. See [`DamageSeen::write_fault`].
     pub(super) fn has_write_fault(&self) -> bool {
         self.damage.upgrade().is_some_and(|damage| damage.write_fault().is_some())
     }
 
-    /// See [`DamageSeen::journal_flaw`].
+    /// Whether a file of the replica's journal is damaged. See [`DamageSeen::journal_flaw`].
     pub(super) fn has_journal_flaw(&self) -> bool {
         self.damage.upgrade().is_some_and(|damage| damage.journal_flaw().is_some())
     }
@@ -101,7 +101,7 @@ impl Group {
         dissent.has_two_histories(self.membership.view(), stable, &divergences(&self.misbehaviour))
     }
 
-    /// See [`service_protocol::server::Server::query`].
+    /// The highest instance that a query must wait for. See [`service_protocol::server::Server::query`].
     pub(super) fn accepted(&self) -> Option<InstanceId> {
         let ReplicaStatus { is_silent, delivered, .. } = *self.status.borrow();
         last_accepted(is_silent, delivered, InstanceId(self.accepted.load(Ordering::SeqCst)))
@@ -117,7 +117,7 @@ pub(super) struct Replica {
     links: Links,
 }
 
-/// The replica's tasks end when this is dropped.
+/// The replica's links to the other members. Dropping them ends the replica's tasks.
 struct Links(MeshHandle, MeshAcceptor);
 
 impl Drop for Links {
@@ -131,9 +131,11 @@ impl Replica {
     /// Recovers the replica from `dir`. `founding` may be missing if the service has moved on to a later membership.
     pub(super) async fn start(
         host: &Host,
-        (membership, me): (&Membership, ReplicaId),
-        (dir, has_past): (PathBuf, bool),
-        founding: Option<Beginning>,
+        membership: &Membership,
+        me: ReplicaId,
+        dir: PathBuf,
+        has_past: bool,
+        founding: Option<FoundingState>,
     ) -> Result<Self, Error> {
         let (view, number, key) = (membership.view(), membership.number(), &host.key.0);
         let (group, vote_key) = (view.group(), Arc::new(VoteKey::derive(key)));
@@ -163,7 +165,7 @@ impl Replica {
             durability: host.durability,
             vote_key,
             mesh: (mesh, events),
-            validator: Arc::new(Rules { membership: membership.clone(), keyring: Arc::clone(&keyring) }),
+            validator: Arc::new(RequestValidator { membership: membership.clone(), keyring: Arc::clone(&keyring) }),
             clients: Arc::new(Answers { membership: number, peers: Arc::clone(&host.peers) }),
             client_pool: host.client_pool.clone(),
             member_pool: host.member_pool.clone(),
@@ -177,7 +179,7 @@ impl Replica {
             execution: Arc::clone(&host.execution),
             accepted: Arc::default(),
             snapshot: None,
-            saved: Saved::default(),
+            saved: CheckpointSaves::default(),
             reading_due: Instant::now(),
         };
         let make = |checkpoint: Option<Vec<Bytes>>| {
@@ -206,10 +208,10 @@ impl Replica {
             misbehaviour: Arc::clone(&misbehaviour),
             dissent: Mutex::new(Dissent::new(checkpoints.stable_instance())),
         });
-        let excused = if host.rewound == Some(number) {
-            Excused::Until(checkpoints.stable_instance())
+        let ignored = if host.rewound == Some(number) {
+            IgnoredReports::Until(checkpoints.stable_instance())
         } else {
-            Excused::Reports(0)
+            IgnoredReports::Reports(0)
         };
         let divergence = Divergence {
             me,
@@ -217,13 +219,13 @@ impl Replica {
             membership: membership.clone(),
             checkpoints,
             misbehaviour,
-            excused,
+            ignored,
             backlog: Backlog::default(),
         };
         Ok(Self { group, dir, faults, divergence, links })
     }
 
-    /// Waits until it cannot go on.
+    /// Waits until the replica cannot go on, and returns why.
     pub(super) async fn failed(&mut self) -> Halt {
         tokio::select! {
             fault = self.faults.recv() => {
@@ -233,7 +235,7 @@ impl Replica {
         }
     }
 
-    /// Ends its tasks, and waits until they have released its folder.
+    /// Ends the replica's tasks, and waits until they have released its folder.
     pub(super) async fn stop(self) {
         let Self { group, dir, divergence, links, .. } = self;
         drop((group, divergence, links));
@@ -241,7 +243,8 @@ impl Replica {
     }
 }
 
-/// The host's tasks end one after the other, and only the locks on their folders show when the last has.
+/// Waits until a stopped replica has released its folder. The host's tasks end one after the other, and only the locks
+/// on their folders show when the last has ended.
 pub(super) async fn wait_until_released(dir: &Path) {
     let is_held = |folder: &&str| dir.join(folder).exists() && DirDisk::open(dir.join(folder)).is_err();
     let deadline = Instant::now() + RELEASE_TIMEOUT;

@@ -6,7 +6,8 @@ use crate::request::Request;
 use crate::seal::Sealed;
 
 impl Pending {
-    /// Counts a new mark. Returns the requests to write again: those whose newest record precedes the previous mark.
+    /// Counts a new checkpoint mark. Returns the requests to journal again: those whose newest record precedes the
+    /// previous mark.
     pub(crate) fn mark(&mut self) -> Vec<Sealed<Request>> {
         let previous = self.marks;
         self.marks += 1;
@@ -15,16 +16,17 @@ impl Pending {
             waiting.marks = previous + 1;
             waiting.request.clone()
         })
-        .chain(self.ordered.all().chain(self.unreached.values()).chain(self.promised.values()).cloned())
+        .chain(self.ordered.all().chain(self.implausible.values()).chain(self.promised.values()).cloned())
         .collect()
     }
 
-    /// Counts a mark during replay.
+    /// Counts a checkpoint mark during the replay of the journal.
     pub(crate) const fn marked(&mut self) {
         self.marks += 1;
     }
 
-    /// Replays the record of a request. The record does not say whether it was promised, so it counts as promised.
+    /// Replays the journal record of a request. The record does not say whether the request was acknowledged, so it
+    /// counts as acknowledged.
     pub(crate) fn renew(&mut self, digest: Digest) {
         if let Some(waiting) = self.bodies.get_mut(&digest) {
             waiting.marks = self.marks;
@@ -34,6 +36,6 @@ impl Pending {
 
     /// Ends the replay of the journal.
     pub(crate) fn begin(&mut self) {
-        self.recovered_bytes = self.bytes + self.promised_bytes;
+        self.recovered_bytes = self.bytes + self.orphan_bytes;
     }
 }

@@ -19,7 +19,7 @@ pub(super) struct Incoming {
     /// The helper and the deadline of each requested chunk.
     asked: BTreeMap<u32, (ReplicaId, Time)>,
     missing: BTreeSet<u32>,
-    /// Who has been asked for each of the last chunks, if those are asked of several.
+    /// The helpers that have been asked for each of the last chunks. `None` if each chunk is asked of one helper only.
     asked_too: Option<BTreeMap<u32, Voters>>,
     helpers: BTreeMap<ReplicaId, Helper>,
     /// Whether the host is looking for chunks in its own states. No helper is asked meanwhile.
@@ -35,20 +35,20 @@ pub(super) struct Incoming {
 /// A replica that may have the state.
 #[derive(Clone, Copy, Debug, Default)]
 struct Helper {
-    /// Its timeouts since its last valid chunk.
+    /// How many chunk requests to this helper have timed out since its last valid chunk.
     failures: u32,
-    /// It sent a wrong chunk or has moved on to a newer state, so it is not asked again.
+    /// The helper sent a wrong chunk or has moved on to a newer state, so it is not asked again.
     is_useless: bool,
 }
 
 /// The result of checking a chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Checked {
-    /// It is a duplicate, or a wrong chunk that was not requested from this replica.
+    /// The chunk is a duplicate, or is wrong and was not requested from its sender.
     Unasked,
-    /// It does not match the manifest.
+    /// The chunk does not match the manifest.
     Wrong,
-    /// It matches and was stored.
+    /// The chunk matches the manifest and was stored.
     Right,
 }
 
@@ -78,18 +78,18 @@ impl Incoming {
         self.due
     }
 
-    /// Whether the host is searching, or a chunk arrived recently and a correct helper is left. Faulty ones alone could
-    /// serve an outdated state as slowly as they like.
+    /// Whether the host is searching for chunks, or a chunk arrived recently and a correct helper is left. Faulty
+    /// helpers alone could serve an outdated state as slowly as they like.
     pub(super) fn is_progressing(&self, now: Time, view: &View) -> bool {
         let has_helper = view.is_believable(self.useful().map(|(id, _)| id).collect());
-        self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALLED)
+        self.is_searching || has_helper && now < self.progress.after(self.chunk_timeout * STALL_TIMEOUTS)
     }
 
     pub(super) fn is_complete(&self) -> bool {
         self.chunks.len() == self.manifest.chunks()
     }
 
-    /// Takes the missing chunks that are among these verified ones, wherever they stand in this state.
+    /// Fills in the missing chunks that are among the verified chunks in `known`, whatever their index in this state.
     pub(super) fn reuse(&mut self, known: &BTreeMap<Digest, Bytes>) {
         for (index, digest) in (0..).zip(self.manifest.digests()) {
             if let Some(chunk) = known.get(digest)
@@ -105,13 +105,13 @@ impl Incoming {
         self.chunks.into_iter().filter_map(|(index, chunk)| Some((self.manifest.chunk(index)?, chunk))).collect()
     }
 
-    /// Holds back all requests until [`Self::end_search`]. Returns the digests to look for.
+    /// Holds back all chunk requests until [`Self::end_search`]. Returns the digests that the host should look for.
     pub(super) fn begin_search(&mut self) -> BTreeSet<Digest> {
         self.is_searching = true;
         self.missing.iter().filter_map(|index| self.manifest.chunk(*index)).collect()
     }
 
-    /// Takes what the host has found. However long that took, the helpers get their full time.
+    /// Takes the chunks that the host has found. The time that the search took does not count against the helpers.
     pub(super) fn end_search(&mut self, now: Time, found: &BTreeMap<Digest, Bytes>) {
         self.reuse(found);
         self.is_searching = false;
@@ -119,17 +119,17 @@ impl Incoming {
     }
 
     /// Adds a replica that has delivered the state's instance, and so may have the state.
-    pub(super) fn meet(&mut self, helper: ReplicaId) {
+    pub(super) fn add_helper(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default();
     }
 
     /// Resets the timeout count of a replica that has the state.
-    pub(super) fn trust_again(&mut self, helper: ReplicaId) {
+    pub(super) fn reset_failures(&mut self, helper: ReplicaId) {
         self.helpers.entry(helper).or_default().failures = 0;
     }
 
     /// Handles a helper that announces a newer state. Dismisses it and returns `true` if a chunk was requested from it.
-    pub(super) fn is_gone(&mut self, helper: ReplicaId) -> bool {
+    pub(super) fn dismiss_if_asked(&mut self, helper: ReplicaId) -> bool {
         let is_asked = self.asked.values().any(|(asked, _)| *asked == helper);
         if is_asked {
             self.dismiss(helper);
@@ -158,7 +158,7 @@ impl Incoming {
         self.asked.remove(&index);
         self.missing.remove(&index);
         self.chunks.insert(index, chunk);
-        self.trust_again(sender);
+        self.reset_failures(sender);
         self.progress = now;
         Checked::Right
     }
@@ -174,9 +174,9 @@ impl Incoming {
         self.due = now.after(self.chunk_timeout);
     }
 
-    /// The next chunk requests. The helpers with the fewest timeouts get a few each. Every other gets one, because a
-    /// faulty helper can be slow without a timeout.
-    pub(super) fn next_questions(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
+    /// The next chunk requests. The helpers with the fewest timeouts get a few requests each. Every other helper gets
+    /// one, because a faulty helper can be slow without a timeout.
+    pub(super) fn next_requests(&mut self, now: Time) -> Vec<(ReplicaId, u32)> {
         let mut questions = Vec::new();
         let until = now.after(self.chunk_timeout);
         while !self.is_searching
@@ -192,21 +192,21 @@ impl Incoming {
         questions
     }
 
-    /// Takes the place of a state that went out of date before it was complete.
+    /// Takes over the chunks of an `earlier` download whose state went out of date before it was complete.
     pub(super) fn replace(&mut self, earlier: Self) {
         self.reuse(&earlier.into_received());
         self.ask_several();
     }
 
-    /// Has the last chunks asked of so many helpers that one is correct. Otherwise a faulty one could hold back one
-    /// chunk of each state until that is out of date. A first transfer does without, because it multiplies the bytes of a
-    /// small state.
+    /// From now on, asks enough helpers for each of the last chunks that one of them is correct. Otherwise a faulty
+    /// helper could hold back one chunk of each state until that state is out of date. A first transfer does not do
+    /// this, because the repeated requests multiply the bytes of a small state.
     pub(super) fn ask_several(&mut self) {
         self.asked_too = Some(BTreeMap::new());
     }
 
     /// The further requests for the last chunks, after [`Self::ask_several`].
-    pub(super) fn repeated_questions(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
+    pub(super) fn repeated_requests(&mut self, view: &View) -> Vec<(ReplicaId, u32)> {
         let (useful, mut questions): (Voters, _) = (self.useful().map(|(id, _)| id).collect(), Vec::new());
         let Some(asked_too) = self.asked_too.as_mut().filter(|_| self.missing.is_empty()) else { return questions };
         for (index, (first, _)) in &self.asked {
@@ -249,7 +249,7 @@ impl Incoming {
 }
 
 /// A transfer is stalled after this many chunk timeouts without a chunk.
-const STALLED: u32 = 3;
+const STALL_TIMEOUTS: u32 = 3;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -274,8 +274,8 @@ mod tests {
             assert_eq!(earlier.take(now, HELPER, index, vec![*chunk].into()), Checked::Right);
         }
         later.reuse(&earlier.into_received());
-        later.meet(HELPER);
-        assert_eq!((later.next_questions(now), later.is_complete()), (vec![(HELPER, 2)], false));
+        later.add_helper(HELPER);
+        assert_eq!((later.next_requests(now), later.is_complete()), (vec![(HELPER, 2)], false));
         assert_eq!(later.take(now, HELPER, 2, Bytes::from_static(b"d")), Checked::Right);
         assert!(later.is_complete());
         assert_eq!(later.into_state().2.concat(), b"bcd");
@@ -284,27 +284,27 @@ mod tests {
     #[test]
     fn one_helper_cannot_hold_back_the_last_chunk_of_state_after_state() {
         let (mut incoming, view) = (download(20, b"a"), View::flat(crate::GroupId([0; 32]), 4).unwrap());
-        (0..3).for_each(|helper| incoming.meet(ReplicaId(helper)));
-        assert_eq!(incoming.next_questions(Time::default()), [(ReplicaId(0), 0)]);
-        assert_eq!(incoming.repeated_questions(&view), []);
+        (0..3).for_each(|helper| incoming.add_helper(ReplicaId(helper)));
+        assert_eq!(incoming.next_requests(Time::default()), [(ReplicaId(0), 0)]);
+        assert_eq!(incoming.repeated_requests(&view), []);
         incoming.replace(download(10, b"b"));
-        assert_eq!(incoming.repeated_questions(&view), [(ReplicaId(1), 0)]);
-        assert_eq!(incoming.repeated_questions(&view), []);
+        assert_eq!(incoming.repeated_requests(&view), [(ReplicaId(1), 0)]);
+        assert_eq!(incoming.repeated_requests(&view), []);
     }
 
     #[test]
     fn a_long_search_asks_no_helper_and_does_not_stall_the_transfer() {
         let (mut incoming, late) = (download(10, b"aba"), Time::default().after(Duration::from_secs(60)));
         let view = View::crash_only(crate::GroupId([0; 32]), 3).unwrap();
-        incoming.meet(HELPER);
+        incoming.add_helper(HELPER);
         assert_eq!(incoming.begin_search().len(), 2);
         incoming.expire(late);
         assert!(
-            incoming.next_questions(late).is_empty()
+            incoming.next_requests(late).is_empty()
                 && incoming.is_progressing(late, &view)
                 && incoming.deadline() > late
         );
         incoming.end_search(late, &BTreeMap::from([(incoming.manifest.digests()[0], Bytes::from_static(b"a"))]));
-        assert_eq!((incoming.next_questions(late), incoming.is_progressing(late, &view)), (vec![(HELPER, 1)], true));
+        assert_eq!((incoming.next_requests(late), incoming.is_progressing(late, &view)), (vec![(HELPER, 1)], true));
     }
 }

@@ -10,7 +10,7 @@ fn tiny(number: u64) -> Copy {
 fn with_lost_probe() -> Group {
     let mut group = Group { mute: Some(1), ..with_gateway(10) };
     group.send(5, MS, |_| vec![1]);
-    group.run(2 * PATIENCE_MIN);
+    group.run(2 * DISPATCH_TIMEOUT_MIN);
     group.at(Duration::ZERO, 1, Event::Request(Digest([8; 32]), vec![tiny(51)], 1));
     group.mute = None;
     group.run(MS);
@@ -30,7 +30,7 @@ fn a_slow_group_or_a_member_that_lags_adds_hardly_any_copies_to_the_load() {
 
 #[test]
 fn a_member_that_the_group_has_left_behind_gives_envelopes_up_instead_of_adding_copies() {
-    // It falls behind at once, or executes at half the speed until it lags by 6 s.
+    // Member 2 falls behind at once, or executes at half the speed until it lags by 6 s.
     for (at_once, steps) in [(6000 * MS, 0), (Duration::ZERO, 600)] {
         let mut group = with_gateway(10);
         group.lag[2] = at_once;
@@ -58,7 +58,7 @@ fn a_member_that_lags_gives_up_nothing_of_clients_that_send_only_to_it() {
     assert_eq!(group.given_up, 0);
 }
 
-/// No quorum could answer a gateway then.
+/// If the whole group is slow, no quorum could answer a gateway in place of a member that gives an envelope up.
 #[test]
 fn a_group_that_is_slow_as_a_whole_gives_no_envelope_up() {
     let mut group = Group { lag: [6000, 6500, 7000, 7500].map(|ms| ms * MS), ..with_gateway(10) };
@@ -110,7 +110,7 @@ fn a_leader_that_withholds_envelopes_gains_no_time_by_changing_its_session() {
             group.pass_on(1, left);
         }
         group.finish();
-        assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+        assert!(group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
     }
 }
 
@@ -123,7 +123,7 @@ fn a_leader_that_withholds_envelopes_gains_no_time_from_flushes_of_another_chann
         group.dispatchers[1].flush_channel(&other, group.now, &mut Left::default());
     }
     group.finish();
-    assert!(group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+    assert!(group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn what_a_new_leader_lacks_is_submitted_soon_after_the_change_and_in_order() {
     group.finish();
     assert!(group.order.is_sorted());
     // The first probe has waited for the change, which lengthens the timeout.
-    assert!(group.longest <= change + 7 * PATIENCE_MIN, "{:?}", group.longest);
+    assert!(group.longest <= change + 7 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -146,12 +146,12 @@ fn no_envelope_waits_until_its_client_gives_up_however_often_the_leader_changes(
     }
     group.lag = [Duration::ZERO; MEMBERS];
     group.finish();
-    assert!(group.longest <= 2 * PATIENCE_MAX + MS, "{:?}", group.longest);
+    assert!(group.longest <= 2 * DISPATCH_TIMEOUT_MAX + MS, "{:?}", group.longest);
 }
 
 #[test]
 fn a_request_that_is_never_decided_delays_envelopes_for_long_only_if_our_own_are_slow_too() {
-    for (lag, bound) in [(Duration::ZERO, 2 * PATIENCE_MIN), (6000 * MS, 2 * PATIENCE_MAX + MS)] {
+    for (lag, bound) in [(Duration::ZERO, 2 * DISPATCH_TIMEOUT_MIN), (6000 * MS, 2 * DISPATCH_TIMEOUT_MAX + MS)] {
         let mut group = Group { lag: [lag; MEMBERS], mute: Some(0), ..with_gateway(10) };
         let copies = (group.next + 1..=group.next + 500).map(tiny).collect();
         group.at(Duration::ZERO, 1, Event::Request(Digest([9; 32]), copies, 0));
@@ -175,11 +175,11 @@ fn any_later_request_of_our_own_stands_in_for_a_lost_probe() {
 fn a_lost_probe_holds_up_no_envelope_that_comes_long_after_it() {
     let mut group = with_lost_probe();
     group.mute = Some(1);
-    group.run(5 * PATIENCE_MAX);
+    group.run(5 * DISPATCH_TIMEOUT_MAX);
     group.mute = None;
     group.settle();
-    group.send(1, 5 * PATIENCE_MAX, |_| vec![1]);
-    assert!(group.inside == 0 && group.longest < 2 * PATIENCE_MIN, "{:?}", group.longest);
+    group.send(1, 5 * DISPATCH_TIMEOUT_MAX, |_| vec![1]);
+    assert!(group.inside == 0 && group.longest < 2 * DISPATCH_TIMEOUT_MIN, "{:?}", group.longest);
 }
 
 #[test]
@@ -219,7 +219,8 @@ const PROBE: Digest = Digest([8; 32]);
 const FOREIGN: Digest = Digest([9; 32]);
 
 impl Behind {
-    /// A gateway has sent envelope 51 so often, which has become the probe. 100 more wait, and are not overdue.
+    /// A member to which a gateway has sent envelope 51 `tries` times. That envelope has become the probe. 100 more
+    /// wait, and are not overdue.
     fn with_probe(tries: usize) -> Self {
         let mut group = with_gateway(10);
         let mut it = Self { dispatcher: group.dispatchers.remove(2), now: group.now, left: Left::default() };
@@ -245,7 +246,7 @@ impl Behind {
         self.dispatcher.on_decision((requests.iter().copied(), &ordered), None, self.now, &mut self.left);
     }
 
-    /// How many were submitted since the last call.
+    /// How many envelopes were submitted since the last call.
     fn submitted(&mut self) -> usize {
         std::mem::take(&mut self.left.submitted).len()
     }

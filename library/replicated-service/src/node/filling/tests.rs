@@ -13,7 +13,7 @@ use super::*;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
-/// Longer than the slowest download here.
+/// A time limit on the paused clock, longer than the slowest download in these tests.
 const PAUSED_DEADLINE: Duration = Duration::from_secs(24 * 3600);
 
 type Answering = mpsc::Sender<(PublicKey, Question, Option<Bytes>)>;
@@ -30,7 +30,7 @@ fn unanswered() -> (Sources, Answering) {
     (Sources { memberships, keys, question, answers, reserve: Duration::MAX, _tasks: JoinSet::new() }, sender)
 }
 
-/// What a member does with a question that comes at this millisecond: how many it takes, and what it answers.
+/// How a member treats a question that comes at this millisecond: how many milliseconds it takes, and what it answers.
 type Conduct = fn(Question, u64) -> (u64, Option<Bytes>);
 
 fn sources_of(others: [Conduct; 3]) -> Sources {
@@ -93,7 +93,7 @@ async fn busy_members_copy_one_version_although_one_is_slow_and_the_third_always
     assert!(is_copy_shared([AHEAD, slow, |_, _| (0, named(u64::MAX))]).await);
 }
 
-/// A member that has 20 full chunks of version 0, and takes so many seconds for each.
+/// A member that has 20 full chunks of version 0, and takes `seconds` for each.
 fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
     match question {
         Question::Chunk(_, 0..20) => (seconds * 1000, Some(vec![0; size_of::<u64>() + CHUNK_BYTES].into())),
@@ -101,7 +101,7 @@ fn taking(seconds: u64, question: Question) -> (u64, Option<Bytes>) {
     }
 }
 
-/// Whether a download ends well for which one member declines, so that it needs this one.
+/// Whether a download succeeds if one member declines, so that the download depends on the member `needed`.
 async fn is_downloaded(stalls: u32, needed: Conduct) -> bool {
     let mut sources = sources_of([|question, _| taking(0, question), |_, _| (0, None), needed]);
     let (parts, _unread) = mpsc::channel(32);
@@ -128,7 +128,7 @@ async fn time_to_give_up(given: &[Option<Bytes>]) -> Duration {
     for (key, answer) in sources.keys.iter().zip(given) {
         sender.try_send((*key, Question::Chunk(1, 0), answer.clone())).unwrap();
     }
-    assert_eq!(timeout(PAUSED_DEADLINE, sources.chunk((1, 7), 0, CHUNK_TIMEOUT)).await.unwrap(), None);
+    assert_eq!(timeout(PAUSED_DEADLINE, sources.chunk(1, 7, 0, CHUNK_TIMEOUT)).await.unwrap(), None);
     start.elapsed()
 }
 
@@ -162,7 +162,7 @@ async fn a_failed_dial_does_not_decline_a_chunk() {
 
 #[test]
 fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
-    let (saved, start) = (Saved::default(), Instant::now());
+    let (saved, start) = (CheckpointSaves::default(), Instant::now());
     saved.on_offered(InstanceId(10));
     saved.on_decision();
     saved.on_offered(InstanceId(20));
@@ -176,7 +176,7 @@ fn a_fill_does_not_wait_for_a_checkpoint_that_was_left_out() {
 #[test]
 fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
     let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
-    let saved = Saved::default();
+    let saved = CheckpointSaves::default();
     saved.on_started(&store);
     let application = Snapshot { pieces: vec![vec![0; 1 << 20].into(); 4097], chunking: Chunking::ByPiece };
     let checkpoint = SharedCheckpoint { instance: InstanceId(10), sessions: Bytes::new(), application };
@@ -188,7 +188,7 @@ fn a_fill_does_not_wait_for_a_checkpoint_that_is_too_large() {
 
 #[test]
 fn a_fill_waits_until_its_checkpoint_is_durable_or_the_replica_has_ended() {
-    let (saved, stop) = (Saved::default(), CancellationToken::new());
+    let (saved, stop) = (CheckpointSaves::default(), CancellationToken::new());
     let may_begin = |time_limit| saved.wait_for(InstanceId(20), time_limit, &stop);
     assert!(!may_begin(Duration::ZERO));
     let store = Arc::new(CheckpointStore::open_shared(Arc::new(MemDisk::default()), GroupId([4; 32])).unwrap().0);
