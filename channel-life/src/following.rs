@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fabric_proto::block::Tip;
-use frontend_client::late_start::Witnesses;
+use frontend_client::late_start::ConsenterAddresses;
 
 use crate::serving::Sources;
 
@@ -17,7 +17,7 @@ use crate::serving::Sources;
 pub struct Turns {
     join: Tip,
     /// Maps the sources' addresses to orderers. If `None`, any single source is believed.
-    witnesses: Option<Witnesses>,
+    witnesses: Option<ConsenterAddresses>,
     /// How often this follower has discarded its pulled chain and begun again.
     attempt: usize,
     taken: usize,
@@ -97,7 +97,7 @@ pub enum Next {
 impl Turns {
     /// For a follower that lacks the blocks from `next` on. Each attempt begins with another source.
     #[must_use]
-    pub fn new(join: Tip, witnesses: Option<Witnesses>, attempt: usize, next: u64) -> Self {
+    pub fn new(join: Tip, witnesses: Option<ConsenterAddresses>, attempt: usize, next: u64) -> Self {
         let (unfitting, newest_from, wait) = Default::default();
         Self {
             join,
@@ -151,7 +151,7 @@ impl Turns {
     }
 
     /// Updates the map from addresses to orderers for the newest configuration. `None` if that forms no group.
-    pub fn on_witnesses(&mut self, witnesses: Option<Witnesses>) {
+    pub fn on_witnesses(&mut self, witnesses: Option<ConsenterAddresses>) {
         self.witnesses = witnesses;
     }
 
@@ -285,10 +285,10 @@ mod tests {
     use super::*;
 
     /// The address map for a group of `n` consenters. An address without a port is a frontend's.
-    fn witnesses(n: usize) -> Option<Witnesses> {
+    fn witnesses(n: usize) -> Option<ConsenterAddresses> {
         let hosts = ["a", "b", "c", "d", "e", "f", "g"].map(|host| (host.to_owned(), None));
         let addresses = ["a", "b", "c", "d", "a:7050", "a:7051", "b:7050"].map(|address| (address.to_owned(), None));
-        Some(Witnesses::new(View::flat(GroupId([0; 32]), n).ok()?, hosts[..n].to_vec(), addresses.into()))
+        Some(ConsenterAddresses::new(View::flat(GroupId([0; 32]), n).ok()?, hosts[..n].to_vec(), addresses.into()))
     }
 
     fn turns(next: u64) -> Turns {

@@ -13,11 +13,11 @@ use crate::audit::AuditReport;
 use crate::channels::Channels;
 use crate::channels::settings::ChannelSettings;
 pub use crate::channels::traffic::{Counters, CountersReport};
-pub use crate::process::status::client::{FetchError, fetch, order, query};
-pub use crate::process::status::reporter::{NoReport, Reporter};
-pub use crate::process::status::server::{MakeReport, PeerUser, serve, serve_with};
-pub use crate::process::status::token::TokenReport;
 use crate::recorders::Recorders;
+pub use crate::status::client::{FetchError, fetch, order, query};
+pub use crate::status::reporter::{NoReport, Reporter};
+pub use crate::status::server::{MakeReport, PeerUser, serve, serve_with};
+pub use crate::status::token::TokenReport;
 use crate::traces::TraceReport;
 
 /// One channel in a report.

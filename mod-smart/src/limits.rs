@@ -102,7 +102,7 @@ pub struct Limits {
     /// Decisions between two checkpoints.
     pub checkpoint_interval: u64,
     /// The founding timeout: how long a new group waits for its last members before it begins without them.
-    pub founding_patience: Duration,
+    pub founding_timeout: Duration,
     /// The shortest time between two regency changes that readmit the same replica after a disk loss.
     pub readmission_interval: Duration,
     /// The shortest time between two hand-overs of the same leader that take effect.
@@ -129,7 +129,7 @@ impl Default for Limits {
             status_interval: Duration::from_millis(500),
             fetch_interval: Duration::from_millis(200),
             checkpoint_interval: 150,
-            founding_patience: Duration::from_secs(3),
+            founding_timeout: Duration::from_secs(3),
             readmission_interval: Duration::from_secs(600),
             hand_over_interval: Duration::from_secs(60),
         }

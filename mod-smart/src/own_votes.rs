@@ -10,7 +10,7 @@ mod retreat;
 
 use std::collections::BTreeSet;
 
-pub use self::retreat::Retreat;
+pub use self::retreat::VoterWithdrawal;
 use crate::action::Action;
 use crate::certificate::VoteKind;
 use crate::id::{InstanceId, ReplicaId};

@@ -35,7 +35,7 @@ use std::sync::atomic::AtomicBool;
 
 use bytes::Bytes;
 use mod_smart::checkpoint::join_pieces;
-use mod_smart::own_votes::Retreat;
+use mod_smart::own_votes::VoterWithdrawal;
 use mod_smart::replica::{Founding, LargeBatches};
 use mod_smart::{Event, Limits, Message, ReplicaId, View};
 use tokio::sync::{mpsc, watch};
@@ -309,7 +309,7 @@ async fn launch<A: Application, E: From<A::Fault>>(
     faults.spawn_vital("effects", Stage::Perform.follow(performer.run(Inputs { durable, requests, orphans, bodies })));
     faults.spawn_vital("execution", Stage::Perform.follow(execute(executor, faults.clone())));
 
-    let (retreat, damage) = (Retreat::new(me, view.clone()), Arc::clone(&handle.damage));
+    let (retreat, damage) = (VoterWithdrawal::new(me, view.clone()), Arc::clone(&handle.damage));
     let vote_guard = VoteGuard { votes, retreat, lost_votes, damage, faults: faults.clone() };
     let links = mesh.clone();
     let send_early = move |message: Message| links.send_others(&message.encode());

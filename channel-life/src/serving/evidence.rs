@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::Tip;
-use frontend_client::late_start::Witnesses;
+use frontend_client::late_start::ConsenterAddresses;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
 
 use crate::report::MemberReport;
@@ -237,7 +237,7 @@ impl Sources {
     /// Takes the newest block number from each address that has answered. Picks the highest that a correct orderer must
     /// have, or else the lowest. Without `witnesses`, any source is believed.
     #[must_use]
-    pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&Witnesses>) -> Self {
+    pub fn of(mut newest: Vec<(&str, u64)>, witnesses: Option<&ConsenterAddresses>) -> Self {
         newest.sort_unstable_by_key(|(_, number)| Reverse(*number));
         let (mut having, mut shown) = (Vec::new(), Self::Silent);
         for (address, number) in newest {

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::Tip;
 use fabric_proto::common::Block;
-use frontend_client::late_start::Witnesses;
+use frontend_client::late_start::ConsenterAddresses;
 use mod_smart::{InstanceId, ReplicaId, View};
 use prost::Message as _;
 
@@ -537,7 +537,7 @@ fn a_follower_is_well_only_with_all_that_its_sources_had_and_without_a_seat() {
     assert_eq!([behind(Sources::Unasked), behind(Sources::Have(10))], ["waiting pulling"; 2]);
     let addresses = ["a:1", "b:1", "c:1"].map(|address| (address.to_owned(), None));
     let hosts = ["a", "b", "c", "d"].map(|host| (host.to_owned(), None));
-    let witnesses = Witnesses::new(View::flat(GroupId([1; 32]), 4).unwrap(), hosts.into(), addresses.into());
+    let witnesses = ConsenterAddresses::new(View::flat(GroupId([1; 32]), 4).unwrap(), hosts.into(), addresses.into());
     assert_eq!(behind(Sources::of(vec![("a:1", 9), ("b:1", u64::MAX), ("c:1", 9)], Some(&witnesses))), "following");
     assert_eq!(behind(Sources::of(vec![("a:1", 10)], Some(&witnesses))), "waiting pulling");
     assert_eq!(behind(Sources::of(Vec::new(), Some(&witnesses))), "waiting no_source");

@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-pub use self::witnesses::Witnesses;
+pub use self::witnesses::ConsenterAddresses;
 
 /// The search for a later first block, for a ledger whose next block the sources may have pruned.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub type Claim<'a> = (&'a str, Option<u64>);
 /// One attempt to fast-forward a ledger: the first blocks to try, after one round of claims by the sources.
 #[derive(Debug)]
 pub struct Attempt<'a> {
-    witnesses: &'a Witnesses,
+    witnesses: &'a ConsenterAddresses,
     /// The first blocks to try, lowest first, each with its source.
     starts: VecDeque<(u64, &'a str)>,
     obstacles: Vec<String>,
@@ -52,7 +52,12 @@ impl LateStart {
     }
 
     /// Evaluates a round of claims, one from each source.
-    pub fn on_claims<'a>(&mut self, now: Instant, witnesses: &'a Witnesses, claims: &[Claim<'a>]) -> Attempt<'a> {
+    pub fn on_claims<'a>(
+        &mut self,
+        now: Instant,
+        witnesses: &'a ConsenterAddresses,
+        claims: &[Claim<'a>],
+    ) -> Attempt<'a> {
         let (starts, obstacles) = match self.starts(now, witnesses, claims) {
             Ok(starts) => (starts, Vec::new()),
             Err(obstacle) => (VecDeque::new(), vec![obstacle]),
@@ -63,7 +68,7 @@ impl LateStart {
     fn starts<'a>(
         &mut self,
         now: Instant,
-        witnesses: &Witnesses,
+        witnesses: &ConsenterAddresses,
         claims: &[Claim<'a>],
     ) -> Result<VecDeque<(u64, &'a str)>, String> {
         let (mut pruned, mut others) = (Vec::new(), Vec::new());

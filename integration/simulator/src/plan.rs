@@ -151,7 +151,7 @@ impl Plan {
             fetch_interval: millis(random, 80..200),
             checkpoint_interval: random.u64(8..=20),
             request_timeout_max: Duration::from_secs(3),
-            founding_patience: Duration::from_millis(150),
+            founding_timeout: Duration::from_millis(150),
             readmission_interval: Duration::from_secs(1),
             hand_over_interval: millis(random, 100..2_000),
             ..Limits::default()

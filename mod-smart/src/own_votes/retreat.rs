@@ -13,7 +13,7 @@ use crate::seal::Seal;
 /// The withdrawal of a replica that has lost votes. The replica announces that it stops voting, waits for its turn, and
 /// exits only if the others can order without it.
 #[derive(Clone, Debug)]
-pub struct Retreat {
+pub struct VoterWithdrawal {
     me: ReplicaId,
     view: View,
     /// The other replicas that are non-voting.
@@ -27,7 +27,7 @@ const STEP: Duration = Duration::from_secs(3);
 
 const STEPS_MAX: u32 = 20;
 
-impl Retreat {
+impl VoterWithdrawal {
     /// Starts with no replica known to be non-voting.
     #[must_use]
     pub const fn new(me: ReplicaId, view: View) -> Self {
@@ -79,7 +79,7 @@ impl Retreat {
     /// Whether the other replicas can order without this one, and readmit it. If all were rolled back together, as when
     /// a site is restored from snapshots, they continue from their combined state.
     #[must_use]
-    pub fn is_bearable(&self) -> bool {
+    pub fn can_be_spared(&self) -> bool {
         let is_left = |replica: &ReplicaId| *replica != self.me && !self.silent.contains(replica);
         let rest: Voters = self.view.replicas().filter(is_left).collect();
         self.view.is_quorum(rest) && self.view.is_all_correct(rest)
@@ -94,11 +94,11 @@ mod tests {
 
     #[test]
     fn who_has_forgotten_stays_where_the_group_cannot_spare_it() {
-        let mut retreat = Retreat::new(ReplicaId(2), View::flat(GroupId([0; 32]), 4).unwrap());
-        assert!(retreat.is_bearable());
+        let mut retreat = VoterWithdrawal::new(ReplicaId(2), View::flat(GroupId([0; 32]), 4).unwrap());
+        assert!(retreat.can_be_spared());
         retreat.silent.insert(ReplicaId(2));
-        assert!(retreat.is_bearable(), "it counts once");
+        assert!(retreat.can_be_spared(), "it counts once");
         retreat.silent.insert(ReplicaId(0));
-        assert!(!retreat.is_bearable(), "two of four cannot order");
+        assert!(!retreat.can_be_spared(), "two of four cannot order");
     }
 }

@@ -137,7 +137,7 @@ impl Replica {
     /// Whether this non-voting replica has refetched the requests that it may have acknowledged. The first call starts
     /// the refetching.
     pub(super) fn has_refetched_requests(&mut self, now: Time, is_founding: bool, actions: &mut Vec<Action>) -> bool {
-        let timeout = if is_founding { self.limits.founding_patience } else { self.limits.request_timeout_max };
+        let timeout = if is_founding { self.limits.founding_timeout } else { self.limits.request_timeout_max };
         let is_done = match &self.promises.progress {
             Progress::NotBegun => {
                 let (offers, lacking) = (BTreeMap::new(), BTreeMap::new());

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mod_smart::InstanceId;
-use mod_smart::own_votes::{OwnVotes, Retreat};
+use mod_smart::own_votes::{OwnVotes, VoterWithdrawal};
 
 use crate::disk::{presence, private};
 use crate::fault::{Faults, HostFault};
@@ -21,7 +21,7 @@ pub(crate) struct VoteGuard<F> {
     /// The votes that the replica knows it has cast.
     pub votes: OwnVotes,
     /// Decides whether the group can tolerate this replica's leaving.
-    pub retreat: Retreat,
+    pub retreat: VoterWithdrawal,
     pub lost_votes: LostVotesMarker,
     pub damage: Arc<DamageSeen>,
     pub faults: Faults<F>,
@@ -31,7 +31,7 @@ impl<F: From<HostFault>> VoteGuard<F> {
     /// Reports a fault, so that the replica restarts as if it had lost its disk, unless the group cannot tolerate one
     /// more silent member. Returns whether the replica must stop.
     pub(crate) async fn end(&mut self, instance: InstanceId) -> bool {
-        if !self.retreat.is_bearable() {
+        if !self.retreat.can_be_spared() {
             tracing::error!(%instance, silent = self.retreat.silent(), "this replica has voted in an instance and does not know of it: its data folder is an older copy or runs twice. It goes on, because the group cannot bear one more silent member");
             return false;
         }
@@ -108,7 +108,7 @@ mod tests {
         let damage = Arc::<DamageSeen>::default();
         let mut guard = VoteGuard::<HostFault> {
             votes: OwnVotes::new(me),
-            retreat: Retreat::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
+            retreat: VoterWithdrawal::new(me, View::flat(GroupId([0; 32]), 4).unwrap()),
             lost_votes: LostVotesMarker::of(&folder),
             damage: Arc::clone(&damage),
             faults: Faults::channel().0,

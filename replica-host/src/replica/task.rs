@@ -359,7 +359,7 @@ mod tests {
     use std::assert_matches;
     use std::time::Duration;
 
-    use mod_smart::own_votes::{OwnVotes, Retreat};
+    use mod_smart::own_votes::{OwnVotes, VoterWithdrawal};
     use mod_smart::{Client, Limits, Recipients, Record, RequestId, Sequence, SessionId, View};
     use tokio::time::timeout;
 
@@ -372,7 +372,7 @@ mod tests {
     fn vote_guard(me: ReplicaId, view: View) -> VoteGuard<HostFault> {
         VoteGuard {
             votes: OwnVotes::new(me),
-            retreat: Retreat::new(me, view),
+            retreat: VoterWithdrawal::new(me, view),
             lost_votes: LostVotesMarker::of(std::path::Path::new("nowhere")),
             damage: Arc::default(),
             faults: crate::Faults::channel().0,

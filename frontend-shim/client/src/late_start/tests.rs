@@ -11,17 +11,17 @@ const SOURCES: [&str; 7] = ["a:1", "b:1", "c:1", "d:1", "e:1", "f:1", "g:1"];
 const NEXT: u64 = 10;
 
 /// Consenters and addresses, each written as `NAME` or `NAME@MSP`.
-fn witnesses(consenters: &[&str], addresses: &[&str]) -> Witnesses {
+fn witnesses(consenters: &[&str], addresses: &[&str]) -> ConsenterAddresses {
     let split = |text: &&str| {
         let mut parts = text.split('@').map(str::to_owned);
         (parts.next().unwrap(), parts.next())
     };
     let view = View::flat(GroupId([0; 32]), consenters.len()).unwrap();
-    Witnesses::new(view, consenters.iter().map(split).collect(), addresses.iter().map(split).collect())
+    ConsenterAddresses::new(view, consenters.iter().map(split).collect(), addresses.iter().map(split).collect())
 }
 
 /// Consenters with one address each.
-fn group_of(n: usize) -> Witnesses {
+fn group_of(n: usize) -> ConsenterAddresses {
     witnesses(&["a", "b", "c", "d", "e", "f", "g"][..n], &SOURCES[..n])
 }
 

@@ -9,13 +9,13 @@ use mod_smart::{ReplicaId, View, Voters};
 /// Several addresses may lead to one node, as those of a load balancer do. So an address stands for a consenter on its
 /// own host. An organisation's other addresses prove only that one of its nodes has answered.
 #[derive(Clone, Debug)]
-pub struct Witnesses {
+pub struct ConsenterAddresses {
     view: View,
     consenters: Vec<(String, Option<String>)>,
     addresses: Vec<(String, Option<String>)>,
 }
 
-impl Witnesses {
+impl ConsenterAddresses {
     /// `consenters` has the host of each replica of the view, with its MSP if that is known. `addresses` has each
     /// address, with the MSP that lists it, if one does. If an address is listed twice, the first entry counts.
     #[must_use]

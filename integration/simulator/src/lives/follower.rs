@@ -9,7 +9,7 @@ use channel_life::following::{End, Next, Turns};
 use channel_life::life::{Event, Failure, Role, Why};
 use channel_life::serving::Sources;
 use fabric_proto::ChannelId;
-use frontend_client::late_start::Witnesses;
+use frontend_client::late_start::ConsenterAddresses;
 use mod_smart::Time;
 
 use super::chain::{Block, Era};
@@ -75,14 +75,14 @@ impl World {
         &self,
         sources: impl Iterator<Item = Place>,
         id: &ChannelId,
-        witnesses: &Witnesses,
+        witnesses: &ConsenterAddresses,
     ) -> Sources {
         let newest = sources.filter_map(|it| Some((ADDRESSES[it], self.served(it, id)?.next.checked_sub(1)?)));
         Sources::of(newest.collect(), Some(witnesses))
     }
 
     /// Before the join block has matched, a configuration in the ledger may be a source's forgery.
-    fn witnesses_known_to(&self, place: Place, follower: &Follower) -> Witnesses {
+    fn witnesses_known_to(&self, place: Place, follower: &Follower) -> ConsenterAddresses {
         let (ledger, join) = (self.ledger(place, follower.join.era.channel()), &follower.join);
         let newest = ledger.at(follower.next.saturating_sub(1)).filter(|it| it.tip.number > join.tip.number);
         witnesses(&newest.unwrap_or(join).era)
@@ -190,9 +190,9 @@ impl World {
 }
 
 /// Every process has one endpoint, on no consenter's host, so each counts.
-pub(super) fn witnesses(era: &Era) -> Witnesses {
+pub(super) fn witnesses(era: &Era) -> ConsenterAddresses {
     let (hosts, addresses) = (era.members().map(|_| (String::new(), None)), ADDRESSES.map(|it| (it.to_owned(), None)));
-    Witnesses::new(era.group.view().clone(), hosts.collect(), addresses.into())
+    ConsenterAddresses::new(era.group.view().clone(), hosts.collect(), addresses.into())
 }
 
 const ADDRESSES: [&str; FRONTENDS.end] = ["0:1", "1:1", "2:1", "3:1", "4:1", "5:1"];

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use channel_life::pruning::{Limit, Needs};
 use fabric_proto::ChannelId;
-use frontend_client::late_start::{LateStart, Witnesses};
+use frontend_client::late_start::{ConsenterAddresses, LateStart};
 use mod_smart::Time;
 
 use super::chain::{Era, Ledger, MEMORY};
@@ -64,7 +64,7 @@ impl World {
         }
         let (hosts, addresses) =
             (era.members().map(|it| (it.to_string(), None)), names.map(|it| (it.to_owned(), None)));
-        let witnesses = Witnesses::new(era.group.view().clone(), hosts.collect(), addresses.into());
+        let witnesses = ConsenterAddresses::new(era.group.view().clone(), hosts.collect(), addresses.into());
         let claims: Vec<_> = sources.iter().map(|(name, theirs)| (*name, theirs.as_ref().map(|it| it.first))).collect();
         let mut attempt = search.rules.on_claims(instant, &witnesses, &claims);
         while let Some((first, name)) = attempt.next_start().filter(|_| was_asked_for || holder.is_none()) {

@@ -107,7 +107,7 @@ fn is_for_blocks(make: Make) -> bool {
 pub(super) fn limits(membership: &Membership) -> Limits {
     Limits {
         request_timeout_max: Duration::from_secs(3),
-        founding_patience: Duration::from_millis(300),
+        founding_timeout: Duration::from_millis(300),
         readmission_interval: Duration::from_secs(1),
         ..membership.limits()
     }

@@ -9,7 +9,7 @@ use replica_host::disk::Disk;
 use replica_host::journal::JournalOptions;
 use replica_host::replica::own_requests::OwnRequests;
 use replica_host::replica::past::{self, Unusable};
-use service_protocol::checkpoints::dissent::Dissent;
+use service_protocol::checkpoints::dissent::DivergenceTracker;
 use service_protocol::executor::Image;
 use service_protocol::membership::Membership;
 
@@ -92,7 +92,7 @@ impl World {
         let own_requests = OwnRequests::new(me, SessionId(node.micros(self.now)));
         let actor = node.adversary.as_ref().map(|adversary| (adversary.actor)(self.random.u64(..)));
         let (membership, since, work) = (membership.clone(), self.now, Work::default());
-        let dissent = Dissent::new(store.stable_instance());
+        let dissent = DivergenceTracker::new(store.stable_instance());
         let mut hosted =
             Hosted { place, me, membership, replica, since, journal, store, own_requests, actor, dissent, work };
         hosted.enqueue(said);

@@ -16,7 +16,7 @@ use replica_host::journal::Journal;
 use replica_host::replica::actions::{Links, Peers, Unacknowledged, accepted_in, batches, name_open_sessions};
 use replica_host::replica::disk_thread::commit_queue::CommitQueue;
 use replica_host::replica::own_requests::OwnRequests;
-use service_protocol::checkpoints::dissent::{Dissent, Divergences};
+use service_protocol::checkpoints::dissent::{DivergenceTracker, Divergences};
 use service_protocol::command::{Reading, validate};
 use service_protocol::executor::Image;
 use service_protocol::identity::Caller;
@@ -46,7 +46,7 @@ pub(super) struct Hosted {
     pub store: CheckpointStore,
     pub own_requests: OwnRequests,
     pub actor: Option<Box<dyn Actor>>,
-    pub dissent: Dissent,
+    pub dissent: DivergenceTracker,
     pub work: Work,
 }
 

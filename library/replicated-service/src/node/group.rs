@@ -22,7 +22,7 @@ use replica_host::replica::task::ReplicaStatus;
 use replica_host::replica::{CHECKPOINTS, ReplicaBuilder, ReplicaSetup};
 use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::work_pool::WorkPool;
-use service_protocol::checkpoints::dissent::Dissent;
+use service_protocol::checkpoints::dissent::DivergenceTracker;
 use service_protocol::folder::FolderId;
 use service_protocol::membership::Membership;
 use service_protocol::server::last_accepted;
@@ -67,7 +67,7 @@ pub(super) struct Group {
     /// The damage that the replica has found on its disk. Weak, because the value holds the journal's folder.
     damage: Weak<DamageSeen>,
     misbehaviour: Arc<MisbehaviourCounts>,
-    dissent: Mutex<Dissent>,
+    dissent: Mutex<DivergenceTracker>,
 }
 
 impl Group {
@@ -206,7 +206,7 @@ impl Replica {
             checkpoints: Arc::downgrade(&checkpoints),
             damage: Arc::downgrade(&handle.damage),
             misbehaviour: Arc::clone(&misbehaviour),
-            dissent: Mutex::new(Dissent::new(checkpoints.stable_instance())),
+            dissent: Mutex::new(DivergenceTracker::new(checkpoints.stable_instance())),
         });
         let ignored = if host.rewound == Some(number) {
             IgnoredReports::Until(checkpoints.stable_instance())

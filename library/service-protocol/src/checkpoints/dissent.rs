@@ -7,7 +7,7 @@ use mod_smart::{InstanceId, ReplicaId, View};
 /// Tracks which members have signed a state other than the quorum's since the last stable checkpoint. If more than `f`
 /// have, the group has two histories, and no quorum may ever sign the state that would stop this member.
 #[derive(Debug)]
-pub struct Dissent {
+pub struct DivergenceTracker {
     stable: Option<InstanceId>,
     /// The divergence counts when `stable` was first seen. Only later reports count, because members that fail and are
     /// repaired one after another must not add up.
@@ -17,7 +17,7 @@ pub struct Dissent {
 /// For each member, how often this replica has found its state to differ from the quorum's, since the replica started.
 pub type Divergences = BTreeMap<ReplicaId, u64>;
 
-impl Dissent {
+impl DivergenceTracker {
     /// A tracker for a replica that starts with this stable checkpoint.
     #[must_use]
     pub const fn new(stable: Option<InstanceId>) -> Self {

@@ -3,12 +3,12 @@
 use mod_smart::{InstanceId, ReplicaId};
 
 use super::membership;
-use crate::checkpoints::dissent::{Dissent, Divergences};
+use crate::checkpoints::dissent::{DivergenceTracker, Divergences};
 
 #[test]
 fn members_with_another_state_add_up_only_until_the_next_stable_checkpoint() {
     let (membership, mut reports) = (membership(), Divergences::new());
-    let mut dissent = Dissent::new(Some(InstanceId(100)));
+    let mut dissent = DivergenceTracker::new(Some(InstanceId(100)));
     let mut has_two_histories = |reported: &[u16], stable| {
         for replica in reported {
             *reports.entry(ReplicaId(*replica)).or_default() += 1;

@@ -11,7 +11,7 @@ use channel_life::recovery::Testimony;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::common::{Block, HeaderType, Status};
 use fabric_proto::orderer::BroadcastResponse;
-use frontend_client::late_start::Witnesses;
+use frontend_client::late_start::ConsenterAddresses;
 use frontend_shim::api::client::broadcast_response;
 use frontend_shim::identity::signing::SigningIdentity;
 use futures::StreamExt as _;
@@ -294,7 +294,7 @@ impl Heard {
 }
 
 /// Which consenters stand behind which sources.
-pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
+pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<ConsenterAddresses> {
     let group = group_of(config).map_err(anyhow::Error::msg)?;
     let consenters = group.consenters().iter().map(|it| (it.host.clone(), it.msp_id.clone())).collect();
     let mut addresses = Vec::new();
@@ -303,7 +303,7 @@ pub(super) fn witnesses(config: &ChannelConfig) -> anyhow::Result<Witnesses> {
     }
     addresses.extend(config.orderer_addresses().iter().map(|it| (it.clone(), None)));
     addresses.extend(group.consenters().iter().map(|it| (it.address(), it.msp_id.clone())));
-    Ok(Witnesses::new(group.view().clone(), consenters, addresses))
+    Ok(ConsenterAddresses::new(group.view().clone(), consenters, addresses))
 }
 
 const GENESIS_TIMEOUT: Duration = Duration::from_secs(10);
