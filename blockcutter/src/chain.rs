@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use channel_life::guard;
 use fabric_channel::config_transaction::{self, ConfigTransactionReject};
 use fabric_channel::{ChannelConfig, ConfigError, consenter_set};
 pub use fabric_proto::block::Tip;
@@ -32,6 +31,7 @@ use crate::level::{Level, cost};
 use crate::limits::BLOCK_DATA_BYTES_MAX;
 use crate::ordered::{EnvelopeDigest, OrderedDigests, RecentShare};
 use crate::output::{CutBlock, SkipReason};
+use crate::update_rule;
 
 /// One channel's tip, configuration and open cut.
 #[derive(Clone, Debug)]
@@ -182,7 +182,7 @@ impl Chain {
     }
 
     /// Is this one of its recent envelopes, in a block or in the open cut?
-    pub(crate) fn has_ordered(&self, digest: &EnvelopeDigest) -> bool {
+    pub fn has_ordered(&self, digest: &EnvelopeDigest) -> bool {
         self.ordered.contains(digest)
     }
 
@@ -391,7 +391,7 @@ impl Chain {
 
 /// Members vote for such an update all the same. Around a rise of the level they would disagree on whether to hold it.
 fn check_effect(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), EnvelopeReject> {
-    guard::check_rule(current, next).map_err(|refusal| {
+    update_rule::check(current, next).map_err(|refusal| {
         let why = ConfigError::NotAConfigBlock(format!("level {} refuses it, because {refusal}", Level::GUARDED));
         ConfigTransactionReject::Orderable(why.into()).into()
     })

@@ -6,7 +6,7 @@
 //! blocks.
 //!
 //! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`],
-//! [`snapshot`], [`level`].
+//! [`snapshot`], [`level`], [`update_rule`].
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -27,6 +27,7 @@ pub mod request_batch;
 pub mod shared;
 pub mod snapshot;
 pub mod timers;
+pub mod update_rule;
 
 pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, validate};
 pub use ahead::Ahead;

@@ -8,7 +8,6 @@
 //! replicas vote for it (`docs/internals/membership.md`, `docs/internals/protocol.md#cuts-by-time`).
 
 mod closing;
-mod executed;
 mod execution;
 pub(crate) mod forgetting;
 
@@ -20,7 +19,6 @@ use fabric_proto::block::Tip;
 use fabric_proto::{ChannelId, Envelope};
 use mod_smart::{Client, InstanceId, ReplicaId, View};
 
-pub use self::executed::{Executed, Noted};
 pub use self::execution::Execution;
 use crate::admission::{CheckedEnvelope, Configurations, Rules, admit_config};
 use crate::chain::{Chain, OpenCut};

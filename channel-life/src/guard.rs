@@ -11,9 +11,9 @@
 //! releases     the allowlist, for a genesis block and a configuration in force
 //! ```
 //!
-//! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. [`check_rule`] is
-//! the part that follows from the configurations alone. It is a rule of execution from level 5 on, so any change of its
-//! verdicts needs a new level.
+//! An update is refused only for what it makes worse, so a flawed channel can be repaired in steps. The guard runs
+//! before an update is ordered, so its verdicts may change with any release. It includes [`update_rule`], which is the
+//! part that the members apply again when they execute the update.
 
 mod advice;
 mod certifying;
@@ -21,10 +21,12 @@ mod changing;
 mod peers;
 pub mod reach;
 mod releases;
-mod roll;
 mod typos;
 mod warnings;
 
+pub(crate) use blockcutter::update_rule::consenters::name;
+use blockcutter::update_rule::consenters::{self, ValidatedConsenters};
+use blockcutter::update_rule::{self, Signers, Stops};
 use fabric_channel::{ChannelConfig, Consenter, Policy, check_raft_metadata};
 use mod_smart::settings::GroupSettings;
 use thiserror::Error;
@@ -32,10 +34,7 @@ use thiserror::Error;
 pub use self::advice::{WeakPolicy, weak_policy, weak_policy_warning};
 pub(crate) use self::certifying::check_without;
 pub use self::peers::sole_endpoint;
-use self::roll::Roll;
-pub(crate) use self::roll::name;
 pub use self::warnings::{Authors, of_authors};
-use crate::Signers;
 
 /// What is known of a channel beside its configuration.
 #[derive(Clone, Copy, Debug)]
@@ -44,6 +43,12 @@ pub struct Known<'a> {
     pub signers: &'a Signers,
     /// The shared settings that apply unless the configuration names some.
     pub settings: &'a GroupSettings,
+}
+
+impl<'a> Known<'a> {
+    fn validate(self, config: &'a ChannelConfig) -> ValidatedConsenters<'a> {
+        ValidatedConsenters::new(config, self.signers, self.settings)
+    }
 }
 
 /// Why a configuration is not taken. The text names the cause and the remedy.
@@ -57,6 +62,12 @@ pub enum Refusal {
     Undecided(String),
 }
 
+impl From<Stops> for Refusal {
+    fn from(Stops(why): Stops) -> Self {
+        Self::Stops(why)
+    }
+}
+
 impl Refusal {
     /// The refusal of a check that has failed. It is undecided if the check would pass with good answers from all nodes
     /// that have given none.
@@ -65,32 +76,18 @@ impl Refusal {
     }
 }
 
-/// Checks an update by the two configurations alone: the verdict is the same everywhere and at any time.
-///
-/// # Errors
-/// [`Refusal::Stops`].
-pub fn check_rule(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let nobody = Signers::default();
-    let (now, then) = (Roll::plain(current, &nobody), Roll::plain(next, &nobody));
-    certifying::check_update(&now, &then)?;
-    changing::check_writers(&now, &then)?;
-    changing::check_update(current, next)?;
-    changing::check_bft_capability(current, next)?;
-    peers::check_update(current, next)
-}
-
-/// Checks an update before it is ordered, and returns what its administrators should know. It includes [`check_rule`].
+/// Checks an update before it is ordered, and returns what its administrators should know. It includes [`update_rule`].
 ///
 /// # Errors
 /// [`Refusal`].
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
     changing::check_msps(current, next)?;
-    check_rule(current, next)?;
-    let (now, then) = (Roll::call(current, known), Roll::call(next, known));
-    certifying::check_update(&now, &then)?;
+    update_rule::check(current, next)?;
+    let (now, then) = (known.validate(current), known.validate(next));
+    update_rule::certifying::check_update(&now, &then)?;
     certifying::check_migration(&now, &then)?;
     certifying::check_tentative(&now, &then)?;
-    changing::check_writers(&now, &then)?;
+    update_rule::changing::check_writers(&now, &then)?;
     if known.signers.is_listening() {
         certifying::check_known(&now, &then)?;
         changing::check_known(&now, &then)?;
@@ -103,7 +100,7 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<
 /// Whether the verdict on an update could change once more signers are known.
 #[must_use]
 pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> bool {
-    certifying::check_known(&Roll::call(current, known), &Roll::call(next, known)).is_err()
+    certifying::check_known(&known.validate(current), &known.validate(next)).is_err()
 }
 
 /// Checks the configuration that a channel is to begin with.
@@ -130,21 +127,21 @@ fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy
     let metadata = check_raft_metadata(config).err().map(|why| {
         format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
     });
-    let roll = Roll::call(config, known);
-    let certifying = certifying::flaw(&roll).map(|why| format!("no block can be valid: {why}"));
-    metadata.into_iter().chain(certifying).chain(changing::flaws(&roll, counts)).collect()
+    let consenters = known.validate(config);
+    let certifying = update_rule::certifying::flaw(&consenters).map(|why| format!("no block can be valid: {why}"));
+    metadata.into_iter().chain(certifying).chain(changing::flaws(&consenters, counts)).collect()
 }
 
 /// What a channel goes on with, and should not: signatures that do not count, and mistyped names and addresses.
 #[must_use]
 pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
-    warnings::of_config(&Roll::call(config, known))
+    warnings::of_config(&known.validate(config))
 }
 
 /// Whether the signers leave the channel all its fault tolerance.
 #[must_use]
 pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
-    warnings::of_signers(&Roll::call(config, known)).is_empty()
+    warnings::of_signers(&known.validate(config)).is_empty()
 }
 
 /// Checks that the signature of this serialized identity can count for some change of the orderers' configuration.
@@ -152,8 +149,8 @@ pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
 /// # Errors
 /// Why it cannot.
 pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<(), String> {
-    let (identity, mut counts) = (roll::validate(config, serialized)?, false);
-    changing::for_each_of_orderers(config, &mut |element| {
+    let (identity, mut counts) = (consenters::validate(config, serialized)?, false);
+    update_rule::changing::for_each_of_orderers(config, &mut |element| {
         counts = counts || element.policy.is_some_and(|policy| policy.has_use_for(&identity));
     });
     counts
@@ -166,16 +163,16 @@ pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<
 /// # Errors
 /// The cause. The usual remedies need a channel that orders.
 pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[u32]) -> Result<(), String> {
-    let roll = Roll::call(config, known).only(|consenter| consenter_ids.contains(&consenter.id));
-    certifying::cause(&roll).map_or(Ok(()), Err)
+    let consenters = known.validate(config).only(|consenter| consenter_ids.contains(&consenter.id));
+    update_rule::certifying::cause(&consenters).map_or(Ok(()), Err)
 }
 
 /// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. One whose signer is
 /// unknown gets the benefit of the doubt.
 #[must_use]
 pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u32]) -> bool {
-    let roll = Roll::plain(config, signers);
-    roll.only(|consenter| consenter_ids.contains(&consenter.id)).signers_lacking() == Some(0)
+    let consenters = ValidatedConsenters::plain(config, signers);
+    consenters.only(|consenter| consenter_ids.contains(&consenter.id)).signers_lacking() == Some(0)
 }
 
 /// Checks that the block signatures of a consenter are valid under the configuration. An unknown signer passes.
@@ -183,5 +180,5 @@ pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u
 /// # Errors
 /// Why they are not.
 pub fn signature_counts(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) -> Result<(), String> {
-    roll::signer(config, signers, consenter).transpose().map(drop)
+    consenters::signer(config, signers, consenter).transpose().map(drop)
 }

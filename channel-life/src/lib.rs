@@ -19,8 +19,5 @@ pub mod recovery;
 pub mod report;
 pub mod resubmission;
 pub mod serving;
-mod signers;
 pub mod takeover;
 pub mod trial;
-
-pub use self::signers::Signers;

@@ -291,13 +291,13 @@ fn move_elsewhere(next: &ChannelConfig, now: SystemTime) -> String {
 mod tests {
     use std::assert_matches;
 
+    use blockcutter::update_rule::Signers;
     use fabric_proto::common::Block;
     use mod_smart::GroupId;
     use mod_smart::settings::GroupSettings;
     use prost::Message as _;
 
     use super::*;
-    use crate::Signers;
 
     const NEW: Reply = standing(false, false);
     const KEEPS: Reply = standing(true, true);

@@ -5,7 +5,7 @@
 //! ```text
 //! readable, channel known        400; 503 if it should be served here
 //! CONFIG, ORDERER_TRANSACTION    400
-//! CONFIG_UPDATE                  crate::admission::config_update
+//! CONFIG_UPDATE                  `config_update`
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
 //! ```
 //!

@@ -37,5 +37,3 @@ pub mod wan;
 
 // Only its features are needed: see the manifest.
 use proptest as _;
-
-pub use crate::{loadgen, page};

@@ -8,7 +8,7 @@
 //! differ by marker as well as by colour; whatever is left out of a drawing is counted beneath it.
 //!
 //! ```
-//! use integration::page::{Axis, Chart, Line, Page, Section, Series};
+//! use crate::page::{Axis, Chart, Line, Page, Section, Series};
 //!
 //! let mut chart = Chart::new("Throughput", Axis::linear("Receivers", "streams"), Axis::linear("Delivered",
 //! "envelopes/s")); chart.series.push(Series::line("1 KiB", vec![(1.0, 9_000.0), (32.0, 7_100.0)]));

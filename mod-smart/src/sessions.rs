@@ -9,8 +9,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-// An alias for compatibility. A deprecated type alias would break `use Standing::Fresh`.
-pub use self::RequestState as Standing;
 use crate::codec::{CodecError, Reader, Wire, Writer};
 use crate::id::{Client, InstanceId, RequestId, Sequence, SessionId};
 use crate::limits::{CLIENTS_MAX, SESSION_LEAP_MAX, SESSION_STEP_MAX, SESSIONS_MAX};

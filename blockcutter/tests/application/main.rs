@@ -8,7 +8,6 @@ mod closing;
 mod configuration;
 mod corpus;
 mod cost;
-mod dispatch;
 mod group_marks;
 mod guard;
 mod hand_over;

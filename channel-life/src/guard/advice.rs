@@ -5,12 +5,12 @@
 
 use std::fmt;
 
+use blockcutter::update_rule::Signers;
+use blockcutter::update_rule::consenters::ValidatedConsenters;
 use fabric_channel::{ChannelConfig, bft_quorum, name_consenters};
 use mod_smart::FaultModel;
 
 use super::Known;
-use super::roll::Roll;
-use crate::Signers;
 
 /// So few signatures satisfy BlockValidation that faulty orderers could give peers false blocks.
 #[derive(Debug, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub fn weak_policy(config: &ChannelConfig) -> Option<WeakPolicy> {
 #[must_use]
 pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<String> {
     let weak = weak_policy(config)?;
-    let is_crash_only = Roll::call(config, known).view.is_some_and(|view| view.fault_model() == FaultModel::Crash);
+    let is_crash_only = known.validate(config).view.is_some_and(|view| view.fault_model() == FaultModel::Crash);
     (!is_crash_only).then(|| format!("{weak}: {}", weak.advice(config, known.signers)))
 }
 
@@ -41,18 +41,18 @@ impl WeakPolicy {
     /// What to do about it. A policy is named only if the real signers satisfy it, in the words of `configtxgen`.
     #[must_use]
     pub fn advice(&self, config: &ChannelConfig, signers: &Signers) -> String {
-        let roll = Roll::plain(config, signers);
-        if roll.is_bft() {
+        let consenters = ValidatedConsenters::plain(config, signers);
+        if consenters.is_bft() {
             return format!("make {POLICY} the one that follows from the consenter mapping");
         }
-        let unknown: Vec<u32> = roll.unknown().map(|consenter| consenter.id).collect();
+        let unknown: Vec<u32> = consenters.unknown().map(|consenter| consenter.id).collect();
         if !unknown.is_empty() {
             return format!(
                 "a better policy is named here once the identity of {} is known",
                 name_consenters(&unknown)
             );
         }
-        let mut signers = roll.valid();
+        let mut signers = consenters.valid();
         if signers.len() < self.consenters {
             return "a better policy is named here once each consenter has a valid identity of its own".to_owned();
         }

@@ -2,16 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use blockcutter::update_rule::peers::{CUT_OFF, Endpoint, endpoints, has_tls_issuer, unknown, untrusted, unusable};
 use fabric_channel::{ChannelConfig, Consenter, Msp};
 
 use super::Refusal;
-
-/// Refuses what newly cuts all peers off.
-pub(super) fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
-    let new =
-        [untrusted, unknown, unusable].into_iter().find_map(|flaw| flaw(next).filter(|_| flaw(current).is_none()));
-    new.map_or(Ok(()), |why| Err(Refusal::Stops(format!("{CUT_OFF}: {why}"))))
-}
 
 /// Refuses to lose the last route that peers can dial, or the last that is known to lead to an orderer. What their
 /// libraries take may change, and an orderer may answer at any other address, so this is no rule of execution.
@@ -128,8 +122,7 @@ pub fn sole_endpoint(config: &ChannelConfig) -> Option<String> {
 /// The most endpoints that one message names.
 const NAMED_MAX: usize = 8;
 
-/// The endpoints that peers use. They trust each by the authorities of the organisation that lists it. The global
-/// addresses count only if no organisation lists any, and then with the authorities of all.
+/// The endpoints that peers use, with the listings of each address merged.
 struct Routes<'a> {
     config: &'a ChannelConfig,
     /// By the address in lower case.
@@ -147,23 +140,9 @@ struct Route<'a> {
 
 impl<'a> Routes<'a> {
     fn of(config: &'a ChannelConfig) -> Self {
-        let organizations = config.orderer_organizations().values();
-        let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
-        let global = config.orderer_addresses().iter().filter(|_| !has_own).map(|endpoint| (endpoint, None));
-        let own = organizations.flat_map(|it| it.endpoints.iter().map(move |endpoint| (endpoint, Some(&it.msp_id))));
-        // A list may repeat an address without end, and each verdict verifies certificates.
-        let listed: BTreeSet<(String, Option<&String>)> =
-            own.chain(global).filter(|(it, _)| has_port(it)).map(|(it, id)| (it.to_ascii_lowercase(), id)).collect();
-        let consenters: BTreeMap<String, &Consenter> =
-            config.consenters().iter().map(|it| (it.address().to_ascii_lowercase(), it)).collect();
         let spoiled: BTreeSet<&str> = mislabelled_msps(config).collect();
         let mut all = BTreeMap::new();
-        for (address, msp_id) in listed {
-            let consenter = consenters.get(&address).copied();
-            let is_trusted = consenter.is_none_or(|it| match msp_id {
-                Some(id) => config.msps().msp(id).is_some_and(|msp| msp.has_issued_tls(&it.server_tls_cert)),
-                None => has_tls_issuer(config, it),
-            });
+        for Endpoint { address, msp_id, consenter, is_trusted } in endpoints(config) {
             // One entry that a peer cannot load spoils all authorities of an endpoint (`internal/pkg/comm/config.go`).
             let loads = msp_id.map_or(spoiled.is_empty(), |id| !spoiled.contains(id.as_str()));
             let can_dial = is_trusted && loads && !has_malformed_host(&address);
@@ -213,37 +192,3 @@ pub(super) fn renamed_unit(current: &ChannelConfig, next: &ChannelConfig) -> Opt
         ))
     })
 }
-
-pub(super) fn has_tls_issuer(config: &ChannelConfig, consenter: &Consenter) -> bool {
-    let mut msps = config.orderer_organizations().values().filter_map(|it| config.msps().msp(&it.msp_id));
-    msps.any(|msp| msp.has_issued_tls(&consenter.server_tls_cert))
-}
-
-fn untrusted(config: &ChannelConfig) -> Option<&'static str> {
-    (!config.consenters().iter().any(|consenter| has_tls_issuer(config, consenter))).then_some(
-        "no orderer organisation has the TLS authority of any consenter: list it until the channel names certificates of \
-         another one (`channel update consenter replace --client-tls --server-tls`)",
-    )
-}
-
-fn unknown(config: &ChannelConfig) -> Option<&'static str> {
-    (!config.endpoints().any(has_port)).then_some(NO_ENDPOINT)
-}
-
-/// Any cause at all, so that a channel that has one of the above may be repaired in steps.
-fn unusable(config: &ChannelConfig) -> Option<&'static str> {
-    untrusted(config).or_else(|| {
-        let routes = Routes::of(config);
-        (!routes.has_trusted(|_| true)).then_some(if routes.all.is_empty() { NO_ENDPOINT } else { ALL_REFUSED })
-    })
-}
-
-pub(super) fn has_port(endpoint: &str) -> bool {
-    endpoint.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
-}
-
-const CUT_OFF: &str = "peers could get no further block after it";
-const NO_ENDPOINT: &str = "it has no orderer endpoint of the form HOST:PORT: add one (`channel update endpoints`)";
-const ALL_REFUSED: &str = "each endpoint is the address of a consenter whose TLS authority the organisation that lists it \
-                           does not have: list each under its own organisation (`channel update endpoints`), or add that \
-                           authority";

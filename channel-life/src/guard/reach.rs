@@ -5,11 +5,11 @@
 //!
 //! A refusal is final only if it rests on what nodes have shown. One that rests on their silence is undecided.
 
+use blockcutter::update_rule::consenters::name;
 use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
 use super::certifying::check_without;
-use super::roll::name;
 use super::{Known, Refusal};
 use crate::trial::{can_begin, founders};
 

@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use blockcutter::update_rule::certifying::describe;
+use blockcutter::update_rule::changing::{READERS, WRITERS, is_open_to};
+use blockcutter::update_rule::peers::has_port;
 use fabric_channel::ChannelConfig;
 use fabric_proto::protos::Acls;
 use prost::Message as _;
 
-use super::certifying::describe;
-use super::changing::{READERS, WRITERS, is_open_to};
-use super::peers::{has_port, misplaced, misspelled};
+use super::peers::{misplaced, misspelled};
 
 /// The first of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {

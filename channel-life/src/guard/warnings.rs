@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use blockcutter::update_rule::changing::{READERS, Scope, WRITERS, access, for_each_element, frozen, satisfies};
+use blockcutter::update_rule::consenters::{ValidatedConsenters, name, validate};
+use blockcutter::update_rule::peers::has_tls_issuer;
 use fabric_channel::update::ElementKey;
 use fabric_channel::{ChannelConfig, ConsensusState, Consenter, Identity, go_duration, name_consenters};
 
 use super::certifying::has_other_client_key;
-use super::changing::{self, READERS, Scope, WRITERS};
-use super::peers::{self, has_tls_issuer};
-use super::roll::{Roll, name, validate};
-use super::{releases, typos};
+use super::{changing, peers, releases, typos};
 
 /// Who has made an update, and when.
 #[derive(Clone, Copy, Debug)]
@@ -30,7 +30,7 @@ pub struct Authors<'a> {
 #[must_use]
 pub fn of_authors(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<'_>) -> Vec<String> {
     let mut warnings = Vec::from_iter(irreversible(current, next, authors));
-    let (path, writers) = changing::access(next, WRITERS);
+    let (path, writers) = access(next, WRITERS);
     let writes =
         |orderer| validate(next, orderer).is_ok_and(|it| writers.is_some_and(|all| all.is_satisfied_by(&[it])));
     if authors.orderer.is_some_and(|orderer| !writes(orderer)) {
@@ -55,7 +55,7 @@ fn irreversible(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<
     let signers: Vec<Identity> = read.filter(|signer| seen.insert(signer.key().clone())).collect();
     let changed: BTreeSet<String> = authors.changed.iter().map(ToString::to_string).collect();
     let (mut found, mut verdicts) = (None, BTreeMap::new());
-    changing::for_each_element(next, &mut |element| {
+    for_each_element(next, &mut |element| {
         let Some(policy) = element.policy.filter(|_| found.is_none() && changed.contains(&element.key)) else { return };
         // The members of a new group have needed no signature of their own.
         let was_theirs = !groups_above(&element.key).any(|group| changed.contains(&group));
@@ -85,13 +85,13 @@ fn groups_above(key: &str) -> impl Iterator<Item = String> {
 
 /// What is new after an update. A state that does harm whatever has led to it belongs in [`of_config`], which nodes keep
 /// showing. Here is only what may be meant, or shows only beside the former configuration.
-pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
+pub(super) fn of_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Vec<String> {
     let before = of_config(now);
     let mut warnings = of_config(then);
     warnings.retain(|warning| !before.contains(warning));
     warnings.extend(needed_newcomers(now, then));
     warnings.extend(needed_client_keys(now, then));
-    if (now.seats.len(), then.seats.len()) == (1, 2) && !then.is_bft() {
+    if (now.members.len(), then.members.len()) == (1, 2) && !then.is_bft() {
         warnings.push(
             "unless the new consenter has joined the channel already, nothing is ordered until it has".to_owned(),
         );
@@ -109,14 +109,15 @@ pub(super) fn of_update(now: &Roll<'_>, then: &Roll<'_>) -> Vec<String> {
         let node = name(consenter);
         format!("no orderer organisation has the TLS authority of {node}, so peers refuse that certificate: add it")
     }));
-    let frozen = changing::frozen(then.config, Some(now.config), Scope::Organization);
+    let frozen = frozen(then.config, Some(now.config), Scope::Organization);
     warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
 }
 
 /// Only the nodes can tell whether one of them has a key, and beside an earlier release they cannot always.
-fn needed_newcomers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
-    let newcomers: Vec<u32> = then.seats.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
+fn needed_newcomers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
+    let newcomers: Vec<u32> =
+        then.members.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
     (now.is_bft() == then.is_bft() && then.needs(&newcomers)).then(|| {
         format!(
             "no block is valid without the new {}, so a node must run with that key and a valid certificate before the \
@@ -127,10 +128,10 @@ fn needed_newcomers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 }
 
 /// Open links hide a wrong client key. On type BFT the enrolment key can vouch for another.
-fn needed_client_keys(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+fn needed_client_keys(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let changed = then.config.consenters().iter().filter(|it| has_other_client_key(now, it));
     let ids: Vec<u32> = changed.map(|it| it.id).collect();
-    (!then.is_bft() && then.seats.len() > 1 && then.needs(&ids)).then(|| {
+    (!then.is_bft() && then.members.len() > 1 && then.needs(&ids)).then(|| {
         format!(
             "no block is valid without {}, whose TLS client key changes: make sure that the node has that key before \
              any node restarts. If it has not, the channel stops once its links close, and no update can correct that",
@@ -141,7 +142,7 @@ fn needed_client_keys(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 
 /// The present consenters certify the block of a move. One that leaves keeps its links for that, but not its right to
 /// Deliver, by which a node comes back that has lost the channel.
-fn needed_leavers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+fn needed_leavers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let has_left = |msp_id: &str| now.config.is_orderer_msp(msp_id) && !then.config.is_orderer_msp(msp_id);
     let is_shut_out = |it: &Consenter| !then.has(it) && it.msp_id.as_deref().is_some_and(has_left);
     let leavers: Vec<String> = now.config.consenters().iter().filter(|it| is_shut_out(it)).map(name).collect();
@@ -156,9 +157,9 @@ fn needed_leavers(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
 }
 
 /// On type etcdraft the configuration does not show who signs, so without the nodes the margin cannot be told.
-fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
+fn stale_policy(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let policy = then.config.block_policy().policy();
-    let is_kept = now.seats.len() != then.seats.len() && policy == now.config.block_policy().policy();
+    let is_kept = now.members.len() != then.members.len() && policy == now.config.block_policy().policy();
     let needs_several = || then.only(|_| false).signers_lacking().is_some_and(|count| count > 1);
     (is_kept && then.unknown().next().is_some() && needs_several()).then(|| {
         "BlockValidation stays as it was for the former consenters, so the channel may tolerate fewer faults than its \
@@ -167,10 +168,11 @@ fn stale_policy(now: &Roll<'_>, then: &Roll<'_>) -> Option<String> {
     })
 }
 
-pub(super) fn of_config(roll: &Roll<'_>) -> Vec<String> {
-    let locked_out = changing::locked_out(roll.config).collect();
-    let others = [maintenance(roll.config), huge_blocks(roll.config)].into_iter().flatten().collect();
-    [locked_out, of_signers(roll), typos::find(roll.config), releases::warnings(roll.config), others].concat()
+pub(super) fn of_config(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
+    let locked_out = changing::locked_out(consenters.config).collect();
+    let others = [maintenance(consenters.config), huge_blocks(consenters.config)].into_iter().flatten().collect();
+    [locked_out, of_signers(consenters), typos::find(consenters.config), releases::warnings(consenters.config), others]
+        .concat()
 }
 
 /// That size does not count the framing of envelopes, nor the signatures.
@@ -207,19 +209,19 @@ fn maintenance(config: &ChannelConfig) -> Option<String> {
     (config.state() == ConsensusState::Maintenance).then(|| format!("{effect}: {remedy}"))
 }
 
-pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
-    let remedy = match roll.is_bft() {
+pub(super) fn of_signers(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
+    let remedy = match consenters.is_bft() {
         true => "name a valid one with `channel update consenter replace --identity`",
         false => "restart that node with a valid one",
     };
     let invalid = |(consenter, why)| format!("the signatures of {} do not count: {why}: {remedy}", name(consenter));
-    let mut warnings: Vec<String> = roll.invalid().map(invalid).collect();
-    warnings.extend(roll.twins().map(|(first, second)| {
+    let mut warnings: Vec<String> = consenters.invalid().map(invalid).collect();
+    warnings.extend(consenters.twins().map(|(first, second)| {
         format!("consenters {first} and {second} sign with one identity, which counts once: give each node its own")
     }));
-    warnings.extend(margin(roll));
-    if !changing::satisfies(roll, READERS) {
-        let (path, _) = changing::access(roll.config, READERS);
+    warnings.extend(margin(consenters));
+    if !satisfies(consenters, READERS) {
+        let (path, _) = access(consenters.config, READERS);
         warnings.push(format!(
             "no consenter satisfies {path}, so no node can fetch blocks to follow the channel, to repair its ledger or to \
              return from a lost disk: add the orderers to that policy"
@@ -229,12 +231,14 @@ pub(super) fn of_signers(roll: &Roll<'_>) -> Vec<String> {
 }
 
 /// Says how few nodes may fail, if the group tolerates more.
-fn margin(roll: &Roll<'_>) -> Option<String> {
-    let view = roll.view.as_ref().filter(|_| roll.can_certify())?;
+fn margin(consenters: &ValidatedConsenters<'_>) -> Option<String> {
+    let view = consenters.view.as_ref().filter(|_| consenters.can_certify())?;
     // Three consenters tolerate no malicious node, but order without any one.
-    let spared =
-        roll.seats.iter().filter(|seat| view.is_quorum(view.replicas().filter(|it| *it != seat.replica).collect()));
-    let needed = spared.filter(|seat| !roll.only(|it| it.id != seat.consenter.id).can_certify());
+    let spared = consenters
+        .members
+        .iter()
+        .filter(|member| view.is_quorum(view.replicas().filter(|it| *it != member.replica).collect()));
+    let needed = spared.filter(|member| !consenters.only(|it| it.id != member.consenter.id).can_certify());
     let (ids, addresses): (Vec<u32>, Vec<String>) = needed.map(|it| (it.consenter.id, it.consenter.address())).unzip();
     if !ids.is_empty() {
         // On type etcdraft an id is only a place in a list, which operators do not know their nodes by.
@@ -243,7 +247,7 @@ fn margin(roll: &Roll<'_>) -> Option<String> {
             "every block needs the signature of {needed} ({addresses}): the channel stops while such a node is down"
         ));
     }
-    let (tolerated, invalid) = (view.f(), roll.invalid().count());
+    let (tolerated, invalid) = (view.f(), consenters.invalid().count());
     (tolerated > 0 && invalid > 0)
         .then(|| format!("of the {tolerated} faults that its group tolerates, invalid identities take {invalid}"))
 }

@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
+use blockcutter::update_rule::Signers;
 use fabric_channel::ChannelConfig;
 use fabric_proto::block::Tip;
 use frontend_client::late_start::ConsenterAddresses;
 use mod_smart::{GroupId, InstanceId, ReplicaId, View, Voters};
 
+use crate::forks;
 use crate::report::MemberReport;
-use crate::{Signers, forks};
 
 /// All that a verdict rests on.
 #[derive(Clone, Debug)]

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use blockcutter::update_rule::Signers;
 use fabric_channel::ChannelConfig;
 use mod_smart::{ReplicaId, View, Voters};
 
 use super::evidence::{Consenter, Group};
-use crate::{Signers, guard};
+use crate::guard;
 
 /// Which members of a group have block signatures that count in one channel.
 pub(super) struct Signatures<'a> {

@@ -9,6 +9,7 @@
 mod batching_delay;
 pub mod body_search;
 pub mod dispatch;
+pub mod executed;
 pub mod finality;
 pub mod in_flight;
 pub mod late_start;

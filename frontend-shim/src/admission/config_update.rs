@@ -15,8 +15,8 @@
 use std::sync::Arc;
 
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Authors, Known};
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 
 use blockcutter::Ordering as GroupState;
 use blockcutter::command::{self, Command};
-use blockcutter::ordering::Executed;
 use bytes::Bytes;
 use fabric_proto::{ChannelId, Envelope};
 use frontend_client::dispatch::{Amount, Dispatcher, EnvelopeDigest, Leader, OpenBlock, Outlet, Source};
+use frontend_client::executed::Executed;
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, FORWARDED_BYTES_MAX};
 use mod_smart::{Digest, InstanceId, ReplicaId, Request, Sealed, Voters};
 use tokio::sync::{Notify, Semaphore};
@@ -141,7 +141,7 @@ impl Dispatch {
 
     /// See [`GroupState::tell_restored`].
     pub fn on_restored(&self, state: &GroupState) {
-        self.with(|dispatcher, _, outlet| state.tell_restored(dispatcher, outlet));
+        self.with(|dispatcher, _, outlet| frontend_client::executed::tell_restored(state, dispatcher, outlet));
     }
 
     /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.

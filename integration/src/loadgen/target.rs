@@ -260,7 +260,8 @@ mod tests {
     fn network(more: &str) -> NetworkOnDisk {
         let folder = tempfile::tempdir().unwrap();
         let config = folder.path().join("orderer.yaml");
-        crate::settings::write(&config, &crate::settings::on_loopback(1, &material::orderer(1))).unwrap();
+        let keys = material::orderer(1);
+        crate::settings::write(&config, &crate::settings::on_loopback(1, &keys)).unwrap();
         let node = NodeEntry {
             name: "o1".to_owned(),
             address: "127.0.0.1:1".to_owned(),

@@ -172,7 +172,7 @@ impl At<'_> {
 /// again.
 ///
 /// ```
-/// # use service_protocol::service::State;
+/// # use crate::service::State;
 /// let whole = State::from(b"small".to_vec());
 /// let paged = State::from_pages(vec!["sm".into(), "all".into()]);
 /// assert_eq!(whole.to_bytes(), paged.to_bytes());

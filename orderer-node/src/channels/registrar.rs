@@ -69,7 +69,6 @@ use self::sources::Puller;
 pub(crate) use self::start::FrontendSetup;
 use self::store::JoinStore;
 use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
-use crate::config::GroupLife;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
 use crate::operations::status::subject::Warning;

@@ -1,4 +1,4 @@
-//! The environment, as a value: nothing below `orderer_yaml` reads that of the process.
+//! The environment, as a value: no module of `config` reads that of the process.
 
 use std::collections::BTreeMap;
 

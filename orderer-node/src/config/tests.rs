@@ -170,8 +170,7 @@ BFT:
     assert_eq!(config.listen_address.to_string(), "orderer.example.com:7051");
     assert!(!config.stage_times && config.stage_times_exact);
     assert_eq!([&config.addresses["o2:7050"], &config.addresses["o3:7050"]], ["10.0.0.2:1", "[::1]:2"]);
-    let (settings, _) = super::collect(text, Path::new("/etc/fabric/orderer.yaml"), &environment(&[])).unwrap();
-    let audit = super::resolve::audit(&settings).unwrap().unwrap();
+    let audit = config.audit.unwrap();
     assert_eq!((audit.dir.as_path(), audit.bytes_max), (Path::new("/etc/fabric/audit"), 20 << 20));
     let tls = config.tls.unwrap();
     assert_eq!((tls.server, tls.client_auth_required), (pair("/a.crt", "/etc/fabric/a.key"), true));

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use blockcutter::closing::Closings;
-use blockcutter::ordering::{Executed, Noted};
 use blockcutter::{Command, Ordering, Output};
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::EnvelopeDigest;
+use frontend_client::executed::{Executed, Noted};
 use frontend_shim::links::digests::RequestDigests;
 use frontend_shim::links::dispatch::Dispatch;
 use mod_smart::{Decision, Request, Sealed};

@@ -9,8 +9,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::Node;
 use crate::channels::registrar::{Registrar, empty_removed};
-use crate::config as orderer_yaml;
-use crate::config::{Config, ConfigError, Environment, FabricFolders, Loaded, Notice};
+use crate::config::Config;
 use crate::fault::{Faults, is_of_later_release};
 use crate::operations::disk_space::Disks;
 use crate::operations::{FixedLogSpec, LogSpec};

@@ -136,8 +136,7 @@ mod tests {
     use std::path::PathBuf;
 
     use super::*;
-    use crate::config as orderer_yaml;
-    use crate::config::{Environment, holds_journals};
+    use crate::config::{Environment, holds_journals, load};
     use crate::node::folders;
 
     const FILES: [&str; 3] = ["journal-000001.log", "journal-000002.log", "start"];
@@ -175,9 +174,9 @@ mod tests {
 
         /// What a start does with the folders, until it crashes after so many steps.
         fn start(&self, mut steps: usize) -> anyhow::Result<()> {
-            let (loaded, _, fabric) = orderer_yaml::load_to_start(&no_variables(), self.folder.path())?;
+            let loaded = load(&no_variables(), self.folder.path())?;
             let mut journal_dir = loaded.config.journal_dir;
-            if let Some(plan) = fabric.journal_move {
+            if let Some(plan) = loaded.config.fabric_folders.journal_move {
                 folders::check(&self.at("data"), Some(&plan.from), None)?;
                 let mut count =
                     || steps.checked_sub(1).map(|left| steps = left).ok_or_else(|| io::Error::other("crash"));
@@ -242,7 +241,7 @@ mod tests {
     fn a_command_refuses_journals_that_are_half_moved() {
         let machine = Machine::new(None);
         machine.start(FILES.len() + 2).unwrap_err();
-        let loaded = orderer_yaml::load(&no_variables(), machine.folder.path()).unwrap();
+        let loaded = load(&no_variables(), machine.folder.path()).unwrap();
         let error = folders::check_for_command(&machine.at("data"), loaded.config.journal_dir.as_deref()).unwrap_err();
         assert!(error.to_string().contains("start it first"), "{error}");
     }

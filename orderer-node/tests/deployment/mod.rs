@@ -16,7 +16,6 @@ mod yaml;
 
 use std::path::{Path, PathBuf};
 
-use orderer_node::config as orderer_yaml;
 use orderer_node::config::{Environment, Loaded};
 
 /// The root of the source tree.

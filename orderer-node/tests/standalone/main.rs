@@ -1,10 +1,13 @@
 //! A frontend as a process of its own, from its configuration file to a client that reads a certified block.
 #![allow(clippy::unwrap_used)]
 
-// This program uses only a part of the frontend's test network.
+// This program uses a part of the frontend's test network.
 #[allow(dead_code)]
-#[path = "../../../frontend-shim/tests/suite/support/mod.rs"]
-mod support;
+#[path = "../../../frontend-shim/tests/suite/support"]
+mod support {
+    pub mod chain;
+    pub mod network;
+}
 
 use std::assert_matches;
 use std::path::Path;

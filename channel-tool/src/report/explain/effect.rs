@@ -1,6 +1,6 @@
 //! The part of a report that says whether the channel can go on: the nodes' guard, without what only they know.
 
-use channel_life::Signers;
+use blockcutter::update_rule::Signers;
 use channel_life::guard::{self, Authors, Known};
 use fabric_channel::update::ElementKey;
 use fabric_channel::{Bundle, ChannelConfig};

@@ -9,11 +9,11 @@ use std::time::Duration;
 use anyhow::Context as _;
 use block_store::group::OrderingGroup;
 use blockcutter::Output;
-use blockcutter::ordering::{Executed, Noted};
 use channel_life::isolation::Cause;
 use channel_life::life::{Event, Failure, Input};
 use channel_life::takeover;
 use fabric_proto::ChannelId;
+use frontend_client::executed::{Executed, Noted};
 use mod_smart::{Decision, Digest, InstanceId, Sealed};
 
 use super::chain::Era;
@@ -90,7 +90,9 @@ impl World {
         };
         run.state = Rc::clone(&state);
         let ids: Vec<_> = channels.keys().cloned().collect();
-        self.dispatch(seat, |dispatcher, _, exits| state.ordering.tell_restored(dispatcher, exits));
+        self.dispatch(seat, |dispatcher, _, exits| {
+            frontend_client::executed::tell_restored(&state.ordering, dispatcher, exits)
+        });
         for id in ids {
             if let Err(cause) = self.take_up(seat, &id) {
                 self.refuse(seat, &id, cause);

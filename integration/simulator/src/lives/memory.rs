@@ -5,7 +5,6 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use block_store::group::OrderingGroup;
-use blockcutter::ordering::Noted;
 use blockcutter::{Command, Ordering, Output, Rules, Tip};
 use bytes::Bytes;
 use channel_life::life::Stint;
@@ -14,6 +13,7 @@ use channel_life::report::MemberReport;
 use channel_life::takeover::Wait;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::Dispatcher;
+use frontend_client::executed::Noted;
 use mod_smart::{Digest, GroupId, InstanceId, Replica, ReplicaId, Time};
 use replica_host::replica::own_requests::OwnRequests;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use blockcutter::Level;
-use channel_life::Signers;
+use blockcutter::update_rule::Signers;
 use channel_life::life::{Found, Input, Life, Scope, Span, Survey};
 use channel_life::notes::{Left, Mark, Notes};
 use channel_life::recovery::is_by_recovery;

@@ -3,8 +3,8 @@
 use std::rc::Rc;
 
 use block_store::group::OrderingGroup;
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{Known, Refusal};
 use channel_life::notes::Note;
 use channel_life::trial::{self, Census, FirstGroup, Outcome, Reply, Standing, TRIAL_TIME};

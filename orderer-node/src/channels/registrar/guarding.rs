@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use block_store::group::OrderingGroup;
-use channel_life::Signers;
+use blockcutter::update_rule::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::{ChannelConfig, RaftMetadataError, check_raft_metadata};
 use fabric_proto::ChannelId;

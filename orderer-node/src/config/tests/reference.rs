@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use skips::reference::{check, module_section, quoted, table};
 
 use crate::config::keys;
-use crate::config::keys::{KEY_IDS, KEY_STORE, KEY_STORE_PATH, Place, Reason};
+use crate::config::keys::{KEY_STORE, KEY_STORE_PATH, Place, Reason};
 use crate::operations::logging::names::{LOGGERS, logger_of};
 
 #[test]

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use frontend_shim::process::log::released_target;
 use replica_host::log::printable::in_one_line;
 use serde_json::{Map, Value};
 use tracing::{Event, Level, Subscriber};
@@ -72,12 +71,11 @@ where
     fn format_event(&self, _: &FmtContext<'_, S, N>, mut writer: Writer<'_>, event: &Event<'_>) -> fmt::Result {
         let (metadata, fields) = (event.metadata(), Fields::of(event));
         let module = fields.log_target.as_deref().unwrap_or_else(|| metadata.target());
-        let target = released_target(names::TARGETS, module);
         let record = Record {
             level: *metadata.level(),
             time: SystemTime::now(),
             logger: names::logger_of(module),
-            place: target.rsplit("::").next().unwrap_or(&target),
+            place: module.rsplit("::").next().unwrap_or(module),
             caller: metadata.file().zip(metadata.line()).map(|(file, line)| format!("{file}:{line}")),
             fields: &fields,
         };

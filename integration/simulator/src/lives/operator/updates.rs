@@ -6,9 +6,10 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use blockcutter::Command;
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
 use channel_life::guard::{self, Known};
-use channel_life::{Signers, incarnation};
+use channel_life::incarnation;
 use fabric_channel::authoring::UpdateDraft;
 use fabric_channel::authoring::edit::{self, BatchEdit, ConsenterEdit, ConsenterSelector, NewConsenter};
 use fabric_channel::config_tree::ConfigTree;

@@ -22,7 +22,7 @@ fn an_intermediate_below_the_root_that_the_admin_ou_names_is_refused_and_one_in_
     let (mut model, intermediate) = with_second();
     let spoiled = edited(&model, |msp| msp.intermediate_certs = vec![intermediate.pem.clone()]);
     assert!(is_refused(&model, &spoiled));
-    assert_eq!(guard::check_rule(&model.config, &spoiled), Ok(()));
+    assert_eq!(blockcutter::update_rule::check(&model.config, &spoiled), Ok(()));
     let known = Known { signers: &model.all_signers(), settings: &GroupSettings::default() };
     assert!(guard::warnings(&spoiled, known).concat().contains(NONE));
     model.config = spoiled;

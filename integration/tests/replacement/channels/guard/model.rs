@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use block_store::certificate::CertificateVerifier;
 use block_store::group::ordering_group;
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Known, Refusal};
 use fabric_channel::authoring::edit::BatchEdit;
 use fabric_channel::authoring::{SignedUpdate, UpdateDraft};

@@ -75,7 +75,8 @@ fn keeps_an_administrator(model: &Model, next: &fabric_channel::ChannelConfig) -
 
 fn is_about_named_writers(model: &Model, next: &fabric_channel::ChannelConfig) -> bool {
     is_bft(model)
-        && guard::check_rule(&model.config, next).is_err_and(|why| why.to_string().contains("no consenter has a"))
+        && blockcutter::update_rule::check(&model.config, next)
+            .is_err_and(|why| why.to_string().contains("no consenter has a"))
 }
 
 /// A node that is no consenter joins with a certificate that the channel accepts, or its join is refused.

@@ -1,7 +1,7 @@
 //! Values that Fabric's orderers take, and after which an organisation or the peers cannot go on.
 
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints};
 use fabric_channel::config_tree::{ConfigTree, Group, Value};
@@ -25,7 +25,11 @@ fn a_consenter_counts_only_under_a_hash_family_with_which_its_signatures_verify(
             let next = model.edited(|tree| set_family(group(tree, &FIRST), family));
             assert_eq!(model.works(&next).is_ok(), works, "{family}");
             assert_eq!(model.judge(&next, &signers).is_ok(), works, "{family}");
-            assert_eq!(guard::check_rule(&model.config, &next).is_ok(), works || kind == Kind::Raft, "{family}");
+            assert_eq!(
+                blockcutter::update_rule::check(&model.config, &next).is_ok(),
+                works || kind == Kind::Raft,
+                "{family}"
+            );
             let why = guard::signature_counts(&next, &signers, &next.consenters()[0]).err().unwrap_or_default();
             assert_eq!(why.contains("signature_hash_family"), !works, "{family}: {why}");
         }
@@ -56,7 +60,7 @@ fn an_application_capability_that_no_known_peer_has_needs_the_word_of_the_admini
         for said in [refusal(&model, &with(name)), at_genesis(&with(name)).unwrap_err(), warnings(&with(name))] {
             assert!(said.contains(&format!("application capability {name:?}")), "{said}");
         }
-        assert_eq!(guard::check_rule(&model.config, &with(name)), Ok(()));
+        assert_eq!(blockcutter::update_rule::check(&model.config, &with(name)), Ok(()));
     }
     let vouched = model.edited(|tree| {
         let application = group(tree, &["Application"]);
@@ -116,11 +120,11 @@ fn an_endpoint_counts_only_under_an_organisation_that_has_its_tls_authority() {
     });
     let why = refusal(&model, &swapped);
     assert!(why.contains("of no consenter") && why.contains(&first) && why.contains(&second), "{why}");
-    assert_eq!(guard::check_rule(&model.config, &swapped), Ok(()));
+    assert_eq!(blockcutter::update_rule::check(&model.config, &swapped), Ok(()));
     let cut_off = with("portless", &first);
-    let why = guard::check_rule(&model.config, &cut_off).unwrap_err().to_string();
+    let why = blockcutter::update_rule::check(&model.config, &cut_off).unwrap_err().to_string();
     assert!(why.contains("list each under its own organisation"), "{why}");
-    assert_eq!(guard::check_rule(&cut_off, &with("portless", &second)), Ok(()));
+    assert_eq!(blockcutter::update_rule::check(&cut_off, &with("portless", &second)), Ok(()));
 }
 
 #[test]
@@ -165,7 +169,7 @@ fn a_tls_authority_that_peers_cannot_load_is_refused_unless_another_organisation
     for said in [refusal(&model, &spoiled), warnings(&spoiled)] {
         assert!(said.contains("BEGIN CERTIFICATE"), "{said}");
     }
-    assert_eq!((guard::check_rule(&model.config, &spoiled), at_genesis(&spoiled)), (Ok(()), Ok(())));
+    assert_eq!((blockcutter::update_rule::check(&model.config, &spoiled), at_genesis(&spoiled)), (Ok(()), Ok(())));
     model.config = model.edited(|tree| add_organization(tree, SECOND, &model.authorities[3].pem));
     let said = verdict(&model, &with(&model, "TRUSTED CERTIFICATE")).unwrap();
     assert!(said.contains("BEGIN CERTIFICATE"), "{said}");
@@ -185,7 +189,7 @@ fn an_endpoint_that_peers_cannot_dial_is_refused_unless_another_one_serves_them(
         for said in [refusal(&model, &alone), warnings(&alone), verdict(&model, &with(&[wrong, "a:7050"])).unwrap()] {
             assert!(said.contains(&format!("cannot dial the orderer endpoint {wrong:?}")), "{said}");
         }
-        assert_eq!((guard::check_rule(&model.config, &alone), at_genesis(&alone)), (Ok(()), Ok(())));
+        assert_eq!((blockcutter::update_rule::check(&model.config, &alone), at_genesis(&alone)), (Ok(()), Ok(())));
     }
     for right in ["a:7050", "[fd00::1]:7050", "dns:///a:7050"] {
         let said = verdict(&model, &with(&[right])).unwrap();

@@ -50,7 +50,7 @@ fn type_bft_without_its_capability_is_refused_where_that_is_taken_away_or_could_
             make_bft(tree, &bft);
             edit(tree);
         });
-        guard::check_rule(&model.config, &next).map_err(|why| why.to_string())
+        blockcutter::update_rule::check(&model.config, &next).map_err(|why| why.to_string())
     };
     assert!(verdict(&model, &|_| {}).unwrap_err().contains("keep that capability"));
     model.config = model.edited(|tree| {

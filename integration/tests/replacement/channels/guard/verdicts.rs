@@ -3,8 +3,8 @@
 use std::assert_matches;
 use std::time::SystemTime;
 
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::reach::{Handshake, Session, Sighting, check_untried};
 use channel_life::guard::{self, Authors, Known, Refusal};
 use channel_life::trial::{Census, Outcome, Reply, Standing, check_outcomes};
@@ -265,7 +265,8 @@ fn the_valid_signers_must_be_a_quorum_by_weight() {
 #[test]
 fn nobody_may_be_left_without_the_right_to_read_or_the_space_for_an_update() {
     let model = Model::new(Kind::Bft);
-    let refused = |edit: &dyn Fn(&mut ConfigTree)| stops(guard::check_rule(&model.config, &model.edited(edit)));
+    let refused =
+        |edit: &dyn Fn(&mut ConfigTree)| stops(blockcutter::update_rule::check(&model.config, &model.edited(edit)));
     let why = refused(&|tree| set_policy(group(tree, &[]), "Readers", out_of(1, &[("Nobody", Member)])));
     assert!(why.contains("/Channel/Readers"), "{why}");
     let limit =
@@ -273,7 +274,7 @@ fn nobody_may_be_left_without_the_right_to_read_or_the_space_for_an_update() {
     let why = refused(&|tree| limit(10_000).apply(tree).unwrap());
     let named = why.split_once("absolute_max_bytes to ").unwrap().1.split_once(' ').unwrap().0.parse().unwrap();
     let next = model.edited(|tree| limit(named).apply(tree).unwrap());
-    assert_eq!((guard::check_rule(&model.config, &next), model.works(&next)), (Ok(()), Ok(())));
+    assert_eq!((blockcutter::update_rule::check(&model.config, &next), model.works(&next)), (Ok(()), Ok(())));
 }
 
 #[test]
@@ -286,8 +287,8 @@ fn a_policy_may_ask_for_no_more_administrators_than_a_closed_list_has() {
             set_policy(group(tree, &["Orderer"]), "Admins", out_of(n, &[(ORDERER_MSP_ID, Admin); 2]));
         })
     };
-    assert_eq!(guard::check_rule(&model.config, &asking(1)), Ok(()));
-    let why = stops(guard::check_rule(&model.config, &asking(2)));
+    assert_eq!(blockcutter::update_rule::check(&model.config, &asking(1)), Ok(()));
+    let why = stops(blockcutter::update_rule::check(&model.config, &asking(2)));
     assert!(why.contains("a policy that nobody can satisfy"), "{why}");
 }
 
@@ -296,7 +297,7 @@ fn peers_keep_an_endpoint_and_a_tls_authority_of_the_orderers() {
     let model = Model::new(Kind::Bft);
     let refused = |edit: &dyn Fn(&mut Group)| {
         let next = model.edited(|tree| group(tree, &["Orderer"]).groups.values_mut().for_each(edit));
-        stops(guard::check_rule(&model.config, &next))
+        stops(blockcutter::update_rule::check(&model.config, &next))
     };
     let why = refused(&|organization| edit_msp(organization, |msp| msp.tls_root_certs.clear()));
     assert!(why.contains("the TLS authority of any consenter"), "{why}");

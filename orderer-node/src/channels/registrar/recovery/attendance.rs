@@ -5,7 +5,7 @@
 
 use anyhow::{Context as _, anyhow, ensure};
 use block_store::group::OrderingGroup;
-use channel_life::Signers;
+use blockcutter::update_rule::Signers;
 use channel_life::guard::{self, Known};
 use channel_life::recovery::{any_quorum_founds, founders};
 use fabric_channel::recovery::Proposal;

@@ -6,8 +6,9 @@
 use std::collections::BTreeMap;
 
 use blockcutter::Level;
+use blockcutter::update_rule::Signers;
+use channel_life::guard;
 use channel_life::serving::Presence;
-use channel_life::{Signers, guard};
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use frontend_shim::status::Counters;

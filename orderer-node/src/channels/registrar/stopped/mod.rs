@@ -17,7 +17,6 @@ use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
 use channel_life::notes::Notes;
 use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
-use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use futures::future::join_all;
 use mod_smart::{ReplicaId, Voters};

@@ -1,7 +1,7 @@
 //! A stored configuration with certificates that only Fabric reads.
 
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::config_transaction::EnvelopeSigner as _;
 use mod_smart::settings::GroupSettings;

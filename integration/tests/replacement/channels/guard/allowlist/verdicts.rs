@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use block_store::certificate::PushVerifier;
 use block_store::group::ordering_group;
+use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::Signers;
 use channel_life::guard::{self, Known};
 use fabric_channel::authoring::edit::{BatchEdit, set_acl};
 use fabric_channel::config_transaction::{EnvelopeSigner, SignError};

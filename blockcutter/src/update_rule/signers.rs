@@ -39,7 +39,7 @@ impl Signers {
         self.is_listening = true;
     }
 
-    pub(crate) const fn is_listening(&self) -> bool {
+    pub const fn is_listening(&self) -> bool {
         self.is_listening
     }
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 use std::time::Instant;
 
+use blockcutter::chain::Chain;
+use blockcutter::config_block::cut_timeout;
+use blockcutter::ordered::EnvelopeDigest;
+use blockcutter::ordering::Ordering;
+use blockcutter::output::Output;
 use fabric_proto::ChannelId;
-use frontend_client::dispatch::{Amount, Dispatcher, Envelope, OpenBlock, Outlet};
 use mod_smart::{Request, Sealed};
 
-use super::Ordering;
-use crate::chain::Chain;
-use crate::config_block::cut_timeout;
-use crate::ordered::EnvelopeDigest;
-use crate::output::Output;
+use crate::dispatch::{Amount, Dispatcher, Envelope, OpenBlock, Outlet};
 
 /// A decision, with all that came of it.
 #[derive(Clone, Copy, Debug)]
@@ -26,7 +26,7 @@ pub struct Executed<'a> {
     pub ordering: &'a Ordering,
 }
 
-/// What the execution of one decision has given to its [`Note`](super::Note).
+/// What the execution of one decision has given to its [`Note`](blockcutter::ordering::Note).
 #[derive(Debug, Default)]
 pub struct Noted {
     digests: Vec<EnvelopeDigest>,
@@ -51,7 +51,7 @@ impl Executed<'_> {
         });
         let requests = self.requests.iter().map(Sealed::digest);
         // First, or a probe in this decision would seem to have overtaken what was ordered long ago.
-        dispatcher.look_up(|channel, digest| self.ordering.has_ordered(channel, digest), outlet);
+        dispatcher.look_up(|channel, digest| has_ordered(self.ordering, channel, digest), outlet);
         dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
         // Last, because this decision may have ordered envelopes in the chain that it closes.
@@ -59,16 +59,14 @@ impl Executed<'_> {
     }
 }
 
-impl Ordering {
-    /// Has the dispatcher of a node that has restored this state answer the clients of what it has ordered.
-    pub fn tell_restored<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
-        self.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
-        dispatcher.on_restored(|channel, digest| self.has_ordered(channel, digest), outlet);
-    }
+/// Has the dispatcher of a node that has restored a state answer the clients of what that state has ordered.
+pub fn tell_restored<E: Envelope>(ordering: &Ordering, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
+    ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
+    dispatcher.on_restored(|channel, digest| has_ordered(ordering, channel, digest), outlet);
+}
 
-    fn has_ordered(&self, channel: &ChannelId, digest: &EnvelopeDigest) -> bool {
-        self.chain(channel).is_some_and(|chain| chain.has_ordered(digest))
-    }
+fn has_ordered(ordering: &Ordering, channel: &ChannelId, digest: &EnvelopeDigest) -> bool {
+    ordering.chain(channel).is_some_and(|chain| chain.has_ordered(digest))
 }
 
 impl Noted {

@@ -1,0 +1,36 @@
+//! The rule by which members skip a configuration update that would stop its channel (docs/channels.md#what-is-refused).
+//!
+//! Peers verify each block under the preceding configuration. So nothing can follow a configuration under which no
+//! block is valid, no update passes, or no peer finds an orderer. An update is refused only for what it makes worse, so
+//! a flawed channel can be repaired in steps.
+//!
+//! From level 5 on, [`check`] is a part of the replicated state machine. **A change of any verdict needs a new level**,
+//! and `tests/application/recorded_verdicts.rs` holds the verdicts to those of release 0.3.0. Checks that may change
+//! freely belong in the guard of `channel-life`, which builds on these modules.
+
+pub mod certifying;
+pub mod changing;
+pub mod consenters;
+pub mod peers;
+mod signers;
+
+use fabric_channel::ChannelConfig;
+
+use self::consenters::ValidatedConsenters;
+pub use self::signers::Signers;
+
+/// An update would stop its channel. The text names the cause and the remedy.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
+pub struct Stops(pub String);
+
+/// Checks an update by the two configurations alone, so the verdict is the same everywhere and at any time.
+pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {
+    let nobody = Signers::default();
+    let (now, then) = (ValidatedConsenters::plain(current, &nobody), ValidatedConsenters::plain(next, &nobody));
+    certifying::check_update(&now, &then)?;
+    changing::check_writers(&now, &then)?;
+    changing::check_update(current, next)?;
+    changing::check_bft_capability(current, next)?;
+    peers::check_update(current, next)
+}
