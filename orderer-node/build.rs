@@ -7,8 +7,12 @@ use std::process::Command;
 
 fn main() {
     println!("cargo:rerun-if-env-changed={GIVEN}");
-    let manifest = std::fs::read_to_string("Cargo.toml").unwrap_or_default();
-    let ours = manifest.lines().filter_map(|line| Some(format!("../{}/src", line.split_once(".workspace")?.0)));
+    let read = |file| std::fs::read_to_string(file).unwrap_or_default();
+    let (own, workspace) = (read("Cargo.toml"), read("../Cargo.toml"));
+    let ours = workspace.lines().filter_map(|line| {
+        let (name, rest) = line.split_once(" = { path = \"")?;
+        own.contains(&format!("\n{name}.workspace")).then_some(format!("../{}/src", rest.split('"').next()?))
+    });
     for source in ours.chain(["src", "../Cargo.lock"].map(String::from)).filter(|path| Path::new(path).exists()) {
         println!("cargo:rerun-if-changed={source}");
     }

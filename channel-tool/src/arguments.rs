@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use input_files::value;
+use replica_host::files::value;
 
 /// Reads, verifies, explains and updates the configuration of a channel, offline.
 #[derive(Debug, Parser)]

@@ -83,7 +83,7 @@ pub(crate) fn explained<T, E: Into<anyhow::Error>>(decoded: Result<T, E>, bytes:
 }
 
 fn mistaken_form(bytes: &[u8]) -> Option<&'static str> {
-    let text = input_files::text::decode(bytes).unwrap_or_default();
+    let text = replica_host::files::text::decode(bytes).unwrap_or_default();
     let text = text.trim();
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\n".contains(&byte);
     if text.starts_with(['{', '[']) && text.ends_with(['}', ']']) {

@@ -4,18 +4,18 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use input_files::credentials;
+use replica_host::files::credentials;
 
 pub(crate) use crate::report::replace_file as write;
 
 /// Reads a file of bounded size.
 pub(crate) fn read(path: &Path) -> anyhow::Result<Bytes> {
-    Ok(input_files::read_at_most(path, FILE_BYTES_MAX)?.into())
+    Ok(replica_host::files::read_at_most(path, FILE_BYTES_MAX)?.into())
 }
 
 /// Reads a certificate for a channel configuration.
 pub(crate) fn read_certificate(path: &Path) -> anyhow::Result<Bytes> {
-    let pem = credentials::certificates_for_fabric(&input_files::read(path)?);
+    let pem = credentials::certificates_for_fabric(&replica_host::files::read(path)?);
     Ok(pem.with_context(|| path.display().to_string())?.into())
 }
 

@@ -9,11 +9,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
 use fabric_proto::msp::{FabricCryptoConfig, FabricMspConfig, MspConfig};
-use input_files::credentials::{self, CredentialError};
 use prost::Message as _;
+use replica_host::files::credentials;
+use replica_host::files::credentials::CredentialError;
+pub(crate) use signing_identity::SigningIdentity;
 
 use crate::files;
-pub(crate) use signing_identity::SigningIdentity;
 
 /// The definition of an organisation, as its value MSP holds it.
 pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfig> {

@@ -3,8 +3,9 @@
 use std::fs;
 use std::path::Path;
 
-use input_files::yaml::{self, Content, Node};
 use orderer_node::config::SettingsFile;
+use replica_host::files::yaml;
+use replica_host::files::yaml::{Content, Node};
 use serde::Serialize;
 use serde_json::Value;
 

@@ -91,15 +91,8 @@ fn git(arguments: &[&str]) -> anyhow::Result<String> {
 }
 
 const COMMIT: &str = "ORDERER_COMMIT_SHA";
-const LIBRARIES: [&str; 7] = [
-    "fabric-proto",
-    "fabric-channel",
-    "input-files",
-    "mod-smart",
-    "replica-host",
-    "service-protocol",
-    "replicated-service",
-];
+const LIBRARIES: [&str; 6] =
+    ["fabric-proto", "fabric-channel", "mod-smart", "replica-host", "service-protocol", "replicated-service"];
 
 #[cfg(test)]
 mod tests {

@@ -15,6 +15,7 @@ pub mod dictionary;
 pub mod disk;
 pub mod double_vote;
 mod fault;
+pub mod files;
 pub mod histogram;
 pub mod journal;
 pub mod keys;

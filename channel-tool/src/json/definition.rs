@@ -70,7 +70,7 @@ fn value(key: &str, json: &Json) -> anyhow::Result<Bytes> {
 }
 
 fn check_address(address: &str) -> anyhow::Result<()> {
-    input_files::address::host_and_port(address).map(drop).map_err(|why| anyhow!("{address:?} {why}"))
+    replica_host::files::address::host_and_port(address).map(drop).map_err(|why| anyhow!("{address:?} {why}"))
 }
 
 fn msp(json: &Json) -> anyhow::Result<MspConfig> {
@@ -232,7 +232,7 @@ fn number(json: &Json) -> anyhow::Result<i64> {
         Json::Null => Ok(0),
         Json::Number(number) => number
             .as_i64()
-            .or_else(|| input_files::value::number(&number.to_string()).ok())
+            .or_else(|| replica_host::files::value::number(&number.to_string()).ok())
             .context("not a whole number"),
         Json::String(text) => text.parse().ok().with_context(|| format!("{text:?} is not a whole number")),
         _ => bail!("not a number"),

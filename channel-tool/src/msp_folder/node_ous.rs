@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow, bail};
 use bytes::Bytes;
 use fabric_proto::msp::{FabricNodeOUs, FabricOuIdentifier};
-use input_files::value;
-use input_files::yaml::{self, Content, Entry, Node};
+use replica_host::files::yaml::{Content, Entry, Node};
+use replica_host::files::{value, yaml};
 
 use crate::files;
 
@@ -25,7 +25,7 @@ pub(super) fn read(folder: &Path) -> anyhow::Result<Units> {
     if !path.exists() {
         return Ok(Units::default());
     }
-    let text = input_files::read_text(&path)?;
+    let text = replica_host::files::read_text(&path)?;
     parse(&text, |certificate| files::read_certificate(&folder.join(certificate)))
         .with_context(|| path.display().to_string())
 }

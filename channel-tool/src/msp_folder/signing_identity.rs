@@ -6,7 +6,8 @@ use std::path::Path;
 use anyhow::{Context as _, anyhow};
 use bytes::Bytes;
 use fabric_channel::{Certificate, serialise};
-use input_files::credentials::{self, CredentialError};
+use replica_host::files::credentials;
+use replica_host::files::credentials::CredentialError;
 
 use super::private_key::PrivateKey;
 use super::{files_of, pem_files};

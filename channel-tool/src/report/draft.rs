@@ -54,13 +54,13 @@ pub fn write_update(
     Ok(())
 }
 
-/// Writes a file as [`input_files::output::write`] does, with its name in the error.
+/// Writes a file as [`replica_host::files::output::write`] does, with its name in the error.
 pub fn replace_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
-    input_files::output::write(path, bytes).with_context(|| path.display().to_string())
+    replica_host::files::output::write(path, bytes).with_context(|| path.display().to_string())
 }
 
 fn signatures_in(path: &Path) -> Option<usize> {
     // Reading a pipe would wait for its writer.
-    let bytes = path.is_file().then(|| input_files::read(path))?.ok()?;
+    let bytes = path.is_file().then(|| replica_host::files::read(path))?.ok()?;
     Some(SignedUpdate::read(&bytes.into()).ok()?.content().signatures.len())
 }

@@ -1,6 +1,6 @@
 //! The addresses on a command line, which peers and nodes will dial.
 
-use input_files::address::host_and_port;
+use replica_host::files::address::host_and_port;
 
 use crate::failure::usage;
 

@@ -48,12 +48,12 @@ fn definition(arguments: &OrgAddArgs, side: OrganizationSide) -> anyhow::Result<
     let anchor_peers =
         arguments.anchor_peers.iter().map(|peer| address("--anchor-peers", peer)).collect::<Result<Vec<_>, _>>()?;
     let path = &arguments.definition;
-    input_files::check_readable(path).context("--definition")?;
+    replica_host::files::check_readable(path).context("--definition")?;
     if !path.is_dir() {
         if arguments.msp_id.is_some() {
             return Err(usage("--msp-id is for an MSP folder; JSON brings its own"));
         }
-        let text = input_files::read_text(path).context("--definition")?;
+        let text = replica_host::files::read_text(path).context("--definition")?;
         let group = json::read_organization(&text).with_context(|| path.display().to_string())?;
         return Ok(with_addresses(group, &endpoints, &anchor_peers));
     }

@@ -13,7 +13,7 @@ fn an_update_is_not_written_over_a_private_key() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
     let pem = fs::read(data("crypto/org1/keystore/priv_sk")).unwrap();
-    let der = input_files::credentials::private_key(&pem).unwrap().secret_der().to_vec();
+    let der = replica_host::files::credentials::private_key(&pem).unwrap().secret_der().to_vec();
     let wrap = format!("update wrap {SIGNER} {{d}}/bft/config_update_envelope_signed.pb --out");
     for key in [pem, der] {
         fs::write(folder.join("key"), &key).unwrap();

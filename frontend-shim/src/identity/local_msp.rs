@@ -18,8 +18,9 @@ use fabric_channel::{
     Certificate, ChainError, IdentityError, InvalidIdentity, KeyAlgorithm, Msp, MspError, MspVersion,
 };
 use fabric_proto::msp::{FabricMspConfig, MspConfig};
-use input_files::credentials::{self, CredentialError};
 use prost::Message as _;
+use replica_host::files::credentials;
+use replica_host::files::credentials::CredentialError;
 
 use crate::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
 use crate::identity::token::{TokenError, TokenKey, TokenSettings};
@@ -358,7 +359,7 @@ fn content_of(path: &Path) -> Result<Option<Vec<u8>>, KeyError> {
     if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
         return Ok(None);
     }
-    input_files::read(path).map(Some).map_err(|error| unreadable(error.cause.into()))
+    replica_host::files::read(path).map(Some).map_err(|error| unreadable(error.cause.into()))
 }
 
 fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, KeyError> {

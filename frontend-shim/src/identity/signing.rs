@@ -16,7 +16,8 @@ use aws_lc_rs::signature::EcdsaKeyPair;
 use bytes::Bytes;
 use fabric_channel::Certificate;
 use fabric_channel::config_transaction::{EnvelopeSigner, SignError};
-use input_files::credentials::{self, CredentialError};
+use replica_host::files::credentials;
+use replica_host::files::credentials::CredentialError;
 use replica_host::keys::MemberKey;
 use tokio::sync::watch;
 
@@ -235,7 +236,7 @@ impl fmt::Debug for SigningKey {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, SigningKeyError> {
-    input_files::read(path)
+    replica_host::files::read(path)
         .map_err(|error| SigningKeyError::Unreadable { path: error.path, source: error.cause.into() })
 }
 

@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Instant;
 
 use clap::{Parser, Subcommand};
-use input_files::console::{print, progress};
+use replica_host::files::console::{print, progress};
 
 use crate::campaign::{Campaign, Summary};
 use crate::scenarios::Scenario;

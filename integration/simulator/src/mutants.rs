@@ -30,8 +30,8 @@ use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
-use input_files::console::progress;
 pub use mutant::{Mutant, Replacement};
+use replica_host::files::console::progress;
 pub use tree::Tree;
 
 /// How hard the simulator tries.

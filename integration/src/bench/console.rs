@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
-pub(super) use input_files::console::{print, progress};
+pub(super) use replica_host::files::console::{print, progress};
 
 use super::numbers::Spread;
 use super::table::{Row, TargetsTable};

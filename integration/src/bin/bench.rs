@@ -4,9 +4,9 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use input_files::console::progress;
 use integration::bench::{self, BenchArgs};
 use mimalloc::MiMalloc;
+use replica_host::files::console::progress;
 
 /// The members of `bench library` are this program. They allocate as the other servers of this project do.
 #[global_allocator]

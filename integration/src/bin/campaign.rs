@@ -6,8 +6,8 @@ use std::time::Instant;
 
 use anyhow::bail;
 use clap::Parser as _;
-use input_files::console::{print, progress};
 use integration::campaign::CampaignArgs;
+use replica_host::files::console::{print, progress};
 use tokio::signal::unix::{SignalKind, signal};
 
 /// Exits with 1 when something is not as it should be; then the nodes' files are kept, and their place is printed. Exits

@@ -4,9 +4,9 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use input_files::console::progress;
 use integration::geo::args::GeoArgs;
 use integration::geo::command::run;
+use replica_host::files::console::progress;
 
 /// Exits with 1 when a target is missed, with 2 when the arguments make no sense or something went wrong.
 fn main() -> ExitCode {

@@ -4,8 +4,8 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use input_files::console::progress;
 use integration::wan::{self, WanArgs};
+use replica_host::files::console::progress;
 
 /// Exits with 1 when something is not as it should be, with 2 when the arguments make no sense or nothing can be said.
 #[tokio::main]

@@ -16,7 +16,7 @@ use super::audit::Audit;
 use super::conduct;
 use super::figures::Figures;
 use super::group::Reign;
-use crate::loadgen::{self, LoadgenArgs, Report, SignArgs};
+use crate::loadgen::{LoadgenArgs, Report, SignArgs};
 use crate::material::{self, Cutting};
 use crate::network::{CHANNEL, Network};
 use crate::process::Process;

@@ -2,7 +2,7 @@
 
 use anyhow::Context as _;
 use clap::Parser as _;
-use input_files::console::print;
+use replica_host::files::console::print;
 use serde_json::json;
 
 use super::args::{GeoArgs, GeoCommand, PlanArgs};

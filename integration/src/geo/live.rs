@@ -74,7 +74,7 @@ impl LiveChannel {
 }
 
 fn report_in(file: &Path, channel: &str) -> anyhow::Result<RoundTripReport> {
-    let bytes = input_files::read_at_most(file, STATUS_BYTES_MAX).map_err(|error| error.cause)?;
+    let bytes = replica_host::files::read_at_most(file, STATUS_BYTES_MAX).map_err(|error| error.cause)?;
     let mut status: StatusReport = serde_json::from_slice(&bytes).context("it is no output of `status --json`")?;
     let section = status.sections.remove(RoundTripReport::SECTION);
     let reports: Vec<RoundTripReport> = serde_json::from_value(section.context("it has no round trips")?)?;

@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
 use fabric_proto::ChannelId;
-use input_files::value;
 use orderer_node::client::OUTSTANDING_MAX;
+use replica_host::files::value;
 use serde::{Deserialize, Serialize};
 
 use super::limits::PREPARED_PER_S;

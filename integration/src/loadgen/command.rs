@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use input_files::console::print;
+use replica_host::files::console::print;
 use replica_host::log::output;
 
 use super::args::{Cli, Command, CommandLine, LoadgenArgs};

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use input_files::output;
+use replica_host::files::output;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -38,9 +38,10 @@ fn check_writable(file: &Path) -> io::Result<()> {
 
 /// Reads a file that should be what `expected` says, as in "a report".
 pub fn read_json<T: DeserializeOwned>(file: &Path, expected: &str) -> anyhow::Result<T> {
-    let bytes = input_files::read_at_most(file, BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+    let bytes =
+        replica_host::files::read_at_most(file, BYTES_MAX).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
     let wrong = || format!("{} is not {expected}", file.display());
-    serde_json::from_str(&input_files::text::decode(&bytes).with_context(wrong)?).with_context(wrong)
+    serde_json::from_str(&replica_host::files::text::decode(&bytes).with_context(wrong)?).with_context(wrong)
 }
 
 /// The time line of a long load is far larger than a file of settings.

@@ -2,9 +2,9 @@
 
 use anyhow::Context as _;
 use fabric_proto::ChannelId;
-use input_files::console::print;
 use orderer_node::client::EnvelopeFactory;
 use orderer_node::dev::NetworkFile;
+use replica_host::files::console::print;
 
 use super::args::SignArgs;
 use super::envelopes::replay;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, ensure};
 use futures::future::try_join_all;
-use input_files::console::{print, progress};
+use replica_host::files::console::{print, progress};
 
 use super::args::FaultsArgs;
 use super::layout::Layout;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::future::try_join_all;
-use input_files::console::{print, progress};
+use replica_host::files::console::{print, progress};
 
 use super::args::LatencyArgs;
 use super::layout::Layout;

@@ -1,7 +1,7 @@
 //! Nodes that run inside the test's process.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
 use integration::administration;
 use integration::client::{assert_same, blocks, broadcast};
-use integration::material::{self, Cutting};
+use integration::material::{self, Cutting, ORDERER_MSP_ID};
 use integration::network::temporary_folder;
 use integration::ports::free_ports;
 use integration::settings::{self, SETTINGS_FILE};

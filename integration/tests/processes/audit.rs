@@ -1,7 +1,6 @@
 //! The audit logs of nodes and of a standalone frontend, while clients send.
 
 use std::fs;
-use std::io::Write as _;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 

@@ -21,27 +21,22 @@ const FILE_LINES_MAX: usize = 700;
 /// Files in the fullest folder of sources.
 const FOLDER_FILES_MAX: usize = 20;
 
-/// The crates of the product. Each may depend on earlier ones only.
-const PRODUCT: [&str; 19] = [
-    "input-files",
+/// The folders of the product's crates. Each may depend on earlier ones only.
+const PRODUCT: [&str; 14] = [
     "mod-smart",
     "replica-host",
-    "service-protocol",
-    "replicated-service",
-    "steeldb",
+    "library/service-protocol",
+    "library/replicated-service",
+    "library/steeldb",
     "fabric-proto",
     "fabric-channel",
-    "frontend-client",
+    "blockcutter",
+    "frontend-shim/client",
     "channel-life",
     "block-store",
-    "blockcutter",
-    "channel-report",
-    "ordering-frontend",
-    "ordering-node",
-    "frontend-shim",
-    "devnet",
-    "orderer-node",
     "channel-tool",
+    "frontend-shim",
+    "orderer-node",
 ];
 
 fn files(ending: &str) -> Vec<PathBuf> {
@@ -108,7 +103,7 @@ fn nothing_is_left_open() {
 
 #[test]
 fn code_that_keeps_data_never_takes_a_failed_look_for_absence() {
-    let keepers = ["block-store/src", "ordering-node/src/channels", "replica-host/src/replica"];
+    let keepers = ["block-store/src", "orderer-node/src/channels", "replica-host/src/replica"];
     let is_keeper = |path: &PathBuf| keepers.iter().any(|folder| path.starts_with(workspace().join(folder)));
     let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|name| name == "tests");
     let asks =
@@ -122,7 +117,7 @@ fn code_that_keeps_data_never_takes_a_failed_look_for_absence() {
 fn every_crate_forbids_unsafe_code() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
     assert!(read("Cargo.toml").contains("unsafe_code = \"forbid\""));
-    for member in PRODUCT.into_iter().chain(["integration", "loadgen", "report-pages", "simulator", "skips"]) {
+    for member in PRODUCT.into_iter().chain(["integration", "integration/simulator", "integration/skips"]) {
         assert!(read(&format!("{member}/src/lib.rs")).contains("#![forbid(unsafe_code)]"), "{member}");
         assert!(read(&format!("{member}/Cargo.toml")).contains("[lints]\nworkspace = true"), "{member}");
     }
@@ -154,9 +149,9 @@ fn the_pure_crates_depend_on_nothing_that_can_act() {
         "channel-life",
         "fabric-channel",
         "fabric-proto",
-        "frontend-client",
+        "frontend-shim/client",
+        "library/service-protocol",
         "mod-smart",
-        "service-protocol",
     ] {
         let folder = workspace().join(member);
         let bans = |folder: &Path| fs::read_to_string(folder.join("clippy.toml")).unwrap_or_default();
@@ -174,7 +169,8 @@ fn the_pure_crates_depend_on_nothing_that_can_act() {
 #[test]
 fn the_library_and_the_crates_below_it_can_be_published() {
     let read = |path: &str| fs::read_to_string(workspace().join(path)).unwrap();
-    let (library, below) = ("replicated-service", PRODUCT.into_iter().take_while(|it| *it != "replicated-service"));
+    let library = "library/replicated-service";
+    let below = PRODUCT.into_iter().take_while(|it| *it != library);
     for member in below.clone().chain([library]) {
         let manifest = read(&format!("{member}/Cargo.toml"));
         assert!(manifest.contains("\ndocumentation = ") && !manifest.contains("\npublish"), "{member}");
@@ -189,10 +185,11 @@ fn the_library_and_the_crates_below_it_can_be_published() {
 /// So the host knows nothing of Fabric, and neither it nor the block store knows the frontend.
 #[test]
 fn dependencies_between_crates_point_one_way() {
-    for (at, member) in PRODUCT.iter().enumerate() {
-        let manifest = fs::read_to_string(workspace().join(member).join("Cargo.toml")).unwrap();
-        for later in &PRODUCT[at + 1..] {
-            assert!(!manifest.contains(&format!("\n{later}.workspace")), "{member} depends on {later}");
+    let manifests = PRODUCT.map(|member| fs::read_to_string(workspace().join(member).join("Cargo.toml")).unwrap());
+    let names = manifests.each_ref().map(|manifest| manifest.split('"').nth(1).unwrap());
+    for (at, manifest) in manifests.iter().enumerate() {
+        for later in &names[at + 1..] {
+            assert!(!manifest.contains(&format!("\n{later}.workspace")), "{} depends on {later}", names[at]);
         }
     }
 }
@@ -210,7 +207,7 @@ fn no_folder_is_crowded() {
     );
 }
 
-/// Imports between a module and its own submodules do not count, nor do the re-exports that keep released paths.
+/// Imports between a module and its own submodules do not count.
 #[test]
 fn imports_form_no_cycle() {
     let modules: BTreeMap<_, _> = files(".rs").into_iter().filter_map(|path| Some((module_of(&path)?, path))).collect();
@@ -220,7 +217,7 @@ fn imports_form_no_cycle() {
         // Imports of tests are indented.
         let after = |keywords| text.split(keywords).skip(1).filter_map(|rest: &str| rest.split(';').next());
         let exports = ["\npub use ", "\npub(crate) use ", "\npub(super) use "].into_iter().flat_map(after);
-        let statements = after("\nuse ").chain(exports.filter(|export| !export.contains("deprecated::")));
+        let statements = after("\nuse ").chain(exports);
         for mut imported in statements.flat_map(|statement| imported_paths(module, statement)) {
             while !modules.contains_key(&imported) && imported.pop().is_some() {}
             if !imported.starts_with(module) && !module.starts_with(&imported) {
@@ -267,9 +264,12 @@ fn cycles_of_any_length_are_seen() {
 fn module_of(path: &Path) -> Option<Vec<String>> {
     let relative = path.strip_prefix(workspace()).ok()?.with_extension("");
     let mut parts: Vec<_> = relative.iter().map(|part| part.to_string_lossy().into_owned()).collect();
-    if parts.get(1)? != "src" || parts.iter().any(|part| part.ends_with("tests")) {
+    let src = parts.iter().position(|part| part == "src")?;
+    if parts.iter().any(|part| part.ends_with("tests")) {
         return None;
     }
+    let folder = parts[..src].join("/");
+    parts.splice(..src, [folder]);
     parts.retain(|part| !["src", "lib", "mod"].contains(&part.as_str()));
     Some(parts)
 }

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Parser as _;
 use integration::client::serving::is_probe;
 use integration::client::{occurrences, one_chain};
-use integration::loadgen::{self, Cli, Command, Counts, LoadgenArgs, Report, Submit};
+use integration::loadgen::{Cli, Command, Counts, LoadgenArgs, Report, Submit};
 use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use orderer_node::dev::{ClientEntry, NodeEntry};

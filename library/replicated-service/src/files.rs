@@ -15,8 +15,8 @@ use crate::error::Error;
 /// The file cannot be read, has an unknown key, or describes a membership that cannot work.
 pub fn read_membership(path: impl AsRef<Path>) -> Result<Membership, Error> {
     let path = path.as_ref();
-    let text = input_files::read_text(path).map_err(Error::config)?;
-    input_files::toml::read(&text).map_err(|cause| Error::config(format_args!("{}: {cause}", path.display())))
+    let text = replica_host::files::read_text(path).map_err(Error::config)?;
+    replica_host::files::toml::read(&text).map_err(|cause| Error::config(format_args!("{}: {cause}", path.display())))
 }
 
 /// Writes a membership for [`read_membership`]. The file is durable afterwards, and holds no secret.

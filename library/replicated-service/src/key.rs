@@ -59,7 +59,7 @@ impl SecretKey {
     /// The file cannot be read, or holds no Ed25519 key.
     pub fn load(path: impl AsRef<Path>) -> Result<Self, Error> {
         let path = path.as_ref();
-        let der = input_files::read_private_key(path).map_err(Error::config)?;
+        let der = replica_host::files::read_private_key(path).map_err(Error::config)?;
         let parse = || {
             let pair = Ed25519KeyPair::from_pkcs8_maybe_unchecked(der.secret_der())?;
             Self::from_seed(pair.seed()?.as_be_bytes()?.as_ref().try_into()?)

@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Parser;
-use input_files::console;
+use replica_host::files::console;
 use replica_host::log::{output, panics, stray_signals};
 use replica_host::net::unix::NamedSocket;
 use replicated_service::{Client, ClientConfig, Error, LocalGroup, Node, SecretKey};

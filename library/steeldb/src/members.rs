@@ -6,8 +6,8 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
-use input_files::console;
 use replica_host::disk::private;
+use replica_host::files::console;
 use replicated_service::{Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
 
 /// New replicas fetch the state and build their databases meanwhile.

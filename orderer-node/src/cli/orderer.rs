@@ -93,11 +93,13 @@ fn run_dev(arguments: dev::DevArgs) -> anyhow::Result<()> {
 fn print_config() -> anyhow::Result<()> {
     let Loaded { path, config, notices } = config::load(&environment(), &working_dir()?)?;
     for notice in notices {
-        input_files::console::progress(notice.text);
+        replica_host::files::console::progress(notice.text);
     }
     let hidden = if config.token.is_some() { " General.BCCSP.PKCS11.Pin is left out." } else { "" };
     let settings = SettingsFile::of(&config).text()?;
-    Ok(input_files::console::print(format!("# From {path:?}, the variables and the defaults.{hidden}\n{settings}"))?)
+    Ok(replica_host::files::console::print(format!(
+        "# From {path:?}, the variables and the defaults.{hidden}\n{settings}"
+    ))?)
 }
 
 fn own_socket() -> anyhow::Result<PathBuf> {

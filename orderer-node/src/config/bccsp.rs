@@ -1,7 +1,7 @@
 //! Resolves `General.BCCSP`, which says where the signing key is.
 
 use frontend_shim::identity::token::{KeyId, Pin, TokenSettings};
-use input_files::yaml::Content;
+use replica_host::files::yaml::Content;
 
 use super::error::ConfigError;
 use super::notice::Notice;

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use input_files::yaml::{Content, Entry, Node};
-use input_files::{unknown_key, value};
+use replica_host::files::value;
+use replica_host::files::yaml::{Content, Entry, Node};
 
 use super::environment::Environment;
 use super::error::{ConfigError, SettingSource};
@@ -145,9 +145,9 @@ impl Collection {
     fn note_unknown(&mut self, section: &str, entry: &Entry) {
         let names = keys::names_in(section);
         let lower = entry.key.to_ascii_lowercase();
-        let known: Vec<String> = names.iter().map(|name| name.to_ascii_lowercase()).collect();
-        let nearest = unknown_key::nearest(&lower, known.iter().map(String::as_str));
-        let nearest = nearest.and_then(|nearest| names.iter().find(|name| name.eq_ignore_ascii_case(nearest)));
+        // A name is near if at most every other letter differs.
+        let distances = names.iter().map(|name| (strsim::levenshtein(&lower, &name.to_ascii_lowercase()), name));
+        let nearest = distances.filter(|(edits, name)| edits * 2 <= name.len()).min().map(|(_, name)| name);
         // Fabric calls `Security` the security level, and ignores a key of that name too.
         let nearest = nearest.or_else(|| names.iter().find(|name| lower == name.to_ascii_lowercase() + "level"));
         // Without its colon or the space after it, or between braces, a PIN or a part of it becomes a key.
@@ -160,7 +160,7 @@ impl Collection {
             self.settings.path.display(),
             entry.line,
             keys::join(section, shown),
-            unknown_key::hint(nearest.copied())
+            nearest.map(|name| format!("; did you mean `{name}`?")).unwrap_or_default()
         );
         self.unknown.push(Notice::warning(text));
     }
@@ -181,7 +181,7 @@ fn has_a_value(node: &Node) -> bool {
 
 /// The name, with the variable that was probably meant: one that differs in a letter or two.
 fn with_hint(name: &str) -> String {
-    let meant = keys::variables().find(|known| unknown_key::distance(name, known) <= EDITS_MAX);
+    let meant = keys::variables().find(|known| strsim::levenshtein(name, known) <= EDITS_MAX);
     meant.map_or_else(|| name.to_owned(), |meant| format!("{name} (did you mean {meant}?)"))
 }
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use input_files::yaml::{Content, Entry, Node};
+use replica_host::files::yaml::{Content, Entry, Node};
 
 use super::cluster::tls_files;
 use super::collect::Collection;

@@ -4,7 +4,8 @@
 
 use std::path::{Path, PathBuf};
 
-use input_files::yaml::{self, NotYaml};
+use replica_host::files::yaml;
+use replica_host::files::yaml::NotYaml;
 
 use super::collect::Collection;
 use super::environment::Environment;
@@ -58,7 +59,7 @@ pub fn load_for(program: Program, environment: &Environment, working_dir: &Path)
     }
     let listeners = if program == Program::Frontend { &config.listeners[..] } else { &[] };
     for (key, path) in needed_files(config, listeners) {
-        input_files::check_readable(path).map_err(|error| paths::unreadable(&settings, key, &error))?;
+        replica_host::files::check_readable(path).map_err(|error| paths::unreadable(&settings, key, &error))?;
     }
     Ok(loaded)
 }
@@ -83,7 +84,8 @@ pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loade
 }
 
 fn read(path: &Path) -> Result<String, ConfigError> {
-    input_files::read_text(path).map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })
+    replica_host::files::read_text(path)
+        .map_err(|error| ConfigError::Read { path: error.path, source: error.cause.into() })
 }
 
 fn collect(text: &str, path: &Path, environment: &Environment) -> Result<(Settings, Vec<Notice>), ConfigError> {

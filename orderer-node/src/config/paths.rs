@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use input_files::{FileError, value};
+use replica_host::files::{FileError, value};
 
 use super::error::ConfigError;
 use super::journals;

@@ -9,7 +9,7 @@ use frontend_shim::api::service::StreamLimits;
 use frontend_shim::audit::AuditSettings;
 use frontend_shim::limits::CONNECTIONS_MAX;
 use frontend_shim::traces::TraceSettings;
-use input_files::value;
+use replica_host::files::value;
 use replica_host::journal::Durability;
 
 use super::cluster::{Cluster, cluster, tls};

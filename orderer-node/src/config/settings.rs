@@ -24,8 +24,8 @@ use std::num::NonZeroU32;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use input_files::value;
-use input_files::yaml::Node;
+use replica_host::files::value;
+use replica_host::files::yaml::Node;
 
 use super::error::{ConfigError, SettingSource};
 use super::keys;

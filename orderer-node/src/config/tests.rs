@@ -15,8 +15,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use blockcutter::Verification;
-use input_files::yaml;
 use mod_smart::Limits;
+use replica_host::files::yaml;
 use replica_host::journal::Durability;
 
 use super::*;

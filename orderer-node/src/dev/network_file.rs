@@ -149,7 +149,7 @@ impl NetworkFile {
     /// # Errors
     /// It cannot be read or does not parse.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
-        let text = input_files::read_text(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+        let text = replica_host::files::read_text(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
         serde_json::from_str(&text).with_context(|| format!("{} does not describe a network", path.display()))
     }
 

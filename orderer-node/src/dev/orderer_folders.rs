@@ -168,7 +168,7 @@ pub(super) fn first_certificate(folder: &Path) -> anyhow::Result<Certificate> {
 
 fn read_certificate(path: &Path) -> anyhow::Result<Certificate> {
     let name = || path.display().to_string();
-    let bytes = input_files::read(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
-    let pem = input_files::credentials::certificates_for_fabric(&bytes).with_context(name)?;
+    let bytes = replica_host::files::read(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
+    let pem = replica_host::files::credentials::certificates_for_fabric(&bytes).with_context(name)?;
     Certificate::from_pem(&pem).with_context(name)
 }

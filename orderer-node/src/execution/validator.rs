@@ -86,15 +86,7 @@ impl BodyValidator {
         Arc::clone(&self.configurations.borrow())
     }
 
-    /// The commands of this body, if our replica may hold it.
-    ///
-    /// # Errors
-    /// What is wrong with it.
-    pub(crate) fn validate_body(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
-        self.validate_with(body, origin, self.verification)
-    }
-
-    /// The same for a body whose clients' signatures this process has verified, under the configuration that it names.
+    /// Validates a body whose clients' signatures this process has verified, under the configuration that it names.
     ///
     /// # Errors
     /// What is wrong with it.
@@ -110,7 +102,7 @@ impl BodyValidator {
         self.validate_with(body, origin, Verification::Full)
     }
 
-    /// As [`Self::validate_body`], for a body that comes straight from another process's frontend. See
+    /// Validates a body that comes straight from another process's frontend. See
     /// [`Rules::admit_arriving`] for `admitted`.
     ///
     /// # Errors
@@ -150,7 +142,7 @@ impl BodyValidator {
         self.configurations.clone()
     }
 
-    /// As [`Self::validate_body`], for all of these. It adds nothing to the known envelopes, because old bodies would
+    /// Validates the bodies of all these requests. It adds nothing to the known envelopes, because old bodies would
     /// push out those whose copies are still to come.
     ///
     /// # Errors
@@ -270,7 +262,7 @@ mod tests {
         let (in_force, validator) = BodyValidator::new(Verification::Full);
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         let ahead = Objection::Ahead { channel: channel.clone(), sequence: 0 };
-        assert_eq!(validator.validate_body(&body(&channel), frontend), Err(ahead));
+        assert_eq!(validator.validate_with(&body(&channel), frontend, validator.verification), Err(ahead));
         let waiting = tokio::spawn({
             let (validator, channel) = (validator.clone(), channel.clone());
             async move { validator.wait_for(&channel, 0).await }
@@ -278,7 +270,10 @@ mod tests {
         tokio::task::yield_now().await;
         in_force.set(configurations());
         assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap());
-        assert_eq!(validator.validate_body(&body(&channel), frontend), Ok(command::decode(body(&channel)).unwrap()));
+        assert_eq!(
+            validator.validate_with(&body(&channel), frontend, validator.verification),
+            Ok(command::decode(body(&channel)).unwrap())
+        );
     }
 
     #[test]
@@ -290,7 +285,10 @@ mod tests {
         let mut forged = ENVELOPE.to_vec();
         *forged.last_mut().unwrap() ^= 1;
         let forged = body_of(&channel, forged.into());
-        assert_matches!(validator.validate_body(&forged, frontend), Err(Objection::NotPermitted { .. }));
+        assert_matches!(
+            validator.validate_with(&forged, frontend, validator.verification),
+            Err(Objection::NotPermitted { .. })
+        );
         assert_eq!(validator.validate_verified(&forged, frontend).map(drop), Ok(()));
         let garbage = body_of(&channel, Bytes::from_static(b"no envelope"));
         assert!(validator.validate_verified(&garbage, frontend).is_err(), "its form counts all the same");

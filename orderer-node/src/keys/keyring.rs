@@ -33,8 +33,6 @@ use super::reports::Reports;
 
 /// The keys that one replica accepts.
 pub struct NodeKeyring {
-    /// Also in `vote_keys`, where the released `const fn group` cannot reach it.
-    pub(crate) group: GroupId,
     vote_keys: Arc<VoteKeys>,
     admission: FrontendAdmission,
     frontends: Frontends,
@@ -53,7 +51,6 @@ impl NodeKeyring {
     pub fn new(group: GroupId, pins: Vec<PublicKey>, authorities: Vec<Msp>) -> Self {
         let urgent = watch::Sender::new(0);
         Self {
-            group,
             vote_keys: Arc::new(VoteKeys::new(group, pins.iter().cloned().map(verifier_of_bindings).collect())),
             levels: Levels::new(group, pins),
             reports: Reports::new(urgent.clone()),

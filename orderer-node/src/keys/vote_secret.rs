@@ -150,7 +150,7 @@ fn read(path: &Path) -> anyhow::Result<Option<[u8; 32]>> {
     if fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
     }
-    let (text, mut value) = (input_files::read_text(path)?, [0; 32]);
+    let (text, mut value) = (replica_host::files::read_text(path)?, [0; 32]);
     if hex::decode_to_slice(text.trim(), &mut value).is_err() {
         bail!("{} does not hold 64 hexadecimal digits; restore it from a backup", path.display());
     }

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used)]
 
 // This program uses a part of the frontend's test network.
-#[allow(dead_code)]
+#[allow(dead_code, unused_imports)]
 #[path = "../../../frontend-shim/tests/suite/support"]
 mod support {
     pub mod chain;

@@ -6,13 +6,13 @@ use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError, RwLock};
 
-use input_files::credentials;
 use rustls::SignatureScheme;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::{CertifiedKey, SigningKey};
 use rustls_pki_types::CertificateDer;
 
+use crate::files::credentials;
 use crate::tls::delegation::{self, ALPN_DELEGATE, DelegationError};
 use crate::tls::{Spki, TlsError};
 
@@ -236,7 +236,7 @@ fn certificates_in(pem: &[u8], origin: &PemSource) -> Result<Vec<CertificateDer<
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    input_files::read(path).map_err(|error| TlsError::Unreadable { path: error.path, source: error.cause.into() })
+    crate::files::read(path).map_err(|error| TlsError::Unreadable { path: error.path, source: error.cause.into() })
 }
 
 const SIGNATURE_SCHEMES: [SignatureScheme; 5] = [

@@ -42,7 +42,7 @@ pub fn view(n: usize) -> View {
 }
 
 pub fn data(name: &str) -> Bytes {
-    let path = format!("{}/../blockcutter/tests/data/{name}", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/tests/data/{name}", env!("CARGO_MANIFEST_DIR"));
     std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}")).into()
 }
 

@@ -1,6 +1,6 @@
 //! Settings, certificates and keys as text, in which the smallest element is repeated.
 
-use input_files::{credentials, yaml};
+use replica_host::files::{credentials, yaml};
 use serde::de::IgnoredAny;
 
 use crate::outcome::Outcome;
@@ -34,7 +34,7 @@ pub fn yaml_texts() -> Vec<Seed> {
 }
 
 pub fn toml(input: &[u8]) -> Outcome {
-    input_files::toml::read::<IgnoredAny>(&String::from_utf8_lossy(input)).map(|_| "settings").into()
+    replica_host::files::toml::read::<IgnoredAny>(&String::from_utf8_lossy(input)).map(|_| "settings").into()
 }
 
 pub fn toml_texts() -> Vec<Seed> {

@@ -1,7 +1,7 @@
 //! The command that puts the known mistakes back one by one, in a copy of the tree.
 
 use clap::Parser;
-use input_files::console::{print, progress};
+use replica_host::files::console::{print, progress};
 
 use crate::mutants::{self, Budget, Tree, Verdict};
 

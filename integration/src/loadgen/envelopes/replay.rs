@@ -110,7 +110,7 @@ impl Replay {
 /// It cannot be written.
 pub fn write(path: &Path, channel: &ChannelId, envelopes: impl Iterator<Item = Bytes>) -> anyhow::Result<u64> {
     let mut header = FileHeader { channel: channel.clone(), count: 0, record_bytes: 0 };
-    let written = input_files::output::write_with(path, |file| {
+    let written = replica_host::files::output::write_with(path, |file| {
         let mut file = BufWriter::new(file);
         file.write_all(&header.encode())?;
         for envelope in envelopes {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
-use input_files::console::print;
+use replica_host::files::console::print;
 
 use super::{ProcessCost, Report};
 use crate::loadgen::args::ReportArgs;

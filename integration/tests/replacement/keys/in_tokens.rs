@@ -7,7 +7,6 @@ use std::process::Command;
 use frontend_shim::status;
 use frontend_shim::status::TokenReport;
 use integration::client::broadcast;
-use integration::material::ORDERER_MSP_ID;
 use integration::process::{Process, assert_no_panic, read_log};
 use integration::site::{PATIENCE, wait_until};
 use integration::{binary, settings};

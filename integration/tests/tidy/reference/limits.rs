@@ -40,7 +40,10 @@ struct Sources(Vec<(PathBuf, String)>);
 
 impl Sources {
     fn read() -> Self {
-        let crates = crate::PRODUCT.into_iter().chain(["fuzz"]).map(|name| crate::workspace().join(name).join("src"));
+        let crates = crate::PRODUCT
+            .into_iter()
+            .chain(["integration/fuzz"])
+            .map(|name| crate::workspace().join(name).join("src"));
         let mut paths = Vec::new();
         crates.for_each(|folder| crate::walk(&folder, ".rs", &mut paths));
         let read = |path: PathBuf| {

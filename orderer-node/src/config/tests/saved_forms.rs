@@ -15,8 +15,10 @@ fn a_file_from_windows_means_the_same() {
     let marked = format!("\u{feff}{}", MINIMAL.replace('\n', "\r\n"));
     assert_eq!(read(marked.as_bytes()), plain);
     assert_eq!(read(&marked.encode_utf16().flat_map(u16::to_le_bytes).collect::<Vec<_>>()), plain);
-    assert_eq!(read(&[MINIMAL.as_bytes(), b"# Z\xfcrich"].concat()), plain);
     assert_eq!(read(MINIMAL.replace(": ", ":\t").as_bytes()), plain);
+    std::fs::write(folder.path().join("orderer.yaml"), [MINIMAL.as_bytes(), b"# Z\xfcrich"].concat()).unwrap();
+    let error = load(&environment(&[]), folder.path()).unwrap_err().to_string();
+    assert!(error.contains("line 8 is not text in UTF-8"), "{error}");
 }
 
 #[test]

@@ -93,8 +93,11 @@ impl Matrix {
             return Ok(Self::table_5_7());
         }
         let no_file = || format!("cannot read {name}, and the only built-in matrix is {TABLE_5_7_NAME}");
-        let bytes = input_files::read(Path::new(name)).map_err(|error| error.cause).with_context(no_file)?;
-        input_files::text::decode(&bytes).with_context(|| name.to_owned())?.parse().with_context(|| name.to_owned())
+        let bytes = replica_host::files::read(Path::new(name)).map_err(|error| error.cause).with_context(no_file)?;
+        replica_host::files::text::decode(&bytes)
+            .with_context(|| name.to_owned())?
+            .parse()
+            .with_context(|| name.to_owned())
     }
 
     /// The names of the sites.

@@ -1,6 +1,5 @@
 //! A running channel changes from type etcdraft to BFT, and gets capability V3_0 only afterwards.
 
-use channel_life::guard;
 use fabric_channel::ChannelConfig;
 use fabric_channel::config_tree::{ConfigTree, Group};
 use fabric_proto::common::{Capabilities, Capability, Status};

@@ -265,8 +265,9 @@ fn the_valid_signers_must_be_a_quorum_by_weight() {
 #[test]
 fn nobody_may_be_left_without_the_right_to_read_or_the_space_for_an_update() {
     let model = Model::new(Kind::Bft);
-    let refused =
-        |edit: &dyn Fn(&mut ConfigTree)| stops(blockcutter::update_rule::check(&model.config, &model.edited(edit)));
+    let refused = |edit: &dyn Fn(&mut ConfigTree)| {
+        blockcutter::update_rule::check(&model.config, &model.edited(edit)).unwrap_err().0
+    };
     let why = refused(&|tree| set_policy(group(tree, &[]), "Readers", out_of(1, &[("Nobody", Member)])));
     assert!(why.contains("/Channel/Readers"), "{why}");
     let limit =
@@ -288,7 +289,7 @@ fn a_policy_may_ask_for_no_more_administrators_than_a_closed_list_has() {
         })
     };
     assert_eq!(blockcutter::update_rule::check(&model.config, &asking(1)), Ok(()));
-    let why = stops(blockcutter::update_rule::check(&model.config, &asking(2)));
+    let why = blockcutter::update_rule::check(&model.config, &asking(2)).unwrap_err().0;
     assert!(why.contains("a policy that nobody can satisfy"), "{why}");
 }
 
@@ -297,7 +298,7 @@ fn peers_keep_an_endpoint_and_a_tls_authority_of_the_orderers() {
     let model = Model::new(Kind::Bft);
     let refused = |edit: &dyn Fn(&mut Group)| {
         let next = model.edited(|tree| group(tree, &["Orderer"]).groups.values_mut().for_each(edit));
-        stops(blockcutter::update_rule::check(&model.config, &next))
+        blockcutter::update_rule::check(&model.config, &next).unwrap_err().0
     };
     let why = refused(&|organization| edit_msp(organization, |msp| msp.tls_root_certs.clear()));
     assert!(why.contains("the TLS authority of any consenter"), "{why}");

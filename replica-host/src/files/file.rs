@@ -6,8 +6,9 @@ use std::path::{Path, PathBuf};
 
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
 
-use crate::credentials::{self, CredentialError};
-use crate::text::{self, TextError};
+use crate::files::credentials::CredentialError;
+use crate::files::text::TextError;
+use crate::files::{credentials, text};
 
 /// The size of the largest file that is read unless the caller names another bound.
 pub const BYTES_MAX: u64 = 16 << 20;
@@ -48,8 +49,7 @@ pub enum Cause {
 impl FileError {
     /// The error of the file at `path`.
     pub fn new(path: &Path, cause: impl Into<Cause>) -> Self {
-        // The second is the first in Base64, as in a Kubernetes secret.
-        if ["-----BEGIN", "LS0tLS1CRUdJT"].iter().any(|start| path.to_string_lossy().contains(start)) {
+        if ["-----BEGIN", credentials::BEGIN_IN_BASE64].iter().any(|start| path.to_string_lossy().contains(start)) {
             return Self { path: "-----BEGIN ...".into(), cause: Cause::Content };
         }
         Self { path: path.to_owned(), cause: cause.into() }

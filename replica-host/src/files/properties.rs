@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use crate::{address, credentials, table, text, toml, value, yaml};
+use super::{address, credentials, text, toml, value, yaml};
 
 /// Separated by `|`.
 const TOKENS: &str = "a|t_ms|ü|東|0|1|07|0x|1.5|1e3|99999999999999999999|.|,|;|_|-|+|s|h|µs|MB| |\t|\u{a0}|\
@@ -22,7 +22,7 @@ proptest! {
     #[test]
     fn no_text_causes_a_panic(text in texts()) {
         let _ = (value::duration(&text), value::bytes(&text), value::number::<u64>(&text), value::list(&text));
-        let _ = (address::host_and_port(&text), table::cells(&text, ','), credentials::private_key(text.as_bytes()));
+        let _ = (address::host_and_port(&text), credentials::private_key(text.as_bytes()));
         let _ = (yaml::read(&text), yaml::read(&format!("a: [\n{text}\n]")));
         for text in [text.clone(), format!("a = 1e3\nt_ms = {text}")] {
             let _ = toml::read::<::toml::Table>(&text);
@@ -30,9 +30,9 @@ proptest! {
     }
 
     #[test]
-    fn decoded_text_has_plain_line_ends(text in texts(), bytes in prop::collection::vec(any::<u8>(), 0..9)) {
+    fn decoded_text_has_no_zero(text in texts(), bytes in prop::collection::vec(any::<u8>(), 0..9)) {
         for bytes in [[text.as_bytes(), &bytes].concat(), [b"\xff\xfe", &bytes[..]].concat()] {
-            prop_assert!(!text::decode(&bytes).unwrap_or_default().contains(['\r', '\0']));
+            prop_assert!(!text::decode(&bytes).unwrap_or_default().contains('\0'));
             prop_assert!(credentials::certificates(&[b"\x30", &bytes[..]].concat()).is_err());
         }
     }

@@ -7,7 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-use crate::credentials::holds_private_key;
+use crate::files::credentials::holds_private_key;
 
 /// Refuses a file with a private key, which nobody can make again.
 ///
@@ -15,7 +15,7 @@ use crate::credentials::holds_private_key;
 /// The file holds one.
 pub fn check(path: &Path) -> io::Result<()> {
     // Reading a pipe would wait for its writer.
-    if path.is_file() && crate::read_at_most(path, KEY_BYTES_MAX).is_ok_and(|bytes| holds_private_key(&bytes)) {
+    if path.is_file() && crate::files::read_at_most(path, KEY_BYTES_MAX).is_ok_and(|bytes| holds_private_key(&bytes)) {
         return Err(io::Error::other("it holds a private key; name another file"));
     }
     Ok(())

@@ -1,0 +1,48 @@
+//! Turns the bytes of a file into text.
+
+/// The bytes are not text in an encoding that is read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not text in UTF-8, nor in UTF-16 with a byte-order mark; save the file as UTF-8")]
+pub struct TextError {
+    /// The first line that cannot be read, from 1.
+    pub line: usize,
+}
+
+/// Decodes UTF-8, or the encoding that a byte-order mark names.
+pub fn decode(bytes: &[u8]) -> Result<String, TextError> {
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    // UTF-16 without a mark, and UTF-32, are valid as such, with a zero between their letters.
+    match text.find(|it| it == '\0' || (is_malformed && it == char::REPLACEMENT_CHARACTER)) {
+        Some(at) => Err(TextError { line: text[..at].split('\n').count() }),
+        None => Ok(text.into_owned()),
+    }
+}
+
+#[cfg(test)]
+pub(super) mod tests {
+    use super::*;
+
+    /// `text` in each encoding that is read.
+    pub(in crate::files) fn encodings(text: &str) -> [Vec<u8>; 4] {
+        let marked = format!("\u{feff}{text}");
+        let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
+        [text.into(), utf16(u16::to_le_bytes), utf16(u16::to_be_bytes), marked.into_bytes()]
+    }
+
+    #[test]
+    fn a_byte_order_mark_names_the_encoding() {
+        for text in ["", "site: São Paulo\r\n\n# 東京 🗼 \u{fffd}\nport:\t7050"] {
+            for bytes in encodings(text) {
+                assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:x?}");
+            }
+        }
+    }
+
+    #[test]
+    fn any_other_encoding_is_refused_with_its_line() {
+        let (windows_1252, cut_short, unmarked, utf32) =
+            (b"a\nZ\xfcrich", b"\xff\xfe\n\0b", b"\n\0a\0", b"\xff\xfe\0\0");
+        let lines = [&windows_1252[..], cut_short, unmarked, utf32].map(|bytes| decode(bytes).map_err(|it| it.line));
+        assert_eq!(lines, [Err(2), Err(2), Err(2), Err(1)]);
+    }
+}
