@@ -56,11 +56,16 @@ async fn the_map_answers_rightly_with_a_member_that_lies_and_one_that_is_killed(
     assert_eq!(run("size").await, "1");
 }
 
-/// Commit 23865a62 stored 40 keys, and its members were killed.
 #[tokio::test]
-async fn the_map_goes_on_from_the_folder_of_a_release() {
+async fn the_map_goes_on_from_the_folders_of_the_releases() {
+    go_on_from(include_bytes!("../data/released/map.tar.xz")).await;
+    go_on_from(include_bytes!("../data/released/map-ea2e13d8.tar.xz")).await;
+}
+
+/// The release stored 40 keys, and its members were killed.
+async fn go_on_from(mut archive: &[u8]) {
     let (folder, mut tar) = (tempfile::tempdir().unwrap(), Vec::new());
-    lzma_rs::xz_decompress(&mut &include_bytes!("../data/released/map.tar.xz")[..], &mut tar).unwrap();
+    lzma_rs::xz_decompress(&mut archive, &mut tar).unwrap();
     tar::Archive::new(&tar[..]).unpack(folder.path()).unwrap();
     let folder = folder.path().join("map");
     let folder = folder.to_str().unwrap();
