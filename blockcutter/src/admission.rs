@@ -40,7 +40,7 @@ pub type Configurations = BTreeMap<ChannelId, Arc<ChannelConfig>>;
 /// How far a node trusts the frontends' validation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Verification {
-    /// Not at all: every node verifies every signature against the Writers policy.
+    /// Every node verifies every signature against the Writers policy.
     #[default]
     Full,
     /// For ordinary envelopes, only the frontends verify that the creator may write, as in the thesis.
@@ -48,9 +48,6 @@ pub enum Verification {
 }
 
 /// Checks the form of the body of a request of `origin` in a group that stays at level 1.
-///
-/// # Errors
-/// The first defect of the body.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
     read(&decode(body, origin, Level::FIRST)?, origin, None, (Marks::Any, Level::FIRST)).map(drop)
 }
@@ -74,13 +71,12 @@ impl Rules {
         &self.configurations
     }
 
-    /// The level in force.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.level
     }
 
-    /// What the group had ordered under this name when these rules were taken.
+    /// The part of the channel's chain that the group had ordered when these rules were taken from its state.
     #[must_use]
     pub fn stretch(&self, channel: &ChannelId) -> Option<Stretch> {
         self.stretches.get(channel).copied()
@@ -92,10 +88,11 @@ impl Rules {
         &self.closings
     }
 
-    /// Can the group order the envelopes of a command, or this node pass them on? Otherwise their frontend has missed
-    /// that the chain has left, and must get no acknowledgement. A group keeps a channel that has moved for as long as
-    /// the node orders it in a later one. `has_left` is what the node knows besides this state, which never tells of a
-    /// recovery.
+    /// Whether the group can order the command's envelopes, or this node can pass them on to a later group. If not,
+    /// their frontend has missed that the chain left this group, and must get no acknowledgement.
+    ///
+    /// `keeps` says whether the node still orders a moved channel in a later group. `has_left` says whether the node
+    /// knows that the chain has left, which the group's state does not show after a disaster recovery.
     #[must_use]
     pub fn can_carry(
         &self,
@@ -110,7 +107,8 @@ impl Rules {
             && self.stretch(channel).is_none_or(|it| if it.is_moved { keeps(channel) } else { !has_left(channel) })
     }
 
-    /// Whether the configuration that a request names so is in force or has been.
+    /// Whether the config sequence that a request names is in force or has been. `sequence` includes the channel's
+    /// base.
     #[must_use]
     pub fn has_reached(&self, channel: &ChannelId, sequence: u64) -> bool {
         let in_force = self.configurations.get(channel).map(|config| config.sequence());
@@ -118,7 +116,8 @@ impl Rules {
         sequence.checked_sub(self.closings.base(channel)).is_none_or(|sequence| in_force >= Some(sequence))
     }
 
-    /// Like [`validate`], at any level. Without `members`, every command that raises the level is rejected.
+    /// Checks the form of a request body, and that the configurations permit its content. Without `members`, every
+    /// command that raises the level is rejected.
     ///
     /// # Errors
     /// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
@@ -132,7 +131,7 @@ impl Rules {
         self.admit(body, origin, members, verification).map(drop)
     }
 
-    /// Like [`Self::validate`], and gives the commands of the body.
+    /// Validates a request body as [`Self::validate`] does, and returns its commands.
     pub fn admit(
         &self,
         body: &Bytes,
@@ -143,10 +142,8 @@ impl Rules {
         self.admit_knowing(body, origin, members, (verification, &[]))
     }
 
-    /// Gives the verdict of [`Self::admit`] with less work. See [`Self::admit_arriving`] for `admitted`.
-    ///
-    /// # Errors
-    /// The same.
+    /// Like [`Self::admit`], but does not verify the envelopes again that this process has verified already. `admitted`
+    /// has one flag for each ordinary envelope of the body: see [`Self::admit_arriving`].
     pub fn admit_knowing(
         &self,
         body: &Bytes,
@@ -159,12 +156,11 @@ impl Rules {
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
 
-    /// Like [`Self::admit`], for a body that comes from its frontend and not from a member. It may be refused although
-    /// it is valid, so no vote may depend on this. `admitted` tells of the body's ordinary envelopes, in their order,
-    /// whether this process has verified them under the configuration that the body names.
+    /// Like [`Self::admit`], for a body that comes from its frontend and not from a member. A valid body may be
+    /// refused, so no vote may depend on the result.
     ///
-    /// # Errors
-    /// The same.
+    /// `admitted` has one flag for each ordinary envelope of the body, in order: whether this process has verified the
+    /// envelope under the configuration that the body names.
     pub fn admit_arriving(
         &self,
         body: &Bytes,
@@ -275,20 +271,13 @@ pub enum Objection {
     Form(#[from] CommandReject),
     /// The body names a configuration that is not in force here yet, and may not exist.
     #[error("config sequence {sequence} of channel {channel} is not in force here yet")]
-    Ahead {
-        /// The channel that the body names.
-        channel: ChannelId,
-        /// The config sequence that the body names.
-        sequence: u64,
-    },
-    /// No correct frontend admits it under the configuration that it names.
+    Ahead { channel: ChannelId, sequence: u64 },
+    /// No correct frontend admits this envelope under the configuration that its command names.
     #[error("envelope {index} for channel {channel}: {reject}")]
     NotPermitted {
-        /// The channel that the envelope was submitted to.
         channel: ChannelId,
         /// The envelope's position in its command, from 0.
         index: usize,
-        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
 }
@@ -301,18 +290,13 @@ pub enum CommandReject {
     Body(#[from] CommandError),
     /// A command to order envelopes holds none.
     #[error("a group for channel {channel} holds no envelope")]
-    NoEnvelopes {
-        /// The channel that the command names.
-        channel: ChannelId,
-    },
-    /// One of its envelopes may not be ordered.
+    NoEnvelopes { channel: ChannelId },
+    /// An envelope of the body may not be ordered.
     #[error("envelope {index} for channel {channel}: {reject}")]
     Envelope {
-        /// The channel that the envelope was submitted to.
         channel: ChannelId,
         /// The envelope's position in its command, from 0.
         index: usize,
-        /// Why the envelope was rejected.
         reject: EnvelopeReject,
     },
     /// A command that only replicas may send.
@@ -323,12 +307,7 @@ pub enum CommandReject {
     Consents,
     /// The block cannot open this channel.
     #[error("block to open channel {channel} with: {reject}")]
-    Genesis {
-        /// The channel to open.
-        channel: ChannelId,
-        /// Why the block was rejected.
-        reject: Box<ConfigBlockReject>,
-    },
+    Genesis { channel: ChannelId, reject: Box<ConfigBlockReject> },
 }
 
 /// Why an envelope is not ordered.
@@ -340,10 +319,10 @@ pub enum EnvelopeReject {
     /// Peers would refuse a block that holds it.
     #[error(transparent)]
     NotCanonical(#[from] CanonicalError),
-    /// Its header names another channel than its command does.
+    /// The envelope's header names another channel than its command does.
     #[error("its header names the channel {named:?}")]
     OtherChannel {
-        /// The name in its header, cut if it is longer than that of any channel.
+        /// The channel name in the header, truncated to the longest valid length.
         named: String,
     },
     /// The header type is CONFIG_UPDATE or ORDERER_TRANSACTION, or does not match the command (CONFIG or ordinary).
@@ -352,7 +331,7 @@ pub enum EnvelopeReject {
     /// The channel is under maintenance.
     #[error("ordinary envelopes are not ordered in maintenance mode")]
     Maintenance,
-    /// The configuration does not permit it.
+    /// One of the channel's filters rejects the envelope.
     #[error(transparent)]
     Filter(#[from] FilterReject),
     /// The CONFIG envelope does not yield the next configuration.
@@ -370,9 +349,6 @@ impl From<ConfigTransactionReject> for EnvelopeReject {
 }
 
 /// Decodes an ordinary envelope that is to be ordered in `channel` and checks everything that needs no state.
-///
-/// # Errors
-/// The first defect of the envelope.
 pub fn admit_envelope(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {
     let envelope = admit(channel, envelope)?;
     if !filters::is_ordinary(&envelope) {
@@ -382,9 +358,6 @@ pub fn admit_envelope(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, 
 }
 
 /// Decodes a CONFIG envelope that is to be ordered in `channel` and checks everything that needs no state.
-///
-/// # Errors
-/// The first defect of the envelope.
 pub fn admit_config(channel: &ChannelId, envelope: Bytes) -> Result<Envelope, EnvelopeReject> {
     let envelope = admit(channel, envelope)?;
     if !envelope.is_config() {
@@ -430,7 +403,7 @@ fn first_not_permitted(
 
 /// The content of a well-formed command.
 enum Ordered<'a> {
-    /// Those that are to be verified, each with its position in the command.
+    /// The envelopes that still need verification, each with its position in the command.
     Envelopes(Vec<(usize, CheckedEnvelope<'a>)>),
     Config(Box<Envelope>),
 }
@@ -438,7 +411,7 @@ enum Ordered<'a> {
 /// A command's channel, config sequence and content.
 type Part<'a> = (ChannelId, u64, Ordered<'a>);
 
-/// A closing vote has no commands.
+/// Decodes a request body. A vote to close a chain is checked here, and yields no commands.
 fn decode(body: &Bytes, origin: Client, level: Level) -> Result<Vec<Command>, CommandReject> {
     match ClosingVote::decode(body) {
         Some(vote) => read_closing_vote(vote, origin, level).map(|()| Vec::new()),
@@ -455,7 +428,8 @@ fn read<'a>(
     commands.iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
 }
 
-/// Below its level no correct member may hold it, because an earlier release cannot execute it.
+/// Accepts a vote to close a chain only from a replica, and only from level 5 on. Below that level no correct member
+/// may hold such a vote, because an earlier release cannot execute it.
 fn read_closing_vote(
     vote: Result<ClosingVote, CommandError>,
     origin: Client,

@@ -45,7 +45,7 @@ impl Ahead {
             _ => None,
         });
         let blocks: Vec<CutBlock> = blocks.collect();
-        // Both states seal the same pages of digests, which are most of their memory.
+        // The speculative and the decided state build equal pages of digests, most of their memory. Keep one copy.
         for block in &blocks {
             if let Some((ours, theirs)) = ordering.chains.get_mut(&block.channel).zip(decided.chain(&block.channel)) {
                 ours.ordered.share_with(&theirs.ordered);

@@ -39,7 +39,7 @@ pub struct Chain {
     pub(crate) channel: ChannelId,
     /// The latest config block, marshalled; the genesis block at first.
     pub(crate) config_block: Bytes,
-    /// The configuration in that block.
+    /// The configuration in `config_block`.
     pub(crate) config: Arc<ChannelConfig>,
     /// The block after which this group orders the channel: the genesis block, unless other nodes ordered it before.
     pub(crate) opened_at: Tip,
@@ -48,7 +48,7 @@ pub struct Chain {
     pub(crate) cutter: Cutter<Bytes>,
     pub(crate) askers: Voters,
     pub(crate) ordered: OrderedDigests,
-    /// Its part of the group's newest envelopes, which it remembers in any case.
+    /// How many of the group's newest envelopes belong to this channel. It remembers at least that many digests.
     pub(crate) share: RecentShare,
     /// Whether the last config block moved the channel to other nodes. This group then orders nothing more for it.
     pub(crate) is_moved: bool,
@@ -70,7 +70,7 @@ pub struct OpenCut {
 }
 
 impl Chain {
-    /// The chain that begins with this block and shares its memory.
+    /// Starts a chain with its genesis block, whose memory the chain shares.
     #[must_use]
     pub fn open(genesis: &ConfigBlock) -> Self {
         let tip = Tip { number: genesis.header.number, header_hash: genesis.header.hash() };
@@ -181,13 +181,13 @@ impl Chain {
         Ok(blocks)
     }
 
-    /// Is this one of its recent envelopes, in a block or in the open cut?
+    /// Whether the envelope with this digest was ordered recently, into a block or into the open cut.
     pub fn has_ordered(&self, digest: &EnvelopeDigest) -> bool {
         self.ordered.contains(digest)
     }
 
     /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must [link](Self::link) the
-    /// blocks, and [copy](Self::copy_newest) what stays open.
+    /// blocks, and [copy](Self::copy_newest) the envelopes that stay in the open cut.
     pub(crate) fn on_digested(
         &mut self,
         level: Level,
@@ -215,7 +215,7 @@ impl Chain {
         Ok(self.number_all(at, split(level, cuts)))
     }
 
-    /// Copies what is open of the last `count` envelopes, so that they do not keep their request's body in memory.
+    /// Copies the last `count` envelopes of the open cut, so that they do not keep their request's body in memory.
     pub(crate) fn copy_newest(&mut self, count: usize) {
         for envelope in self.cutter.newest_mut(count) {
             *envelope = Bytes::copy_from_slice(envelope);
@@ -322,7 +322,8 @@ impl Chain {
         if self.ordered.insert_keeping(digest, self.share.digests_kept()) { Ok(()) } else { Err(SkipReason::Duplicate) }
     }
 
-    /// Completes the header of the oldest block that lacks its hashes. The tip is whole again after the last one.
+    /// Fills in the hashes of the oldest block that lacks them. The tip's hash is valid again once all blocks are
+    /// linked.
     pub(crate) fn link(&mut self, block: &mut CutBlock, data_hash: [u8; 32]) {
         let previous_hash = self.tip.header_hash;
         block.header.previous_hash = Bytes::copy_from_slice(&previous_hash);
@@ -389,7 +390,8 @@ impl Chain {
     }
 }
 
-/// Members vote for such an update all the same. Around a rise of the level they would disagree on whether to hold it.
+/// Applies [`update_rule`] when an update is executed. Members do not apply it before they vote: while the level is
+/// being raised, they would disagree on whether to hold the request.
 fn check_effect(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), EnvelopeReject> {
     update_rule::check(current, next).map_err(|refusal| {
         let why = ConfigError::NotAConfigBlock(format!("level {} refuses it, because {refusal}", Level::GUARDED));

@@ -1,8 +1,9 @@
 //! Closes a chain that no member holds any more, so that its name can be used again
 //! (docs/internals/membership.md#a-name-is-used-again). From [`crate::Level::GUARDED`] on.
 //!
-//! Requests name a channel and a config sequence, and no chain. So the sequences of a name never begin again: a
-//! request adds the name's *base* to the sequence, and closing a chain raises the base above all that the chain has used.
+//! A request names a channel and a config sequence, but not which chain of that name it means. So the sequences in
+//! requests never restart: a request adds the name's *base* to the sequence, and closing a chain raises the base above
+//! all that the chain has used.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,26 +21,26 @@ use crate::command::{Command, CommandError, read_channel, write_channel};
 pub struct ClosingVote {
     /// The name of the chain.
     pub channel: ChannelId,
-    /// The base of the name, so that a late vote does not count against a later chain.
+    /// The channel's sequence base when the vote was cast, so that a late vote does not count against a later chain.
     pub base: u64,
     /// False withdraws the member's vote.
     pub closes: bool,
 }
 
-/// The names under which a group has closed a chain, or has votes to do so. Clones share them until one changes.
+/// The channel names under which a group has closed a chain, or has votes to close one. Clones are copy-on-write.
 #[derive(Clone, Debug, Default)]
 pub struct Closings(pub(crate) Arc<BTreeMap<ChannelId, Closing>>);
 
-/// What a group keeps of one such name.
+/// The sequence base and the pending closing votes of one channel name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Closing {
     pub(crate) base: u64,
-    /// Who has voted to close the present chain, and where it ended then. A further block voids the votes.
+    /// The members that voted to close the present chain, and its tip at that time. A further block voids the votes.
     pub(crate) votes: Option<(Voters, Tip)>,
 }
 
 impl ClosingVote {
-    /// The request body.
+    /// Encodes the vote as a request body.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -50,13 +51,13 @@ impl ClosingVote {
         writer.finish()
     }
 
-    /// Whether a request body is of this kind.
+    /// Whether a request body is a closing vote.
     #[must_use]
     pub fn is_in(body: &[u8]) -> bool {
         body.first() == Some(&TAG)
     }
 
-    /// None if the body is of another kind.
+    /// Decodes a request body. `None` if the body is not a closing vote.
     pub(crate) fn decode(body: &Bytes) -> Option<Result<Self, CommandError>> {
         let read = || {
             let mut reader = Reader::new(body.slice(1..));
@@ -75,18 +76,18 @@ impl Closings {
         self.0.get(channel).map_or(0, |closing| closing.base)
     }
 
-    /// The bases that are not 0.
+    /// The channels whose sequence base is not 0, each with its base.
     pub fn bases(&self) -> impl Iterator<Item = (&ChannelId, u64)> {
         self.0.iter().map(|(channel, closing)| (channel, closing.base)).filter(|(_, base)| *base > 0)
     }
 
-    /// The members whose votes to close the chain of this name stand.
+    /// The members that have a pending vote to close this channel's chain.
     #[must_use]
     pub fn voters(&self, channel: &ChannelId) -> Voters {
         self.0.get(channel).and_then(|closing| closing.votes).map_or(Voters::NONE, |(voters, _)| voters)
     }
 
-    /// The names whose chains this member has a standing vote to close.
+    /// The channels whose chains this member has a pending vote to close.
     pub fn voted_by(&self, member: ReplicaId) -> impl Iterator<Item = &ChannelId> {
         self.0.keys().filter(move |channel| self.voters(channel).contains(member))
     }
@@ -97,7 +98,8 @@ impl Closings {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    /// The command with the sequence that its chain knows.
+    /// Subtracts the channel's base from the command's config sequence, which gives the sequence within the present
+    /// chain.
     ///
     /// # Errors
     /// The channel, if the command is for a chain that is closed.
@@ -115,5 +117,5 @@ impl Closings {
     }
 }
 
-/// No command begins with it.
+/// The first byte of a closing vote. No [`Command`] begins with this byte.
 const TAG: u8 = 8;

@@ -20,16 +20,14 @@ use crate::ordered::EnvelopeDigest;
 pub enum Command {
     /// Order these envelopes, in this order.
     Envelopes {
-        /// The channel to order them in.
         channel: ChannelId,
-        /// The config sequence under which they were admitted.
+        /// The config sequence under which the envelopes were admitted.
         sequence: u64,
         /// Marshalled envelopes in canonical form.
         envelopes: Vec<Bytes>,
     },
     /// Put the next configuration in force.
     Config {
-        /// The channel to reconfigure.
         channel: ChannelId,
         /// The config sequence that the envelope updates.
         sequence: u64,
@@ -38,21 +36,18 @@ pub enum Command {
     },
     /// A time-to-cut vote: the sender's timer for the open cut has fired. Replicas only.
     CutAfterTimeout {
-        /// The channel whose cut is open.
         channel: ChannelId,
         /// The block that the open cut is to become.
         number: u64,
     },
     /// A vote to open a channel that the sender's administrator has joined. Replicas only.
     OpenChannel {
-        /// The channel to open.
         channel: ChannelId,
         /// The marshalled genesis block, byte for byte as it will be served.
         genesis: Bytes,
     },
     /// A vote to continue a chain that other nodes ordered so far, and that the sender holds. Replicas only.
     TakeUpChannel {
-        /// The channel to continue.
         channel: ChannelId,
         /// The last config block, marshalled without signatures: see [`crate::config_block::without_signatures`].
         config_block: Bytes,
@@ -70,7 +65,6 @@ pub enum Command {
     },
     /// All members consent to the rules of a later level. Replicas only.
     RaiseLevel {
-        /// The level to put in force.
         level: Level,
         /// The members' signatures, in the order of the view: see [`Level::consent`].
         consents: Vec<Bytes>,
@@ -78,7 +72,7 @@ pub enum Command {
 }
 
 impl Command {
-    /// Its envelopes, unless they are CONFIG envelopes.
+    /// The envelopes of a [`Command::Envelopes`]. Empty for every other command.
     #[must_use]
     pub fn ordinary_envelopes(&self) -> &[Bytes] {
         if let Self::Envelopes { envelopes, .. } = self { envelopes } else { &[] }
@@ -88,27 +82,18 @@ impl Command {
 /// Why bytes are not a list of commands.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
-    /// Longer than any body may be.
+    /// The body is longer than [`BODY_BYTES_MAX`].
     #[error("a body of {bytes} bytes is longer than {BODY_BYTES_MAX}")]
-    TooLong {
-        /// The length of the body.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// More commands than [`COMMANDS_MAX`].
     #[error("more than {COMMANDS_MAX} commands in one body")]
     TooManyCommands,
-    /// A block to open a channel with above [`CONFIG_BLOCK_BYTES_MAX`].
+    /// The block in a vote to open a channel is longer than [`CONFIG_BLOCK_BYTES_MAX`].
     #[error("a config block of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
-    GenesisTooLong {
-        /// The length of the block.
-        bytes: usize,
-    },
+    GenesisTooLong { bytes: usize },
     /// A CONFIG envelope above [`CONFIG_BLOCK_BYTES_MAX`].
     #[error("a configuration of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
-    ConfigTooLong {
-        /// The length of the envelope.
-        bytes: usize,
-    },
+    ConfigTooLong { bytes: usize },
     /// The bytes do not follow the format, or there are more envelopes than [`ENVELOPES_MAX`].
     #[error(transparent)]
     Codec(#[from] CodecError),
@@ -125,7 +110,7 @@ pub fn encode(commands: &[Command]) -> Bytes {
     encode_behind(&[], commands)
 }
 
-/// The same in one buffer with `head`.
+/// Encodes commands as a request body, in one buffer that begins with `head`.
 #[must_use]
 pub fn encode_behind(head: &[u8], commands: &[Command]) -> Bytes {
     let mut writer = Writer::with_capacity(head.len() + commands.iter().map(encoded_bytes).sum::<usize>());
@@ -311,10 +296,10 @@ const TAKE_UP_CHANNEL: u8 = 5;
 const HAND_OVER: u8 = 6;
 const RAISE_LEVEL: u8 = 7;
 const DIGEST_BYTES: usize = 32;
-/// A number and a hash.
+/// The encoded size of a tip: a block number and a header hash.
 const TIP_BYTES: usize = 8 + 32;
 const SEQUENCE_BYTES: usize = 8;
-/// A length or a count.
+/// The encoded size of a length or a count.
 const LENGTH_BYTES: usize = 4;
 
 #[cfg(test)]

@@ -21,25 +21,19 @@ use crate::limits::CONFIG_BLOCK_BYTES_MAX;
 pub struct ConfigBlock {
     /// The block, byte for byte.
     pub encoded: Bytes,
-    /// The decoded block header.
     pub header: BlockHeader,
-    /// The channel configuration in the block.
     pub config: Arc<ChannelConfig>,
 }
 
 /// Why bytes cannot configure a channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigBlockReject {
-    /// Longer than any config block may be.
+    /// The block is longer than [`CONFIG_BLOCK_BYTES_MAX`].
     #[error("a config block of {bytes} bytes is longer than {CONFIG_BLOCK_BYTES_MAX}")]
-    TooLong {
-        /// The length of the block.
-        bytes: usize,
-    },
+    TooLong { bytes: usize },
     /// The bytes are not a block.
     #[error("malformed block: {0}")]
     Malformed(#[from] prost::DecodeError),
-    /// The block has no header.
     #[error("the block has no header")]
     NoHeader,
     /// The block holds no configuration that this service can order under.
@@ -62,7 +56,7 @@ pub enum ConfigBlockReject {
         /// The number of the last block.
         tip: u64,
     },
-    /// One envelope twice among those ordered last.
+    /// The list of the last ordered envelopes holds a digest twice.
     #[error("an envelope is named twice among those ordered last")]
     OrderedTwice,
     /// Block 0 has a previous hash.
@@ -78,9 +72,6 @@ pub enum ConfigBlockReject {
 
 impl ConfigBlock {
     /// Reads a config block with any number.
-    ///
-    /// # Errors
-    /// The bytes cannot configure a channel.
     pub fn decode(encoded: Bytes) -> Result<Self, ConfigBlockReject> {
         Self::decode_known(encoded, |_| None)
     }
@@ -110,9 +101,6 @@ impl ConfigBlock {
     }
 
     /// Reads a config block of this channel, with any number.
-    ///
-    /// # Errors
-    /// The bytes cannot configure this channel.
     pub fn of_channel(channel: &ChannelId, encoded: Bytes) -> Result<Self, ConfigBlockReject> {
         let block = Self::decode(encoded)?;
         let named = block.config.channel_id();
@@ -123,9 +111,6 @@ impl ConfigBlock {
     }
 
     /// Reads the block with which `channel` is to open.
-    ///
-    /// # Errors
-    /// The bytes cannot open this channel.
     pub fn genesis(channel: &ChannelId, encoded: Bytes) -> Result<Self, ConfigBlockReject> {
         let block = Self::of_channel(channel, encoded)?;
         if block.header.number != 0 {
@@ -138,13 +123,13 @@ impl ConfigBlock {
     }
 }
 
-/// The header of a marshalled block, whatever its data is.
+/// Decodes only the header of a marshalled block, without validating its data.
 pub(crate) fn header_of(encoded: &Bytes) -> Option<BlockHeader> {
     Outline::decode(encoded.clone()).ok()?.header
 }
 
-/// A `Block` with only the last entry of each list. It parses exactly if the block does, in which an empty entry of two
-/// bytes would take 32.
+/// A `Block` that keeps only the last entry of each list. It parses exactly if the `Block` does, but in bounded memory:
+/// in a `Block`, each empty entry of two bytes would take 32.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Outline {
     #[prost(message, optional, tag = "1")]
@@ -171,9 +156,6 @@ pub fn without_signatures(header: BlockHeader, data: Vec<Bytes>) -> Bytes {
 }
 
 /// Checks the size limit of a config block.
-///
-/// # Errors
-/// The block exceeds [`CONFIG_BLOCK_BYTES_MAX`].
 pub(crate) fn check_length(encoded: &Bytes) -> Result<(), ConfigBlockReject> {
     let bytes = encoded.len();
     if bytes > CONFIG_BLOCK_BYTES_MAX { Err(ConfigBlockReject::TooLong { bytes }) } else { Ok(()) }

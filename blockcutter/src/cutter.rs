@@ -20,17 +20,14 @@ pub struct Cutter<T> {
     batch_size: BatchSize,
 }
 
-/// The data of the blocks that one event completed, in order. None is empty, and a cutter gives at most two.
+/// The data of the blocks that one event completed, in order. No block is empty, and a cutter returns at most two.
 pub type Cuts<T> = Vec<Vec<T>>;
 
 /// An input of the cutter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arrival {
     /// A normal envelope; its size is the length of its payload plus that of its signature.
-    Envelope {
-        /// Payload plus signature, in bytes.
-        size: u64,
-    },
+    Envelope { size: u64 },
     /// A CONFIG envelope.
     Config,
     /// The batch timeout, as an ordered command.
@@ -73,7 +70,6 @@ pub fn row(arrival: Arrival, open_bytes: u64, batch_size: BatchSize) -> Row {
 }
 
 impl<T> Cutter<T> {
-    /// A cutter with nothing open.
     #[must_use]
     pub const fn new(batch_size: BatchSize) -> Self {
         Self { open: Vec::new(), bytes: 0, batch_size }
@@ -112,7 +108,7 @@ impl<T> Cutter<T> {
         &self.open
     }
 
-    /// The newest entries of the open cut, at most so many.
+    /// The newest `count` entries of the open cut, or all if it has fewer.
     pub(crate) fn newest_mut(&mut self, count: usize) -> &mut [T] {
         let first = self.open.len().saturating_sub(count);
         &mut self.open[first..]

@@ -56,8 +56,8 @@ impl Level {
         Self::needed_by(current, next).is_none_or(|(needed, _)| self >= needed)
     }
 
-    /// The level that this update needs, and for what. Earlier releases refuse every group mark, so none of them orders
-    /// a channel that has one already.
+    /// The level that this update needs, and the feature that needs it. Only a channel's first group mark needs a
+    /// level: earlier releases refuse every mark, so none of them orders a channel that has one already.
     #[must_use]
     pub fn needed_by(current: &ChannelConfig, next: &ChannelConfig) -> Option<(Self, &'static str)> {
         if group_marks::is_first_portable(current, next) {
@@ -125,5 +125,5 @@ impl Members {
     }
 }
 
-/// Pinned keys sign protobuf messages too, and none of those begins with a zero.
+/// The prefix of a signed consent. Pinned keys also sign protobuf messages, which never begin with a zero byte.
 const CONSENT_DOMAIN: &[u8] = b"\0consent to a level 1\0";

@@ -33,20 +33,22 @@ pub const OPENING_VOTES_PER_REPLICA_MAX: usize = CHANNELS_MAX;
 /// How many of the last ordered envelopes of a channel are remembered, so that a repeat is left out.
 pub const ORDERED_DIGESTS_MAX: usize = 65_536;
 
-/// From level 5 on, a channel also remembers its envelopes of the group's last so many periods, the current one
-/// included. They hold at least 921,600 envelopes, which is 15 s at 60,000 a second.
+/// From level 5 on, a channel also remembers its envelopes from this many of the group's latest periods, including the
+/// current one. These periods hold at least 921,600 envelopes, which is 15 s at 60,000 a second.
 pub(crate) const PERIODS: usize = 16;
 
-/// A period ends after the command that brings the group's envelopes in it to this number.
+/// A period of the de-duplication memory ends after the command that brings its envelopes, in all channels, to this
+/// number.
 pub(crate) const PERIOD_ENVELOPES_MIN: usize = (1 << u16::BITS) - ENVELOPES_MAX;
 
-/// The most that a channel remembers then.
+/// The most digests in a channel's de-duplication memory from level 5 on.
 pub(crate) const REMEMBERED_DIGESTS_MAX: usize = PERIODS << u16::BITS;
 
-/// Digests in a full page of that memory. From level 3 on this decides the bytes of a state.
+/// Digests in a full page of the de-duplication memory. From level 3 on, the bytes of a snapshot depend on this number.
 pub const PAGE_DIGESTS: usize = 8192;
 
-/// Digests in the shortest run of that memory. From level 3 on this decides the bytes of a state.
+/// Digests in the shortest run of the de-duplication memory. From level 3 on, the bytes of a snapshot depend on this
+/// number.
 pub const RUN_DIGESTS_MIN: usize = 128;
 
 /// Most bytes of a member's consent to a level: a signature by any kind of key.

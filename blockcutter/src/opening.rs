@@ -22,11 +22,11 @@ pub(crate) enum Mode {
     AtTip { config_block: Bytes, tip: Tip, ordered: Vec<EnvelopeDigest> },
 }
 
-/// The decoded content of such a vote. Shares no memory with the request body.
+/// The decoded content of a vote to open a channel. Shares no memory with the request body.
 #[derive(Clone, Debug)]
 pub(crate) struct Opening {
     pub(crate) block: ConfigBlock,
-    /// None for the beginning of a chain.
+    /// The tip and the de-duplication memory of an existing chain. `None` if the channel opens with its genesis block.
     pub(crate) at_tip: Option<(Tip, OrderedDigests)>,
 }
 
@@ -37,7 +37,7 @@ pub struct Stretch {
     pub opened_at: Tip,
     /// The last block that the group cut.
     pub tip: Tip,
-    /// Whether that block moved the channel to other nodes.
+    /// Whether the block at `tip` moved the channel to other nodes.
     pub is_moved: bool,
 }
 
@@ -46,15 +46,15 @@ pub struct Stretch {
 pub(crate) enum Marks {
     #[default]
     Any,
-    /// The group's id has none, so a member may run a release that cannot read them.
+    /// No marks: the group's id has none, so a member may run a release that cannot read them.
     None,
-    /// Any, and the group's id says that no earlier release can read its channels.
+    /// Any marks, and configurations that earlier releases cannot read. The group's id keeps those releases out.
     AnyAndNewer,
 }
 
 impl Marks {
     pub(crate) fn admit(self, config: &ChannelConfig) -> Result<(), ConfigBlockReject> {
-        // Such a release accepts portable marks, as Fabric does.
+        // A release that cannot read group marks still accepts portable ones, as Fabric does.
         let is_marked = self == Self::None && config.orderer_capabilities().bars_fabric();
         if is_marked || (self != Self::AnyAndNewer && config.bars_earlier_releases()) {
             Err(ConfigBlockReject::GroupMarks)
@@ -106,8 +106,6 @@ impl Mode {
 }
 
 impl Opening {
-    /// # Errors
-    /// The parts do not fit each other or the channel.
     pub(crate) fn at_tip(
         channel: &ChannelId,
         config_block: Bytes,

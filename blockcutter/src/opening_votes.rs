@@ -25,16 +25,14 @@ pub fn genesis_digest(genesis: &[u8]) -> GenesisDigest {
 /// The votes for channels that are not open. Every listed replica has at least one vote.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct OpeningVotes {
-    /// By replica first, so that the cost of a vote does not grow with the number of channels.
+    /// Keyed by replica first, so that the cost of a vote does not grow with the number of channels.
     replicas: BTreeMap<ReplicaId, BTreeMap<ChannelId, GenesisDigest>>,
 }
 
 /// One replica's vote to open one channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OpeningVote {
-    /// The channel to open.
     pub channel: ChannelId,
-    /// The replica that votes.
     pub replica: ReplicaId,
     /// The genesis block voted for. Different digests for one channel are a conflict that its administrators must
     /// resolve.

@@ -30,7 +30,7 @@ pub struct OrderedDigests {
 }
 
 impl OrderedDigests {
-    /// A memory of these digests, oldest first, unless one of them comes twice.
+    /// Builds the memory from these digests, oldest first. `None` if a digest occurs twice.
     pub(crate) fn of_distinct(digests: Vec<EnvelopeDigest>) -> Option<Self> {
         let mut ordered = Self::default();
         ordered.rebuild_index(digests.len());
@@ -49,7 +49,8 @@ impl OrderedDigests {
         self.insert_keeping(digest, ORDERED_DIGESTS_MAX)
     }
 
-    /// The same for a memory of `capacity` digests, which is at least [`ORDERED_DIGESTS_MAX`].
+    /// Adds a digest and returns whether it was new. Evicts the oldest digests beyond `capacity`, which is at least
+    /// [`ORDERED_DIGESTS_MAX`].
     pub(crate) fn insert_keeping(&mut self, digest: EnvelopeDigest, capacity: usize) -> bool {
         if self.contains(&digest) {
             return false;
@@ -64,7 +65,8 @@ impl OrderedDigests {
         true
     }
 
-    /// Evicts all but so many digests, at least [`ORDERED_DIGESTS_MAX`], and frees an index that is far too large.
+    /// Evicts all but the newest `count` digests, and shrinks an index that is far too large. `count` is at least
+    /// [`ORDERED_DIGESTS_MAX`].
     pub(crate) fn keep_newest(&mut self, count: usize) {
         self.evict_beyond(count);
         if self.index.digests_usual() >= 4 * count {
@@ -98,7 +100,8 @@ impl OrderedDigests {
         &self.digests
     }
 
-    /// Begins the first page with the oldest digest, as a memory does that was restored from a format without pages.
+    /// Drops the evicted digests, so that the first page begins with the oldest live digest. A memory that was restored
+    /// from a snapshot format without pages has that layout.
     pub(crate) fn drop_evicted(&mut self) {
         if self.digests.stored() > self.digests.len() {
             let mut digests = Runs::default();
@@ -107,7 +110,7 @@ impl OrderedDigests {
         }
     }
 
-    /// Shares the pages that another memory has too.
+    /// Saves memory by sharing each page that `other` has too.
     pub(crate) fn share_with(&mut self, other: &Self) {
         self.digests.share_with(&other.digests);
     }
@@ -138,18 +141,18 @@ impl Eq for OrderedDigests {}
 /// is a tree lookup.
 #[derive(Clone, Debug, Default)]
 struct Index {
-    /// A power of two of them, or none.
+    /// The number of buckets is zero or a power of two.
     buckets: Vec<Bucket>,
     crowded: BTreeSet<EnvelopeDigest>,
 }
 
-/// Entries that begin with the same bits.
+/// One cache line of the index: the entries whose digests map to the same bucket number.
 #[derive(Clone, Debug, Default)]
 #[repr(align(64))]
 struct Bucket([u32; BUCKET_ENTRIES]);
 
-/// The lower bits of an entry. The upper ones are its *tag*: bits of the digest that do not choose the bucket, or
-/// [`FREE`].
+/// The running number of a digest, stored in the lower bits of an index entry. The upper bits are the entry's *tag*:
+/// bits of the digest that do not choose the bucket, or [`FREE`].
 type Ticket = u32;
 
 impl Index {
@@ -162,7 +165,7 @@ impl Index {
         u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]) as usize & self.buckets.len().wrapping_sub(1)
     }
 
-    /// Tickets of digests that may be this one.
+    /// The tickets of the entries whose bucket and tag match this digest.
     fn candidates(&self, digest: &EnvelopeDigest) -> impl Iterator<Item = Ticket> {
         let (bucket, tag) = (self.buckets.get(self.bucket_of(digest)), tag_of(digest));
         bucket.into_iter().flat_map(move |bucket| bucket.entries(tag).map(|entry| bucket.0[entry] & TICKETS))
@@ -195,7 +198,7 @@ impl Bucket {
     /// The entries with this tag. All are compared at once, so that no branch waits for the cache line.
     fn entries(&self, tag: u32) -> impl Iterator<Item = usize> + use<> {
         let (mut found, mut at) = (0_u16, 0);
-        // An iterator is not inlined in the default profile, where a channel then takes seconds to move.
+        // Not an iterator: the default profile does not inline one, and moving a channel would take seconds.
         while at < BUCKET_ENTRIES {
             found |= u16::from(self.0[at] & !TICKETS == tag) << at;
             at += 1;
@@ -217,7 +220,7 @@ const BUCKET_ENTRIES: usize = 16;
 /// The tag of an entry that is not in use.
 const FREE: u32 = 0;
 
-/// The bits of a ticket, enough to tell all digests apart.
+/// The mask of a ticket's bits. There are enough to number all remembered digests.
 const TICKETS: Ticket = REMEMBERED_DIGESTS_MAX as Ticket - 1;
 
 const _: () = assert!(REMEMBERED_DIGESTS_MAX.is_power_of_two());

@@ -43,13 +43,14 @@ pub struct Ordering {
     pub(crate) level: Level,
     pub(crate) tombstones: BTreeMap<ChannelId, Tombstone>,
     pub(crate) closings: Closings,
-    /// The envelopes of the current [period](crate::ordered::RecentShare), in all channels.
+    /// The number of envelopes ordered in the current [period](crate::ordered::RecentShare), in all channels.
     pub(crate) period_envelopes: u16,
-    /// Fixed with the group, like the view, and so not in snapshots.
+    /// The group marks that a new channel may have. Fixed with the group, like the view, and so not in snapshots.
     pub(crate) marks: Marks,
 }
 
-/// Takes the channel and the digest of an envelope.
+/// A callback that gets the channel and the digest of each ordinary envelope that is ordered, or skipped as a
+/// duplicate.
 pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
 
 impl Ordering {
@@ -68,14 +69,15 @@ impl Ordering {
         }
     }
 
-    /// The same for a group whose id has no group mark. It opens no channel that has one: a member of an earlier
-    /// release would skip such a vote, and a faulty member could make the states differ by casting it.
+    /// A new group whose id has no group mark. It opens no channel that has a mark: a member of an earlier release
+    /// would skip such a vote, so a faulty member could make the states differ by casting one.
     #[must_use]
     pub fn without_marks(view: View) -> Self {
         Self { marks: Marks::None, ..Self::new(view) }
     }
 
-    /// The same for a group of channels that earlier releases cannot read. For that reason no other group opens them.
+    /// A new group that may open channels which earlier releases cannot read. Other groups refuse such channels,
+    /// because a member of an earlier release would skip the vote.
     #[must_use]
     pub fn without_earlier_releases(view: View) -> Self {
         Self { marks: Marks::AnyAndNewer, ..Self::new(view) }
@@ -86,7 +88,7 @@ impl Ordering {
         self.apply_noting(at, (client, body), out, &mut |_, _| {});
     }
 
-    /// Like [`Self::apply`], and notes each ordinary envelope that is ordered now or was ordered before.
+    /// Like [`Self::apply`], and calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
     pub fn apply_noting(
         &mut self,
         at: InstanceId,
@@ -99,7 +101,6 @@ impl Ordering {
         execution.finish(&[]);
     }
 
-    /// The membership of the group.
     #[must_use]
     pub const fn view(&self) -> &View {
         &self.view
@@ -122,7 +123,6 @@ impl Ordering {
         self.chains.iter().map(|(channel, chain)| (channel.clone(), Arc::clone(&chain.config))).collect()
     }
 
-    /// The level in force.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.level
@@ -153,7 +153,6 @@ impl Ordering {
         Some(self.stretch(channel)?.tip)
     }
 
-    /// The open cut of a channel, if there is one.
     #[must_use]
     pub fn open_cut(&self, channel: &ChannelId) -> Option<OpenCut> {
         self.chain(channel)?.open_cut()
@@ -327,8 +326,8 @@ impl Ordering {
 
     /// Records a vote to open a channel. Returns the opening once a quorum has voted for it.
     ///
-    /// A home-made block can take minutes to read. So from level 5 on it is read only when a quorum has voted for it,
-    /// which includes a correct member.
+    /// A crafted block can take minutes to read. So from level 5 on it is read only after a quorum, and therefore a
+    /// correct member, has voted for it.
     fn count_opening_vote(
         &mut self,
         channel: &ChannelId,
@@ -356,7 +355,7 @@ impl Ordering {
         Ok(Some(mode.read(channel, self.marks)?))
     }
 
-    /// Says whether a quorum has now cast this vote.
+    /// Records a vote to open a channel, and returns whether a quorum has cast the same vote.
     fn record_opening_vote(&mut self, vote: OpeningVote) -> Result<bool, SkipReason> {
         if self.level >= Level::FORGETTING {
             self.opening_votes.make_space(vote.replica);
@@ -382,8 +381,8 @@ impl Ordering {
         out.push(opened);
     }
 
-    /// A correct member verified the consents before it voted. Every member submits the command; the first one takes
-    /// effect.
+    /// Raises the level. The consents need no check here, because a correct member verified them before it voted. Every
+    /// member submits the command, and the first copy takes effect.
     fn on_raise(&mut self, at: InstanceId, level: Level, out: &mut Vec<Output>) {
         if level > Level::HIGHEST {
             return out.push(Output::LevelUnknown(level));
@@ -392,7 +391,7 @@ impl Ordering {
             self.level = level;
             // A member that was restored from a level 1 snapshot lacks `active_at`, so all members reset it.
             self.chains.values_mut().for_each(|chain| chain.active_at = at);
-            // Likewise, no snapshot below level 3 says where the pages of digests begin.
+            // No snapshot below level 3 says where the pages of digests begin, so all members realign them.
             self.chains.values_mut().for_each(|chain| chain.ordered.drop_evicted());
             self.forget_moved();
             out.push(Output::LevelRaised(level));

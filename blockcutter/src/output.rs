@@ -20,18 +20,16 @@ use crate::level::Level;
 pub enum Output {
     /// A channel is open: its envelopes are ordered from now on.
     Opened {
-        /// The channel that opened.
         channel: ChannelId,
-        /// Its block 0, byte for byte as the replicas voted for it.
+        /// The channel's block 0, byte for byte as the replicas voted for it.
         genesis: Bytes,
-        /// The configuration in that block.
+        /// The configuration in the genesis block.
         config: Arc<ChannelConfig>,
     },
     /// A channel that others ordered before is ordered here from now on.
     TakenUp {
-        /// The channel that this group continues.
         channel: ChannelId,
-        /// Its last block so far.
+        /// The last block that the former group ordered.
         tip: Tip,
         /// The configuration in force.
         config: Arc<ChannelConfig>,
@@ -39,25 +37,18 @@ pub enum Output {
     /// The next block of a chain.
     Block(CutBlock),
     /// The preceding block was a config block; its configuration is in force from now on.
-    Configured {
-        /// The reconfigured channel.
-        channel: ChannelId,
-        /// The new configuration.
-        config: Arc<ChannelConfig>,
-    },
+    Configured { channel: ChannelId, config: Arc<ChannelConfig> },
     /// The preceding block moved the channel to other nodes. It is the last block in this group.
     Moved {
-        /// The channel that moved.
         channel: ChannelId,
-        /// The config block that moved it.
+        /// The config block that moved the channel.
         tip: Tip,
     },
     /// Envelopes of a channel that has moved. They were acknowledged, so they must be resubmitted to the nodes that
     /// order it now.
     LeftOver {
-        /// The channel that moved.
         channel: ChannelId,
-        /// The config sequence under which they were admitted.
+        /// The config sequence under which the envelopes were admitted.
         sequence: u64,
         /// The marshalled envelopes, in the order in which to resubmit them.
         envelopes: Vec<Bytes>,
@@ -65,7 +56,6 @@ pub enum Output {
     /// A cut opened, or the open cut now has the next block number. A replica starts a timer for this number, and votes
     /// to cut if the number is still open when the timer fires.
     CutOpened {
-        /// The channel of the cut.
         channel: ChannelId,
         /// The block that the cut will become.
         number: u64,
@@ -89,7 +79,6 @@ pub enum Output {
     Skipped {
         /// The channel of the command; `None` if it names none or the body is malformed.
         channel: Option<ChannelId>,
-        /// Why it was skipped.
         reason: SkipReason,
     },
 }
@@ -110,7 +99,7 @@ pub struct CutBlock {
     pub metadata_value: Bytes,
     /// The number of the channel's last config block; its own if it is one.
     pub last_config: u64,
-    /// The instance that completed it.
+    /// The consensus instance that completed the block.
     pub ordered_by: InstanceId,
     /// Whether the block holds a CONFIG envelope, as its only entry.
     pub is_config: bool,
@@ -156,7 +145,7 @@ pub enum SkipReason {
     /// The block cannot configure the channel.
     #[error(transparent)]
     ConfigBlock(Box<ConfigBlockReject>),
-    /// The channel opened before, in the same way.
+    /// A vote to open a channel that is already open with the same genesis block or tip.
     #[error("the channel is open")]
     ChannelOpen,
     /// The channel opened before, with another genesis block, or was taken up after another block.

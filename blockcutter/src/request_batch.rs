@@ -16,7 +16,7 @@ use crate::ordered::EnvelopeDigest;
 /// Collects envelopes into the body of one request.
 #[derive(Debug, Default)]
 pub struct RequestBatchBuilder {
-    /// By channel, and the config sequence they were admitted under.
+    /// The ordinary envelopes, by channel and by the config sequence that they were admitted under.
     groups: BTreeMap<(ChannelId, u64), Group>,
     configs: Vec<(ChannelId, u64, Bytes)>,
     envelopes: usize,
@@ -26,12 +26,11 @@ pub struct RequestBatchBuilder {
 #[derive(Debug, Default)]
 struct Group {
     envelopes: Vec<Bytes>,
-    /// Of those envelopes that came with one.
+    /// The digests of those envelopes that were pushed with one.
     digests: Vec<EnvelopeDigest>,
 }
 
 impl RequestBatchBuilder {
-    /// An empty batch.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -62,7 +61,7 @@ impl RequestBatchBuilder {
         self.push_digested(channel, sequence, (envelope, None));
     }
 
-    /// The same with the envelope's digest, if the caller has it.
+    /// Appends an ordinary envelope like [`Self::push`], with its digest if the caller has it.
     pub fn push_digested(
         &mut self,
         channel: &ChannelId,
@@ -79,7 +78,7 @@ impl RequestBatchBuilder {
         group.digests.extend(digest);
     }
 
-    /// The digests of the ordinary envelopes in the order of the body, if all came with one.
+    /// The digests of the ordinary envelopes, in the order of the body. `None` if any was pushed without its digest.
     #[must_use]
     pub fn digests(&self) -> Option<Vec<EnvelopeDigest>> {
         let digests: Vec<_> = self.groups.values().flat_map(|group| &group.digests).copied().collect();
@@ -98,7 +97,6 @@ impl RequestBatchBuilder {
         self.envelopes + self.configs.len()
     }
 
-    /// Whether the batch holds no envelope.
     #[must_use]
     pub const fn is_empty(&self) -> bool {
         self.len() == 0
@@ -120,7 +118,7 @@ impl RequestBatchBuilder {
         body
     }
 
-    /// Appends the body, which has [`Self::bytes`].
+    /// Appends the encoded body to `writer`. Its length is [`Self::bytes`].
     pub fn write(&self, writer: &mut Writer) {
         for ((channel, sequence), Group { envelopes, .. }) in &self.groups {
             write_envelopes(writer, channel, *sequence, envelopes);

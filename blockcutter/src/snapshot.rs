@@ -34,22 +34,19 @@ use crate::ordering::forgetting::Tombstone;
 /// Why a state cannot be restored.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RestoreError {
-    /// Written by a version that this one does not know.
+    /// The snapshot has a format that this release does not know.
     #[error(
         "snapshot format {found} is not known: this release reads those of levels up to {}; start the release that wrote it",
         Level::HIGHEST
     )]
-    Version {
-        /// The number in the snapshot.
-        found: u16,
-    },
+    Version { found: u16 },
     /// The state of another ordering group.
     #[error("the snapshot belongs to another ordering group")]
     OtherGroup,
     /// The bytes do not follow the format.
     #[error("malformed snapshot: {0}")]
     Codec(#[from] CodecError),
-    /// The name of a channel does not follow the rule.
+    /// A channel name in the snapshot is invalid.
     #[error("malformed snapshot: {0}")]
     Channel(CommandError),
     /// The config block of a channel cannot be read.
@@ -57,13 +54,8 @@ pub enum RestoreError {
     ConfigBlock(Box<ConfigBlockReject>),
     /// An envelope in an open cut fails validation.
     #[error("open cut of channel {channel}: {reject}")]
-    Envelope {
-        /// The channel of the cut.
-        channel: ChannelId,
-        /// Why the envelope was rejected.
-        reject: EnvelopeReject,
-    },
-    /// The parts do not fit each other.
+    Envelope { channel: ChannelId, reject: EnvelopeReject },
+    /// The fields of the snapshot contradict each other.
     #[error("the snapshot contradicts itself: {0}")]
     Contradiction(&'static str),
 }
@@ -75,7 +67,7 @@ impl Ordering {
         self.shared_snapshot().concat()
     }
 
-    /// The same bytes as pieces that share config blocks and digests with the state.
+    /// The bytes of [`Self::snapshot`], as pieces that share config blocks and digests with the state.
     #[must_use]
     pub fn shared_snapshot(&self) -> Snapshot {
         let mut pieces = PieceWriter::new(self.level);
@@ -108,9 +100,6 @@ impl Ordering {
     }
 
     /// Decodes a state that [`Ordering::snapshot`] wrote. Shares no memory with the bytes.
-    ///
-    /// # Errors
-    /// The bytes are no state of this group.
     pub fn restore(view: View, snapshot: Bytes) -> Result<Self, RestoreError> {
         Self::new(view).successor(snapshot)
     }
@@ -118,9 +107,6 @@ impl Ordering {
     /// Decodes another state of the same group, like [`Ordering::restore`]. Reuses the parsed configuration of every
     /// channel whose config block is unchanged, because parsing the certificates of many organisations dominates the
     /// cost.
-    ///
-    /// # Errors
-    /// The bytes are no state of this group.
     pub fn successor(&self, snapshot: Bytes) -> Result<Self, RestoreError> {
         let mut reader = Reader::new(snapshot.clone());
         let found = reader.u16()?;
@@ -356,7 +342,6 @@ const fn format_of(level: Level) -> u16 {
     level.0 + 1
 }
 
-/// The size of a length prefix.
 const LENGTH_BYTES: usize = 4;
 
 #[cfg(test)]

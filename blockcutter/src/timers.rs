@@ -43,7 +43,7 @@ impl CutTimers {
         self.0.insert(channel, CutTimer { at: now.after(timeout), number, repeat: REPEAT });
     }
 
-    /// When the next of them fires.
+    /// When the earliest timer fires.
     #[must_use]
     pub fn next(&self) -> Option<Time> {
         self.0.values().map(|timer| timer.at).min()

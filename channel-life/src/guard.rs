@@ -36,10 +36,10 @@ pub(crate) use self::certifying::check_without;
 pub use self::peers::sole_endpoint;
 pub use self::warnings::{Authors, of_authors};
 
-/// What is known of a channel beside its configuration.
+/// What is known of a channel besides its configuration.
 #[derive(Clone, Copy, Debug)]
 pub struct Known<'a> {
-    /// Who signs as whom.
+    /// The identity with which each consenter signs blocks.
     pub signers: &'a Signers,
     /// The shared settings that apply unless the configuration names some.
     pub settings: &'a GroupSettings,
@@ -57,7 +57,8 @@ pub enum Refusal {
     /// The channel would stop.
     #[error("{0}")]
     Stops(String),
-    /// That depends on signers who are not known yet, or on nodes that have not answered. The same request may pass later.
+    /// The result depends on signers that are not known yet, or on nodes that have not answered. The same request may
+    /// pass later.
     #[error("{0}")]
     Undecided(String),
 }
@@ -76,10 +77,7 @@ impl Refusal {
     }
 }
 
-/// Checks an update before it is ordered, and returns what its administrators should know. It includes [`update_rule`].
-///
-/// # Errors
-/// [`Refusal`].
+/// Checks an update before it is ordered, including [`update_rule`]. Returns warnings for its administrators.
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig, known: Known<'_>) -> Result<Vec<String>, Refusal> {
     changing::check_msps(current, next)?;
     update_rule::check(current, next)?;
@@ -106,23 +104,24 @@ pub fn depends_on_signers(current: &ChannelConfig, next: &ChannelConfig, known: 
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// An MSP that verifies no signature, a part that is not on the allowlist, or the first of its [`flaws`]. Those that cut
-/// peers off remain a warning, and so do Readers or Writers that only several signers together satisfy, as in earlier
-/// releases.
+/// An MSP that verifies no signature, a part that is not on the allowlist, or the first of the configuration's
+/// [`flaws`]. As in earlier releases, two kinds of flaw are only warnings: those that cut peers off, and a Readers or
+/// Writers policy that only several signers together satisfy.
 pub fn check_genesis(config: &ChannelConfig, known: Known<'_>) -> Result<(), String> {
     let is_hopeless = |policy: &Policy| policy.signers_lacking(&[], &|_| true).is_none();
     let slips = changing::wrong_hash_families(None, config).chain(releases::flaw(config));
     slips.chain(flaws_among(config, known, &is_hopeless)).next().map_or(Ok(()), Err)
 }
 
-/// Why a channel cannot go on under this configuration. A chain that exists is taken with them, as warnings: it may
-/// work, and may have been repaired by a later block.
+/// The reasons why a channel cannot go on under this configuration. For an existing chain they are only warnings: the
+/// chain may work, and a later block may have repaired it.
 #[must_use]
 pub fn flaws(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
     flaws_among(config, known, &|_| true).into_iter().chain(peers::flaws(config)).collect()
 }
 
-/// `counts` says whether a policy Readers or Writers that no single signer satisfies is among them.
+/// The flaws that do not concern peers. `counts` decides whether a Readers or Writers policy that no single signer
+/// satisfies is reported.
 fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy) -> bool) -> Vec<String> {
     let metadata = check_raft_metadata(config).err().map(|why| {
         format!("/Channel/Orderer/ConsensusType: {why}; every update that does not correct this is refused")
@@ -132,7 +131,8 @@ fn flaws_among(config: &ChannelConfig, known: Known<'_>, counts: &dyn Fn(&Policy
     metadata.into_iter().chain(certifying).chain(changing::flaws(&consenters, counts)).collect()
 }
 
-/// What a channel goes on with, and should not: signatures that do not count, and mistyped names and addresses.
+/// Problems that do not stop a channel but should be corrected: signatures that do not count, and mistyped names and
+/// addresses.
 #[must_use]
 pub fn warnings(config: &ChannelConfig, known: Known<'_>) -> Vec<String> {
     warnings::of_config(&known.validate(config))
@@ -145,9 +145,6 @@ pub fn has_sound_signers(config: &ChannelConfig, known: Known<'_>) -> bool {
 }
 
 /// Checks that the signature of this serialized identity can count for some change of the orderers' configuration.
-///
-/// # Errors
-/// Why it cannot.
 pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<(), String> {
     let (identity, mut counts) = (consenters::validate(config, serialized)?, false);
     update_rule::changing::for_each_of_orderers(config, &mut |element| {
@@ -158,17 +155,17 @@ pub fn check_administrator(config: &ChannelConfig, serialized: &[u8]) -> Result<
         .ok_or_else(|| format!("as a member of {}, it may change nothing of /Channel/Orderer", identity.msp_id()))
 }
 
-/// Checks that these consenters are a quorum that can certify blocks. Unknown signers get the benefit of the doubt.
+/// Checks that these consenters are a quorum that can certify blocks. Unknown signers are assumed to be valid.
 ///
 /// # Errors
-/// The cause. The usual remedies need a channel that orders.
+/// The cause, without a remedy: the usual remedies need a channel that still orders.
 pub fn check_signers(config: &ChannelConfig, known: Known<'_>, consenter_ids: &[u32]) -> Result<(), String> {
     let consenters = known.validate(config).only(|consenter| consenter_ids.contains(&consenter.id));
     update_rule::certifying::cause(&consenters).map_or(Ok(()), Err)
 }
 
-/// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. One whose signer is
-/// unknown gets the benefit of the doubt.
+/// Whether these consenters, validated under the configuration's MSPs, satisfy BlockValidation. Unknown signers are
+/// assumed to be valid.
 #[must_use]
 pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u32]) -> bool {
     let consenters = ValidatedConsenters::plain(config, signers);
@@ -176,9 +173,6 @@ pub fn can_certify(config: &ChannelConfig, signers: &Signers, consenter_ids: &[u
 }
 
 /// Checks that the block signatures of a consenter are valid under the configuration. An unknown signer passes.
-///
-/// # Errors
-/// Why they are not.
 pub fn signature_counts(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) -> Result<(), String> {
     consenters::signer(config, signers, consenter).transpose().map(drop)
 }

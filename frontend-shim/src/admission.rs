@@ -52,9 +52,8 @@ pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
 /// An envelope that may be ordered.
 #[derive(Clone, Debug)]
 pub struct Admitted {
-    /// The channel that orders it.
     pub channel: Arc<Channel>,
-    /// The order for the cluster.
+    /// What to submit to the cluster.
     pub what: Admissible,
 }
 
@@ -63,7 +62,7 @@ pub struct Admitted {
 pub enum Admissible {
     /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
     Ordinary(Order),
-    /// A configuration update, wrapped.
+    /// A configuration update, with the CONFIG envelope that is ordered in its place.
     Update(Box<WrappedUpdate>),
     /// A copy of a configuration update that is in force. Nothing is ordered for it.
     UpdateInForce,
@@ -78,14 +77,15 @@ impl Admissible {
 /// The answer to an envelope that is not admitted.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
-    /// Never SUCCESS.
+    /// The status of the answer, never SUCCESS.
     pub status: Status,
-    /// The text for `info`.
+    /// The text for the `info` field of the answer.
     pub info: String,
 }
 
 impl Refusal {
-    /// A refusal with this text in one printable line, cut if it is long: it may quote the envelope, and waits for its turn under no quota.
+    /// Makes a refusal whose text is one printable line of bounded length. The text may quote the envelope, and no
+    /// quota covers it while the answer waits to be sent.
     pub fn new(status: Status, info: impl Into<String>) -> Self {
         let info: String = info.into();
         Self { status, info: printable(&info).into_owned() }
@@ -123,11 +123,11 @@ pub struct Rules<'a> {
 /// The result of validating an envelope.
 #[derive(Debug)]
 pub struct Judged {
-    /// The channel that it names, if that is one of this process.
+    /// The channel that the envelope names, if this process has it.
     pub channel: Option<Arc<Channel>>,
-    /// The number of its type; `None` if it does not parse.
+    /// The envelope's header type; `None` if the envelope does not parse.
     pub header_type: Option<i32>,
-    /// Whether it may be ordered.
+    /// Whether the envelope may be ordered.
     pub verdict: Result<Admitted, Refusal>,
 }
 
@@ -154,8 +154,8 @@ pub fn report_disagreement() {
     }
 }
 
-/// Whether members of every release at the channel's level can verify this envelope's creator. Nodes do not check that,
-/// so a frontend must, also for envelopes that another one has admitted.
+/// Whether members of every release that the channel's level allows can verify this envelope's creator. Nodes do not
+/// check this, so a frontend must, even for envelopes that another frontend has admitted.
 #[must_use]
 pub fn is_of_level(channel: &Channel, config: &ChannelConfig, envelope: Bytes) -> bool {
     let unsupported = || {
@@ -169,19 +169,19 @@ pub fn is_of_level(channel: &Channel, config: &ChannelConfig, envelope: Bytes) -
 struct Validation {
     channel: Option<Arc<Channel>>,
     header_type: Option<i32>,
-    /// With its channel, unless it is refused already.
+    /// The envelope's channel and content, or its refusal if a check has failed already.
     contents: Result<(Arc<Channel>, Contents), Refusal>,
 }
 
 enum Contents {
     Ordinary(Box<Ordinary>),
-    /// An update has passed all checks.
+    /// A configuration update that has passed all checks.
     Update(Admissible),
 }
 
 /// An ordinary envelope that has passed all checks but its signature and the Writers policy.
 struct Ordinary {
-    /// One configuration for all checks, whatever comes into force meanwhile.
+    /// The configuration for all checks of this envelope, even if a newer one comes into force meanwhile.
     config: Arc<ChannelConfig>,
     envelope: Bytes,
     unverified: Unverified,
@@ -223,8 +223,8 @@ impl Validation {
                 Contents::Update(update) => update,
             };
             if let Err(refusal) = check_ready(&channel, what.is_update()) {
-                // Another orderer may take it. It then comes again in a request, which this node must not verify anew
-                // while it tries to catch up.
+                // Another orderer may accept the envelope, which then arrives again in a request. Remember it, so that
+                // this node need not verify it again while it tries to catch up.
                 copies::keep(&channel, &what);
                 return Err(refusal);
             }
@@ -238,10 +238,11 @@ impl Validation {
     }
 }
 
+/// Turns a 400 or 403 into a 503 if this process does not serve the channel, because its configuration may be outdated.
 /// Anybody may get this answer, so it does not say why the channel is not served.
 fn final_only_if_served(channel: &Channel, refusal: Refusal) -> Refusal {
     let is_final = matches!(refusal.status, Status::BadRequest | Status::Forbidden);
-    // A node that only lacks space takes updates, and has the newest configuration.
+    // A node that only lacks disk space still takes updates and has the newest configuration, so its refusal is final.
     if !is_final || channel.verdict().is_none_or(|verdict| verdict.takes_updates()) {
         return refusal;
     }
@@ -257,7 +258,7 @@ fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<C
             let signer = rules.signer.ok_or_else(reject_without_signer)?;
             examine_update(channel, envelope, signer, rules.moment).map(Contents::Update)
         }
-        // Every other number is a normal message.
+        // Every other header type, known or not, is an ordinary envelope.
         _ => Ok(Contents::Ordinary(Box::new(Ordinary::examine(channel, envelope, rules.moment)?))),
     }
 }
@@ -271,7 +272,7 @@ fn examine_update(
     let config = channel.config();
     match wrap_update_at(channel, &config, update, signer, moment) {
         Ok(wrapped) => Ok(Admissible::Update(Box::new(wrapped))),
-        // The disk of a channel that is out of service may hang.
+        // Do not read the ledger of a channel that is out of service: its disk may hang.
         Err(refusal) if channel.refusal(true).is_some() => Err(refusal),
         Err(refusal) => repeated_update::check_in_force(channel, &config, update, moment, refusal)
             .map(|()| Admissible::UpdateInForce),
@@ -306,7 +307,7 @@ impl Ordinary {
     }
 }
 
-/// Accepted even when the disk is nearly full: an update may be what frees space.
+/// The one header type that is accepted when the disk is nearly full: an update may be what frees space.
 const CONFIG_UPDATE: Option<i32> = Some(HeaderType::ConfigUpdate as i32);
 
 fn reject_unreadable(error: EnvelopeError) -> Refusal {
@@ -326,7 +327,7 @@ fn reject_here(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
-/// With the code of the reason, by which `orderer restore` goes.
+/// The refusal for a channel that is not served. It includes the code of the reason, which `orderer restore` reads.
 fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     let refusal = reject_here(channel.id().as_str(), &verdict.to_string());
     match verdict.reason() {
@@ -335,14 +336,15 @@ fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     }
 }
 
-/// For a pause that no ordinary envelope gets past. It must not hide the verdict's code from `orderer restore`. Anybody
-/// may get this answer, so it leaves out the verdict's cause.
+/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. It keeps the verdict's code,
+/// which `orderer restore` reads, but leaves out the verdict's cause, because anybody may get this answer.
 fn reject_paused(channel: &Channel, info: &str) -> Refusal {
     let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
     Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
 }
 
-/// [`SubmitError`] is released, and has no variant for a blocked channel. Its verdict has the cause and the remedy.
+/// The refusal for a failed submission. [`SubmitError`] is released and has no variant for a blocked channel, so the
+/// cause and the remedy come from the channel's verdict.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
         Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
@@ -350,7 +352,8 @@ pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal
     }
 }
 
-/// The verdict decides. A program that makes a frontend of these parts has only outages and the channel's state.
+/// Checks that this process can take an envelope for the channel. The channel's verdict decides first. A program that
+/// builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked too.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(verdict) = channel.refusal(is_update) {
         return Err(reject_unserved(channel, &verdict));
@@ -431,7 +434,8 @@ mod tests {
         assert_eq!(Testimony::of_refusal(&info), Testimony::DoesNotVote, "{info}");
     }
 
-    /// Every envelope gets this text while the channel is served.
+    /// Checks that envelopes are refused with `text`, and that the verdict's code is added while the channel is not
+    /// served.
     fn check_code_precedes(text: &str, channels: &Channels, channel: &Channel) {
         let refusal = |verdict: Verdict| {
             channel.set_verdict(&verdict);
@@ -515,7 +519,7 @@ mod tests {
         judge_all(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
     }
 
-    /// The leader's request brings it again, and a node that is behind has no time to verify it twice.
+    /// The leader's request brings the envelope again, and a node that is behind has no time to verify it twice.
     #[tokio::test]
     async fn a_node_that_is_behind_remembers_the_permitted_envelopes_that_it_refuses_and_no_others() {
         let (_folder, channels, channel) = joined();

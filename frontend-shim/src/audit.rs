@@ -47,9 +47,9 @@ use self::writer::Writer;
 /// Where the audit log is kept.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AuditSettings {
-    /// The folder of its files.
+    /// The folder of the log's files.
     pub dir: PathBuf,
-    /// The bound on all of them together.
+    /// The most bytes of all files together.
     pub bytes_max: u32,
 }
 
@@ -57,10 +57,10 @@ impl AuditSettings {
     /// The default bound on all files together.
     pub const BYTES_MAX: u32 = 100 << 20;
 
-    /// Checks a bound that an operator has written.
+    /// Checks the size limit that an operator has configured.
     ///
     /// # Errors
-    /// It is too low. The text follows the name of the setting.
+    /// The limit is too low. The text is meant to follow the name of the setting.
     pub fn check_size(bytes_max: u32) -> Result<u32, &'static str> {
         if bytes_max < BYTES_MIN { Err("must be at least 10 MiB (10485760)") } else { Ok(bytes_max) }
     }
@@ -69,13 +69,13 @@ impl AuditSettings {
 /// Which of the two logs takes an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
-    /// Only an administrator can have caused it.
+    /// Only an administrator can have caused the event.
     Administrator,
-    /// Anybody may have caused it, any number of times.
+    /// Anybody may have caused the event, any number of times.
     Other,
 }
 
-/// Takes entries. Clones share the log.
+/// The audit log of a process. Clones share it.
 #[derive(Clone, Debug)]
 pub struct AuditLog(Arc<Logs>);
 
@@ -154,7 +154,7 @@ impl AuditLog {
     }
 
     /// Begins the entry of an update from Broadcast. Anybody who has seen an update can send it again, and a valid one
-    /// stays valid for as long as it is not ordered. So only its first submission is an administrator's.
+    /// stays valid for as long as it is not ordered. So only its first submission goes into the administrators' log.
     pub(crate) fn begin_update(&self, is_valid: bool, entry: Entry) -> Call {
         let is_first = is_valid && entry.update.as_ref().is_none_or(|update| self.0.replays.is_first(update.content));
         self.begin(if is_first { Standing::Administrator } else { Standing::Other }, entry)
@@ -176,16 +176,18 @@ impl AuditLog {
 #[derive(Debug)]
 pub struct Call {
     log: AuditLog,
-    /// Which log takes it.
+    /// Which log gets the entry.
     pub standing: Standing,
-    /// Has the system said who calls? Then the answer does not change the standing.
+    /// Whether the operating system has identified the caller. If so, the answer does not change which log gets the
+    /// entry.
     is_caller_known: bool,
-    /// What is known so far.
+    /// The entry, as far as it is filled in.
     pub entry: Entry,
 }
 
 impl Call {
-    /// Notes the answer. A change that has succeeded is an administrator's, unless the caller is known.
+    /// Records the answer. A successful change goes into the administrators' log, unless the caller is identified
+    /// already.
     pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
         self.entry.answer = Some(answer);
         if has_changed && !self.is_caller_known {
@@ -223,13 +225,14 @@ fn lock(dir: &Path) -> io::Result<File> {
     }
 }
 
-/// A tenth of it is a file, which holds several of the longest entries.
+/// The least size limit. One file gets a tenth of it, which holds several of the longest entries.
 const BYTES_MIN: u32 = 10 << 20;
 const ADMINISTRATORS_FILES: u32 = 8;
 const OTHERS_FILES: u32 = 2;
 const ADMINISTRATORS_QUEUE_BYTES_MAX: usize = 4 << 20;
 const OTHERS_QUEUE_BYTES_MAX: usize = 256 << 10;
-/// With the bound on the queue, a flood causes at most 1 MiB of writes a second. The journal may be on the same disk.
+/// The pause between writes to `others.log`. With the bound on its queue, a flood causes at most 1 MiB of writes a
+/// second. The journal may be on the same disk.
 const OTHERS_PAUSE: Duration = Duration::from_millis(250);
-/// A disk that hangs must not keep the process from ending.
+/// How long closing waits for the last entries. A disk that hangs must not keep the process from ending.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -70,7 +70,7 @@ struct Registry {
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     expected: OnceLock<Expected>,
-    /// Each new channel is given these three.
+    /// Each new channel gets a clone of `recorders`, `known` and `room`.
     recorders: Recorders,
     known: KnownEnvelopes,
     room: Room,
@@ -88,9 +88,7 @@ impl fmt::Debug for Expected {
 /// A ledger that could not be made durable: the content of its disk is unknown.
 #[derive(Clone, Debug)]
 pub struct UnsyncedLedger {
-    /// The channel whose ledger failed.
     pub channel: ChannelId,
-    /// The error of the sync.
     pub error: Arc<LedgerError>,
 }
 
@@ -111,7 +109,7 @@ pub struct Channel {
     settings: ArcSwapOption<ChannelSettings>,
     tentative: TentativeBlocks,
     traffic: ChannelTraffic,
-    /// Shared with the registry.
+    /// The registry's revision counter, which a new configuration raises.
     revision: watch::Sender<u64>,
     room: Room,
     known: KnownEnvelopes,
@@ -166,10 +164,10 @@ impl ChannelState {
 /// Why a channel cannot be added.
 #[derive(Debug, thiserror::Error)]
 pub enum ChannelsError {
-    /// Its name is taken.
+    /// A channel of this name exists already.
     #[error("channel {0} exists already")]
     Exists(ChannelId),
-    /// The bound is reached.
+    /// The process has [`CHANNELS_MAX`] channels already.
     #[error("there are {CHANNELS_MAX} channels already")]
     TooMany,
 }
@@ -184,7 +182,8 @@ impl Channels {
         Self::from_parts(Recorders::default(), Room::default())
     }
 
-    /// A registry whose channels use these recorders and this watch of the disk. Add channels inside a tokio runtime.
+    /// A registry whose channels use these recorders and this switch for low disk space. Add channels inside a tokio
+    /// runtime.
     pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
         let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
@@ -204,9 +203,6 @@ impl Channels {
     }
 
     /// Adds a channel in state [`ChannelState::Opening`]. Its ledger should hold the genesis block.
-    ///
-    /// # Errors
-    /// [`ChannelsError`].
     pub fn add(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Result<Arc<Channel>, ChannelsError> {
         let channel = self.unlisted(config, ledger);
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
@@ -229,7 +225,7 @@ impl Channels {
         Ok(channel)
     }
 
-    /// A channel that no client finds. Its owner closes it.
+    /// Creates a channel without registering it, so that no client finds it. The caller must close it.
     #[must_use]
     pub fn unlisted(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Arc<Channel> {
         Arc::new(Channel {
@@ -270,7 +266,7 @@ impl Channels {
         Some(removed)
     }
 
-    /// Whether envelopes are taken at all, for all channels.
+    /// The switch that pauses admission on all channels while the disk is nearly full.
     #[must_use]
     pub fn room(&self) -> &Room {
         &self.registry.room
@@ -286,7 +282,8 @@ impl Channels {
         &self.registry.known
     }
 
-    /// For released constructors, which are given the channels alone. They take the recorders out once.
+    /// The audit log and the tracer. Released constructors get only the `Channels`, and so take the recorders from
+    /// here.
     pub(crate) fn recorders(&self) -> &Recorders {
         &self.registry.recorders
     }
@@ -347,7 +344,7 @@ impl Channel {
         self.settings.load_full()
     }
 
-    /// Notes the settings of the group that the channel has come to. `named_in` is the config block that named them.
+    /// Records the settings of the channel's new group. `named_in` is the config block that named them.
     pub fn note_settings(&self, group: &OrderingGroup, named_in: Option<u64>, file: FileSettings<'_>) {
         let settings = Arc::new(ChannelSettings::new(self.id.to_string(), group, named_in, file));
         let before = self.settings.swap(Some(Arc::clone(&settings)));
@@ -357,7 +354,7 @@ impl Channel {
         }
     }
 
-    /// Who is known to sign its blocks as whom.
+    /// The identities with which the consenters are known to sign blocks.
     #[must_use]
     pub fn signers(&self) -> Arc<Signers> {
         self.signers.load_full()
@@ -368,7 +365,8 @@ impl Channel {
         if self.signers.load().learnt(consenter) == Some(identity) {
             return;
         }
-        // A copy does not keep the message that it came in. What is cut off is no identity, and so counts for nothing.
+        // Copy, so that the identity does not keep its message in memory. A truncated identity is invalid, and so
+        // counts for nothing.
         let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
         self.change_signers(|signers| signers.learn(consenter, identity.clone()));
     }
@@ -381,19 +379,18 @@ impl Channel {
         });
     }
 
-    /// Whether envelopes are taken in this process.
+    /// The switch that pauses admission in this process while the disk is nearly full.
     #[must_use]
     pub const fn room(&self) -> &Room {
         &self.room
     }
 
-    /// At which level it is ordered.
+    /// The level at which the channel is ordered.
     #[must_use]
     pub const fn level(&self) -> &ChannelLevel {
         &self.level
     }
 
-    /// The channel's name in envelopes.
     #[must_use]
     pub fn id(&self) -> &ChannelId {
         &self.id
@@ -451,7 +448,7 @@ impl Channel {
         &self.push_pace
     }
 
-    /// The cache that all channels of the process share.
+    /// The cache of validated envelopes, which all channels of the process share.
     #[must_use]
     pub const fn known(&self) -> &KnownEnvelopes {
         &self.known
@@ -462,7 +459,7 @@ impl Channel {
         &self.governed
     }
 
-    /// The metrics of its clients' requests.
+    /// The metrics of the requests of this channel's clients.
     #[must_use]
     pub const fn traffic(&self) -> &ChannelTraffic {
         &self.traffic
@@ -483,13 +480,12 @@ impl Channel {
         }
     }
 
-    /// The ledger that stores its blocks.
     #[must_use]
     pub fn ledger(&self) -> &Arc<Ledger> {
         &self.ledger
     }
 
-    /// Whether it serves blocks and takes envelopes now.
+    /// Whether the channel serves blocks and takes envelopes now.
     #[must_use]
     pub fn state(&self) -> ChannelState {
         *self.state.borrow()
@@ -527,7 +523,7 @@ fn sync_ledgers(registry: &Registry) {
     for channel in registry.by_id.load().values() {
         match channel.ledger.sync() {
             Ok(()) => {}
-            // It has been reported.
+            // The failure has been reported already.
             Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}
             Err(error) => {
                 error!(channel = %channel.id, %error, "the ledger cannot be made durable");

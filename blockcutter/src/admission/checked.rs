@@ -15,12 +15,13 @@ pub(crate) enum CheckedEnvelope<'a> {
         bytes: &'a Bytes,
         size: usize,
     },
-    /// Its sender can choose a form that is slow to decode, so that is done only once.
+    /// An envelope that had to be decoded to be checked. It is kept, because a sender can choose a form that is slow to
+    /// decode.
     Decoded(Box<Envelope>),
 }
 
 impl<'a> CheckedEnvelope<'a> {
-    /// Gives the verdict of [`admit_envelope`].
+    /// Checks an ordinary envelope with the same result as [`admit_envelope`], if possible without decoding it.
     pub(crate) fn new(channel: &ChannelId, bytes: &'a Bytes) -> Result<Self, EnvelopeReject> {
         match EnvelopeOutline::of(bytes) {
             Some(it) if it.channel_id == channel.as_str() && filters::is_ordinary_type(it.header_type) => {
@@ -45,7 +46,7 @@ impl<'a> CheckedEnvelope<'a> {
         }
     }
 
-    /// An error would be a bug in the outline, which must not stop every replica.
+    /// Decodes the envelope. Only a bug in `EnvelopeOutline` can make this fail, and a panic would stop every replica.
     pub(crate) fn decode(self) -> Result<Envelope, EnvelopeReject> {
         match self {
             Self::Outlined { bytes, .. } => Ok(Envelope::decode(bytes.clone())?),

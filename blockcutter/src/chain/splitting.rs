@@ -9,7 +9,7 @@ use crate::cutter::Cuts;
 use crate::level::Level;
 use crate::limits::BLOCK_DATA_BYTES_MAX;
 
-/// The data of the blocks that these cuts become.
+/// Turns cuts into the data of blocks, splitting each cut that is too large for one block.
 pub(super) fn split(level: Level, cuts: Cuts<Bytes>) -> Cuts<Bytes> {
     let bytes_max = if level >= Level::GUARDED { BLOCK_DATA_BYTES_MAX as usize } else { FORMER_RECORD_BYTES_MAX };
     let fits = |cut: &Vec<Bytes>| cut.iter().map(encoded_len).sum::<usize>() <= bytes_max;
@@ -35,7 +35,7 @@ fn fill_blocks(entries: Vec<Bytes>) -> Cuts<Bytes> {
     blocks
 }
 
-/// With its tag and length.
+/// The bytes that an entry takes in a block, including its protobuf tag and length.
 fn encoded_len(entry: &Bytes) -> usize {
     1 + prost::length_delimiter_len(entry.len()) + entry.len()
 }

@@ -1,8 +1,8 @@
 //! From level 5 on, a configuration whose cost is out of proportion to its size is skipped unread.
 //!
-//! No correct frontend or member of this release submits one, but those of earlier releases could, so lower levels read
-//! it. Members vote for such a command without reading it either. If they refused it, those before and
-//! after a rise of the level would disagree on whether to hold it, and it could block the group.
+//! No correct frontend or member of this release submits such a configuration. Earlier releases could, so lower levels
+//! still read it. Members also vote for such a command without reading it. If they refused it, members before and after
+//! a rise of the level would disagree on whether to hold the request, which could block the group.
 
 use bytes::Bytes;
 use fabric_channel::bounds::{self, Excess};
@@ -11,13 +11,13 @@ use fabric_proto::Envelope;
 
 use crate::level::Level;
 
-/// Checks a CONFIG envelope that is to follow `current`.
+/// From level 5 on, bounds the cost of reading a CONFIG envelope that is to follow `current`.
 pub(crate) fn check_transaction(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
     check(level, || bounds::check_transaction(current.bundle(), envelope))
 }
 
-/// Checks a CONFIG envelope as it arrives from a frontend, at a level that would read it. If a member holds it all the
-/// same, the others take it from that member, so this blocks no group.
+/// Below level 5, refuses a CONFIG envelope from a frontend whose useless signatures are too costly to verify. This
+/// cannot block the group: if one member holds the envelope anyway, the others accept it from that member.
 pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
     if level >= Level::GUARDED {
         return Ok(());
@@ -26,7 +26,7 @@ pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &E
     bounds::check_useless_signatures(current.bundle(), envelope).map_err(refuse)
 }
 
-/// Checks the block with which a channel is to be opened or taken up.
+/// From level 5 on, bounds the cost of reading the block with which a channel is to be opened or taken up.
 pub(crate) fn check_block(level: Level, block: &Bytes) -> Result<(), ConfigError> {
     check(level, || bounds::check_block(block))
 }

@@ -34,12 +34,12 @@ impl Runs {
         self.stored - self.evicted
     }
 
-    /// How many digests it holds, with the evicted ones.
+    /// How many digests are stored, including the evicted ones in the first page.
     pub(crate) const fn stored(&self) -> usize {
         self.stored
     }
 
-    /// The runs, with the evicted digests.
+    /// The immutable runs, including the evicted digests in the first page.
     pub(crate) fn sealed(&self) -> impl Iterator<Item = &Bytes> {
         self.sealed.iter()
     }
@@ -98,7 +98,7 @@ impl Runs {
         }
     }
 
-    /// Joins the loose digests and the runs that they carry over into.
+    /// Merges the loose digests and the shorter runs before them into one run, like a carry in a binary counter.
     fn seal(&mut self) {
         let digests = PAGE_DIGESTS.min(1 << self.stored.trailing_zeros());
         let first = self.sealed.len() - (digests / RUN_DIGESTS_MIN).ilog2() as usize;

@@ -14,7 +14,8 @@ impl Ordering {
         &self.closings
     }
 
-    /// It takes every member, because any one of them may hold the only copy of the chain.
+    /// Counts a vote to close a chain. Closing needs every member's vote, because any member may hold the only copy of
+    /// the chain.
     pub(super) fn on_closing_vote(&mut self, client: Client, vote: ClosingVote, out: &mut Vec<Output>) {
         let ClosingVote { channel, base, closes } = vote;
         let replica = match client {

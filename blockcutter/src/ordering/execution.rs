@@ -1,7 +1,7 @@
 //! The execution of one decision, which leaves the hashing of its blocks to the caller.
 //!
-//! Only the chain of headers is serial. So blocks are numbered as they are cut, and linked when the hashes of their data
-//! are known. A command that reads or changes a tip has the blocks before it linked first.
+//! Only the chain of headers is serial. So blocks are numbered as they are cut, and linked when the hashes of their
+//! data are known. Before a command reads or changes a tip, all earlier blocks are linked.
 
 use bytes::Bytes;
 use fabric_proto::block::data_hash;
@@ -13,14 +13,14 @@ use crate::command::{self, Command};
 use crate::ordered::EnvelopeDigest;
 use crate::output::{Output, SkipReason};
 
-/// A decision in progress. The state is whole only after [`Self::finish`].
+/// The execution of one decision. The tips of the chains are valid again only after [`Self::finish`].
 #[derive(Debug)]
 #[must_use]
 pub struct Execution<'a> {
     ordering: &'a mut Ordering,
     at: InstanceId,
     out: &'a mut Vec<Output>,
-    /// The blocks from this place of `out` on lack their hashes.
+    /// The index in `out` from which on the blocks lack their hashes.
     linked: usize,
 }
 
@@ -32,8 +32,8 @@ impl Ordering {
 }
 
 impl Execution<'_> {
-    /// Executes a request body. `digests` are those of its ordinary envelopes, in their order; without them they are
-    /// computed here. Notes each ordinary envelope that is ordered now or was ordered before.
+    /// Executes a request body. `digests` are those of its ordinary envelopes, in order; missing ones are computed
+    /// here. Calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
     pub fn apply(&mut self, (client, body): (Client, &Bytes), mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
         let commands = match ClosingVote::decode(body) {
             Some(Ok(vote)) => return self.at_whole_tips(|ordering, out| ordering.on_closing_vote(client, vote, out)),
@@ -66,7 +66,8 @@ impl Execution<'_> {
         })
     }
 
-    /// Links the blocks. `hashes` are the data hashes of [`Self::unhashed`]; those that it lacks are computed here.
+    /// Chains the headers of the new blocks. `hashes` are the data hashes of [`Self::unhashed`]; missing ones are
+    /// computed here.
     pub fn finish(mut self, hashes: &[[u8; 32]]) {
         self.link(hashes);
     }

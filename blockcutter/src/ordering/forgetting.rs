@@ -56,7 +56,8 @@ impl Ordering {
         });
     }
 
-    /// Lets every channel forget what is no longer among the group's newest envelopes, nor among its own.
+    /// Starts the next period once the current one has enough envelopes. Each channel then forgets the digests that are
+    /// neither among the group's newest envelopes nor among its own.
     pub(crate) fn end_period_if_due(&mut self) {
         if usize::from(self.period_envelopes) < PERIOD_ENVELOPES_MIN {
             return;

@@ -1,6 +1,6 @@
-//! Where the large and lasting parts of a snapshot stand: config blocks and runs of digests.
+//! The placement of a snapshot's large, *lasting* parts: config blocks and runs of digests.
 //!
-//! Below [`Level::COMPACT`] they stand among the other fields. From there on they follow all fields, each as a piece
+//! Below [`Level::COMPACT`] they lie among the other fields. From that level on they follow all fields, each as a piece
 //! that begins a chunk. The fields change with every checkpoint; the lasting parts keep their chunks and digests.
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use crate::level::Level;
 use crate::limits::{ORDERED_DIGESTS_MAX, PAGE_DIGESTS, REMEMBERED_DIGESTS_MAX, RUN_DIGESTS_MIN};
 use crate::ordered::{EnvelopeDigest, OrderedDigests, Runs};
 
-/// Writes a snapshot without copying its lasting parts.
+/// Writes a snapshot without copying its config blocks and runs of digests.
 pub(super) struct PieceWriter {
     pub(super) fields: Writer,
     pieces: Vec<Bytes>,
@@ -29,7 +29,8 @@ impl PieceWriter {
         self.lasting(block.clone());
     }
 
-    /// The compact format keeps the evicted digests of the first page, so that the page does not change.
+    /// Writes a de-duplication memory. The compact format includes the evicted digests of the first page, so that the
+    /// page does not change.
     pub(super) fn ordered(&mut self, runs: &Runs) {
         if self.is_compact {
             self.fields.count(runs.stored());
@@ -61,11 +62,11 @@ impl PieceWriter {
     }
 }
 
-/// The lasting parts that are still to be read; none if they stand among the fields.
+/// The config blocks and runs of digests that are still to be read. `None` in formats that put them among the fields.
 pub(super) struct Lasting(Option<Bytes>);
 
 impl Lasting {
-    /// Reads their size, and takes them off the end of the reader.
+    /// Reads the total size of the lasting parts, and splits them off the end of the reader.
     pub(super) fn split_off(reader: &mut Reader, level: Level) -> Result<Self, CodecError> {
         if level < Level::COMPACT {
             return Ok(Self(None));

@@ -7,8 +7,8 @@ use fabric_channel::Policy;
 use super::Stops;
 use super::consenters::{ValidatedConsenters, name};
 
-/// Refuses an update after which the consenters certainly cannot certify a block, unless they lack no more signers
-/// than before.
+/// Refuses an update after which the consenters certainly cannot certify a block. It passes if they could not before
+/// either, and it costs them neither their quorum nor further signers.
 pub fn check_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Stops> {
     let lacking = |consenters: &ValidatedConsenters<'_>| consenters.signers_lacking().unwrap_or(usize::MAX);
     let loses_quorum = !then.has_quorum() && (now.has_quorum() || then.invalid().count() > now.invalid().count());
@@ -32,7 +32,7 @@ pub fn cause(consenters: &ValidatedConsenters<'_>) -> Option<String> {
         (consenters.config.consenters().len(), consenters.members.len() - consenters.invalid().count());
     let mut parts = vec![match consenters.signers_lacking() {
         Some(0) => format!("the signatures of {counting} of {count} consenters count, which are no quorum"),
-        // That policy lists the consenters' certificates, which would bury the cause.
+        // On type BFT the policy lists the consenters' certificates, so printing it would bury the cause.
         _ if consenters.is_bft() => {
             "the consenters do not satisfy the policy /Channel/Orderer/BlockValidation".to_owned()
         }
@@ -86,7 +86,7 @@ pub fn describe(policy: &Policy) -> String {
     }
 }
 
-/// A text that fails instead of growing long: each of many rules can repeat a long name.
+/// A string whose writes fail beyond `POLICY_TEXT_BYTES_MAX`. Each of a policy's many rules can repeat a long name.
 struct Short(String);
 
 impl Write for Short {
@@ -97,5 +97,5 @@ impl Write for Short {
 
 const POLICY_TEXT_BYTES_MAX: usize = 400;
 
-/// Consenters that a text names for one cause.
+/// The most consenters that a message names for one cause.
 const SHOWN_MAX: usize = 8;

@@ -24,7 +24,8 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(),
     cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
 }
 
-/// Refuses type BFT without capability V3_0 unless that can follow, because only then can the maintenance end.
+/// Refuses type BFT without capability V3_0, unless a later update can add the capability. Without it the channel
+/// cannot leave maintenance.
 pub fn check_bft_capability(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {
     let why = match next.awaits_bft_capability() {
         true if current.has_bft_capability() => "keep that capability",
@@ -34,7 +35,8 @@ pub fn check_bft_capability(current: &ChannelConfig, next: &ChannelConfig) -> Re
     Err(Stops(format!("with type BFT the maintenance can end only under channel capability V3_0: {why}")))
 }
 
-/// Refuses an update after which no consenter may sign the CONFIG envelope of the next one.
+/// Refuses an update after which no consenter satisfies Writers, and so none may sign the next update's CONFIG
+/// envelope.
 pub fn check_writers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Stops> {
     if satisfies(then, WRITERS) || !satisfies(now, WRITERS) {
         return Ok(());
@@ -51,7 +53,8 @@ pub fn no_writer(config: &ChannelConfig) -> String {
     )
 }
 
-/// Whether some consenter satisfies Readers or Writers alone, or may. What counts is the identity that its node has.
+/// Whether some consenter alone satisfies the policy `name` (Readers or Writers), or might, if its identity is unknown.
+/// The identity that its node has shown takes precedence over the configured one.
 pub fn satisfies(consenters: &ValidatedConsenters<'_>, name: &str) -> bool {
     let (_, Some(policy)) = access(consenters.config, name) else { return false };
     let mut orderers = consenters.config.orderer_organizations().values();
@@ -64,7 +67,8 @@ pub fn satisfies(consenters: &ValidatedConsenters<'_>, name: &str) -> bool {
     consenters.members.iter().any(satisfies)
 }
 
-/// The path of Readers or Writers as they apply in the channel's state, and the policy there.
+/// The path of the Readers or Writers policy that applies, which differs during maintenance, and the policy at that
+/// path.
 pub fn access<'a>(config: &'a ChannelConfig, name: &str) -> (String, Option<&'a Policy>) {
     let group = if filters::is_in_maintenance(config) { "/Channel/Orderer" } else { "/Channel" };
     let path = format!("{group}/{name}");
@@ -72,7 +76,7 @@ pub fn access<'a>(config: &'a ChannelConfig, name: &str) -> (String, Option<&'a 
     (path, policy)
 }
 
-/// Why nobody can satisfy Readers or Writers. A request has one signature.
+/// Why no single signer can satisfy the policy `name` (Readers or Writers). A request has only one signature.
 pub fn closed(config: &ChannelConfig, name: &str) -> Option<String> {
     match access(config, name) {
         (path, None) => Some(format!("the policy {path} is missing: add it")),
@@ -87,8 +91,8 @@ pub fn is_open_to(policy: &Policy, msp_id: &str) -> bool {
     policy.signers_lacking(&[], &|other| other == msp_id).is_some_and(|lacking| lacking <= 1)
 }
 
-/// Why the update that raises the batch size would not fit it. A CONFIG envelope holds the whole configuration, the
-/// update with the signatures of its administrators and its sender, and the signature of an orderer.
+/// Why `absolute_max_bytes` is too small even for the update that would raise it. A CONFIG envelope holds the whole
+/// configuration, the update with the signatures of its administrators and its sender, and the signature of an orderer.
 pub fn cramped(config: &ChannelConfig) -> Option<String> {
     let (tree, policies) = (config.bundle().tree(), config.bundle().policies());
     let mod_policy = &tree.group("Orderer")?.values.get("BatchSize")?.mod_policy;
@@ -100,13 +104,13 @@ pub fn cramped(config: &ChannelConfig) -> Option<String> {
         format!(
             "an update becomes an envelope with the whole configuration, and that does not fit the {limit} bytes of \
              /Channel/Orderer/BatchSize: set absolute_max_bytes to {} or more",
-            // The update that sets it makes the configuration a little longer.
+            // The update that raises the limit makes the configuration a little longer.
             needed.saturating_add(SIGNATURE_BYTES)
         )
     })
 }
 
-/// Why nobody can change an element, for the first such element in this scope that was not so `before`.
+/// Why nobody can change the first unchangeable element in this scope. Skips elements that were unchangeable `before`.
 pub fn frozen(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Scope) -> Option<String> {
     let (mut old, mut found) = (BTreeSet::new(), None);
     if let Some(before) = before {
@@ -125,7 +129,7 @@ pub fn frozen(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Sco
 }
 
 fn for_each_frozen<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn FnMut(Element<'a>)) {
-    // One policy governs many elements.
+    // Cached by policy, because one policy governs many elements.
     let mut verdicts = BTreeMap::new();
     let mut is_possible = |policy: &Policy| {
         *verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.signers_lacking(&[], &|_| true).is_some())
@@ -137,7 +141,7 @@ fn for_each_frozen<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn 
     });
 }
 
-/// Where an element lies.
+/// Whether an element of a configuration belongs to the channel itself or to an organisation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Scope {
     /// In a group that cannot be removed.
@@ -148,10 +152,10 @@ pub enum Scope {
 
 /// A group, value or policy of a configuration.
 pub struct Element<'a> {
-    /// As [`fabric_channel::update::ElementKey`] prints it.
+    /// The element's kind and path, as [`fabric_channel::update::ElementKey`] prints them.
     pub key: String,
     mod_policy: &'a str,
-    /// What `mod_policy` names.
+    /// The policy that `mod_policy` names, if it exists.
     pub policy: Option<&'a Policy>,
     scope: Scope,
 }
@@ -181,7 +185,8 @@ fn walk<'a>(policies: &'a PolicyTree, path: &str, group: &'a Group, depth: usize
     }
 }
 
-/// An absolute path is looked up from the root, a relative one from the element's group.
+/// Looks up the policy that `mod_policy` names: an absolute path from the root, a relative one from the element's
+/// group.
 fn governing<'a>(policies: &'a PolicyTree, group: &str, mod_policy: &str) -> Option<&'a Policy> {
     let from = if mod_policy.starts_with('/') { policies } else { policies.group(group)? };
     from.policy(mod_policy).map(|policy| &**policy)
@@ -194,5 +199,6 @@ pub const WRITERS: &str = "Writers";
 const NAME_WHAT_EXISTS: &str = "name only MSPs of the channel, valid identities, roles for which the MSP has node OUs, and no more \
      administrators than an MSP without them lists; give each organisation the policies that ANY, ALL or MAJORITY ask of it";
 
-/// A signature with its certificate and its share of the headers. Those of `cryptogen` take half of it.
+/// The estimated size of a signature with its certificate and its share of the headers. With `cryptogen`'s certificates
+/// it is half as large.
 const SIGNATURE_BYTES: usize = 2048;

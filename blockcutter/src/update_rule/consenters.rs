@@ -11,7 +11,7 @@ use super::Signers;
 pub struct ValidatedConsenters<'a> {
     pub config: &'a ChannelConfig,
     pub signers: &'a Signers,
-    /// None if the consenters are too many for a group, for which they are refused elsewhere.
+    /// The group that the consenters form. `None` if they are too many for a group, which another check refuses.
     pub view: Option<View>,
     pub members: Vec<ValidatedConsenter<'a>>,
 }
@@ -20,7 +20,8 @@ pub struct ValidatedConsenters<'a> {
 pub struct ValidatedConsenter<'a> {
     pub consenter: &'a Consenter,
     pub replica: ReplicaId,
-    /// `None` while the signer is unknown. An error says why its signatures do not count.
+    /// The identity that signs this consenter's blocks. `None` while it is unknown. An error says why its signatures do
+    /// not count.
     pub signer: Option<Result<Identity, String>>,
 }
 
@@ -30,7 +31,8 @@ impl<'a> ValidatedConsenters<'a> {
         Self::new(config, signers, &PLAIN)
     }
 
-    /// `settings` decide the quorums, unless the configuration names its own.
+    /// Validates each consenter's signer. `settings` decide the quorums, unless the configuration names its own
+    /// settings.
     pub fn new(config: &'a ChannelConfig, signers: &'a Signers, settings: &GroupSettings) -> Self {
         let member = |(at, consenter)| ValidatedConsenter {
             consenter,
@@ -39,12 +41,12 @@ impl<'a> ValidatedConsenters<'a> {
         };
         let ids: Vec<u32> = config.consenters().iter().map(|consenter| consenter.id).collect();
         let settings = config.named_settings().map_or(settings, |named| named.group());
-        // Quorums do not depend on the id.
+        // Quorums do not depend on the group's id, so any id will do.
         let view = settings.settle(&ids).in_force.view(GroupId([0; 32]), &ids).ok();
         Self { config, signers, view, members: (0..).zip(config.consenters()).map(member).collect() }
     }
 
-    /// These consenters, as if only those that `signs` accepts did sign.
+    /// A copy with only the consenters that `signs` accepts. Quorums stay those of the whole group.
     pub fn only(&self, signs: impl Fn(&Consenter) -> bool) -> Self {
         let mut consenters = self.clone();
         consenters.members.retain(|member| signs(member.consenter));
@@ -109,7 +111,7 @@ impl<'a> ValidatedConsenters<'a> {
         self.members.iter().any(|member| member.consenter.pinned_key() == other.pinned_key())
     }
 
-    /// Whether the configuration names the signers.
+    /// Whether the configuration names every consenter's signing identity, as type BFT does.
     pub fn is_bft(&self) -> bool {
         self.config.consenters().iter().all(|consenter| consenter.identity.is_some())
     }
@@ -123,7 +125,7 @@ impl ValidatedConsenter<'_> {
 
 pub fn signer(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) -> Option<Result<Identity, String>> {
     let identity = validate(config, &signers.of(consenter)?);
-    // Without a mapping, nodes count only the signers of orderer organisations.
+    // Without a consenter mapping (type etcdraft), nodes count only the signers of orderer organisations.
     Some(identity.and_then(|identity| match consenter.identity.is_some() || config.is_orderer_msp(identity.msp_id()) {
         true => Ok(identity),
         false => Err(format!("its MSP {} belongs to no orderer organisation", identity.msp_id())),
@@ -133,7 +135,7 @@ pub fn signer(config: &ChannelConfig, signers: &Signers, consenter: &Consenter) 
 /// The identity in these bytes, if it is valid under the configuration and its signatures can verify.
 pub fn validate(config: &ChannelConfig, serialized: &[u8]) -> Result<Identity, String> {
     let identity = config.msps().deserialise(serialized).map_err(|why| match why {
-        // A member chooses that name.
+        // A member chooses the MSP's name, so escape and truncate it.
         IdentityError::UnknownMsp(id) => {
             format!("its MSP {:.64} is not defined on the channel", id.escape_debug().to_string())
         }
@@ -149,7 +151,7 @@ pub fn validate(config: &ChannelConfig, serialized: &[u8]) -> Result<Identity, S
     Ok(identity)
 }
 
-/// `consenter 3 at o3.example.com:7050`.
+/// Names a consenter in messages, such as `consenter 3 at o3.example.com:7050`.
 pub fn name(consenter: &Consenter) -> String {
     format!("consenter {} at {}", consenter.id, consenter.address())
 }

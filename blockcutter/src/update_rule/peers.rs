@@ -25,7 +25,7 @@ pub fn endpoints(config: &ChannelConfig) -> Vec<Endpoint<'_>> {
     let has_own = organizations.clone().any(|it| !it.endpoints.is_empty());
     let global = config.orderer_addresses().iter().filter(|_| !has_own).map(|endpoint| (endpoint, None));
     let own = organizations.flat_map(|it| it.endpoints.iter().map(move |endpoint| (endpoint, Some(&it.msp_id))));
-    // A list may repeat an address without end, and each verdict verifies certificates.
+    // Remove repeats first: a list may name an address any number of times, and each check verifies certificates.
     let listed: BTreeSet<(String, Option<&String>)> =
         own.chain(global).filter(|(it, _)| has_port(it)).map(|(it, id)| (it.to_ascii_lowercase(), id)).collect();
     let consenters: BTreeMap<String, &Consenter> =

@@ -6,10 +6,10 @@ use bytes::Bytes;
 use fabric_channel::{Consenter, serialise};
 
 /// The identity with which each consenter signs blocks. A BFT configuration names the identities. On an etcdraft
-/// channel only the members themselves can say.
+/// channel only the members themselves can report them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signers {
-    /// Serialized identities by the pinned key of their consenter, which outlasts a change of positions.
+    /// Serialized identities, keyed by their consenter's pinned key, which stays the same when the list is reordered.
     learnt: BTreeMap<Bytes, Bytes>,
     /// The pinned keys of members that were seen but have sent no identity. Earlier releases send none.
     met: BTreeSet<Bytes>,

@@ -29,7 +29,8 @@ pub fn weak_policy(config: &ChannelConfig) -> Option<WeakPolicy> {
     (consenters > 1 && enough <= tolerated.max(1)).then_some(WeakPolicy { consenters, enough })
 }
 
-/// That weakness with its remedy, unless the group is crash-only and so trusts each of its members anyway.
+/// A warning about a weak BlockValidation policy, with its remedy. None for a crash-only group, which trusts each of
+/// its members anyway.
 #[must_use]
 pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<String> {
     let weak = weak_policy(config)?;
@@ -38,7 +39,8 @@ pub fn weak_policy_warning(config: &ChannelConfig, known: Known<'_>) -> Option<S
 }
 
 impl WeakPolicy {
-    /// What to do about it. A policy is named only if the real signers satisfy it, in the words of `configtxgen`.
+    /// How to strengthen the policy. A new policy is proposed, in the syntax of `configtxgen`, only if the real signers
+    /// satisfy it.
     #[must_use]
     pub fn advice(&self, config: &ChannelConfig, signers: &Signers) -> String {
         let consenters = ValidatedConsenters::plain(config, signers);
@@ -56,7 +58,7 @@ impl WeakPolicy {
         if signers.len() < self.consenters {
             return "a better policy is named here once each consenter has a valid identity of its own".to_owned();
         }
-        // Each entry takes the first signature that fits, so one for any member must not come before one for an orderer.
+        // Each entry takes the first signature that fits, so `.orderer` entries must come before `.member` entries.
         signers.sort_by_key(|signer| signer.is_orderer() != Some(true));
         let entries = signers.iter().map(|signer| {
             let role = if signer.is_orderer() == Some(true) { "orderer" } else { "member" };
@@ -102,7 +104,7 @@ mod tests {
         assert_eq!(weak_policy(&demanding(4)), None);
     }
 
-    /// The channel of type etcdraft with so many of three signatures.
+    /// The etcdraft test channel, with a BlockValidation policy that demands `n` of three signatures.
     fn demanding(n: i32) -> ChannelConfig {
         let rules = vec![SignaturePolicy { r#type: Some(Type::SignedBy(0)) }; 3];
         let rule = SignaturePolicy { r#type: Some(Type::NOutOf(NOutOf { n, rules })) };

@@ -9,10 +9,10 @@ use prost::Message as _;
 
 use super::{Known, Refusal};
 
-/// Refuses for now an update that concerns the signers, if it takes one that is unknown to certify afterwards. A new
-/// consenter has no way to tell its identity. It is checked when that node joins.
+/// Refuses an update as undecided if it affects the signers, and blocks would afterwards need a signer that is not
+/// known yet. A new consenter cannot report its identity, so it is checked when its node joins.
 pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
-    // A mapping may name a key that no node has. That does no harm until another signer is lost.
+    // A consenter mapping may name a key that no node has. That does no harm until another signer is lost.
     let loses_signer = then.invalid().any(|(it, _)| now.invalid().all(|(old, _)| old.pinned_key() != it.pinned_key()));
     let is_unproven = |it: &Consenter| loses_signer && now.signers.is_listening() && !now.signers.has_met(it);
     let is_awaited = |member: &&ValidatedConsenter<'_>| match &member.signer {
@@ -21,7 +21,7 @@ pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsent
     };
     let awaited = then.members.iter().filter(is_awaited).map(|member| member.consenter);
     let awaited: Vec<u32> = awaited.filter(|it| now.has(it)).map(|it| it.id).collect();
-    // What cannot certify with them either has been judged already.
+    // An earlier check has covered configurations that cannot certify even with the awaited consenters.
     if (!loses_signer && is_alike(now, then)) || !then.needs(&awaited) {
         return Ok(());
     }
@@ -37,10 +37,11 @@ pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
     ))
 }
 
-/// Checks that blocks are valid after a move without the consenters that have not shown their keys, for these `reasons`.
+/// Checks that blocks are valid after a move even without the consenters `ids`, which have not shown their keys.
+/// `reasons` go into the error.
 ///
-/// A key that a node is yet to get cannot be told from a wrong one. If blocks needed it, so would the block that takes
-/// it back, because peers verify that one under this configuration.
+/// A key that a node is yet to get looks like a wrong key. If blocks needed a wrong key, the block that corrects it
+/// would need it too, because peers verify that block under this configuration.
 pub(crate) fn check_without(
     next: &ChannelConfig,
     known: Known<'_>,
@@ -59,10 +60,11 @@ pub(crate) fn check_without(
     ))
 }
 
-/// Refuses a change to type BFT whose mapping names other keys than the nodes have. Those would be no members.
+/// Refuses a change to type BFT if the new group could not begin, because the consenter mapping names other keys than
+/// the nodes have. Such nodes would not be members.
 pub(super) fn check_migration(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let (false, true, Some(view)) = (now.is_bft(), then.is_bft(), &then.view) else { return Ok(()) };
-    // None while the node has not shown its identity. A node that is new cannot show it.
+    // `None` while the node has not shown its identity. A new node cannot show it, and passes.
     let has_named_key = |consenter: &Consenter| {
         let is_node = |old: &&Consenter| old.pinned_key() == consenter.server_tls_cert.spki_der();
         let Some(old) = now.config.consenters().iter().find(is_node) else { return Some(true) };
@@ -89,11 +91,11 @@ pub(super) fn check_migration(now: &ValidatedConsenters<'_>, then: &ValidatedCon
     )))
 }
 
-/// Refuses an authority's certificate in the place of a node's on type etcdraft, if no update could take it back. Only
-/// the nodes can find any other key wrong.
+/// On type etcdraft, refuses a CA's certificate as a consenter's TLS certificate, if no later update could correct it.
+/// Other wrong keys can be detected only by asking the nodes.
 pub(super) fn check_authorities(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let names_authority = |it: &Consenter| it.server_tls_cert.is_ca() || it.client_tls_cert.is_ca();
-    // Where nodes sign their own certificates, each is an authority.
+    // Where nodes use self-signed certificates, each of them is a CA's certificate.
     if then.is_bft() || now.config.consenters().iter().any(names_authority) {
         return Ok(());
     }
@@ -118,8 +120,8 @@ pub(super) fn has_other_client_key(now: &ValidatedConsenters<'_>, consenter: &Co
     })
 }
 
-/// Refuses settings that ask for tentative blocks, if real signers who are no quorum satisfy the policy. The rule of
-/// execution takes a consenter's organisation from its TLS certificate.
+/// Refuses settings that ask for tentative blocks, if fewer real signers than a quorum satisfy BlockValidation. The
+/// check at execution does not know the real signers: it takes a consenter's organisation from its TLS certificate.
 pub(super) fn check_tentative(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let named = then.config.named_settings().filter(|named| Some(*named) != now.config.named_settings());
     let (true, Some(view)) = (named.is_some_and(|named| named.group().is_tentative()), &then.view) else {
@@ -131,7 +133,8 @@ pub(super) fn check_tentative(now: &ValidatedConsenters<'_>, then: &ValidatedCon
     flaw.map_or(Ok(()), |flaw| Err(Refusal::Stops(flaw.to_string())))
 }
 
-/// Whether the same signers certify under both, whoever they are.
+/// Whether both configurations have equal consenters, weights, orderer MSPs and BlockValidation, so that the same
+/// signers certify under both.
 fn is_alike(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> bool {
     let keys = |consenters: &ValidatedConsenters<'_>| -> Vec<_> {
         consenters.members.iter().map(|it| it.consenter.pinned_key().clone()).collect()
@@ -148,7 +151,7 @@ fn is_alike(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> bo
         && now.config.block_policy().policy() == then.config.block_policy().policy()
 }
 
-/// The MSPs of the orderer organisations, as written.
+/// The encoded MSP definitions of the orderer organisations.
 fn definitions(config: &ChannelConfig) -> Vec<&[u8]> {
     let organizations = config.bundle().tree().group("Orderer").into_iter().flat_map(|it| it.groups.values());
     organizations.filter_map(|it| it.values.get("MSP")).map(|msp| &msp.value[..]).collect()

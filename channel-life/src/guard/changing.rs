@@ -11,7 +11,8 @@ use fabric_channel::{ChannelConfig, Msp, MspVersion, Policy};
 use super::Refusal;
 use super::certifying::undecided;
 
-/// Refuses an MSP that locks out a whole organisation by mistake. Its administrators could not take that back.
+/// Refuses an MSP definition that locks out a whole organisation by mistake. Its administrators could not undo the
+/// update.
 pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let causes = |config| unusable_lists(config).chain(wrong_hash_families(Some(current), config));
     let before: Vec<String> = causes(current).collect();
@@ -19,15 +20,16 @@ pub(super) fn check_msps(current: &ChannelConfig, next: &ChannelConfig) -> Resul
     found.map_or(Ok(()), |why| Err(Refusal::Stops(why)))
 }
 
-/// Says of each such MSP why none of its members, or no administrator, counts.
+/// One message for each MSP in which no member's signature, or no administrator's, can count.
 pub(super) fn locked_out(config: &ChannelConfig) -> impl Iterator<Item = String> {
-    // Older versions know no admin OU, so such an MSP has chosen to list nobody, and Fabric takes it.
+    // Older MSP versions have no admin OU. Such an MSP lists no administrator on purpose, and Fabric accepts it.
     let needs_some = config.msps().iter().filter(|msp| msp.version() >= MspVersion::V1_4_3);
     let leaderless = needs_some.filter(|msp| !msp.can_have_admin()).map(no_administrator);
     unusable_lists(config).chain(wrong_hash_families(None, config)).chain(leaderless)
 }
 
-/// An MSP that other organisations can repair may do without administrators, which leaves a way to freeze one.
+/// Why the update could not be undone, if it takes all administrators from an MSP. This is allowed if other
+/// organisations can repair the MSP, so that an organisation can still be frozen on purpose.
 fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
     let administered: BTreeSet<&str> = next.msps().iter().filter(|msp| msp.can_have_admin()).map(Msp::id).collect();
     let is_administered = |msp_id: &str| administered.contains(msp_id);
@@ -35,7 +37,7 @@ fn loses_administrators(current: &ChannelConfig, next: &ChannelConfig) -> Option
     let losers = next.msps().iter().filter(|msp| !is_administered(msp.id())).filter(had_some);
     let defined: BTreeMap<String, &Msp> =
         losers.flat_map(|msp| definitions(next, msp.id()).into_iter().map(move |key| (key, msp))).collect();
-    // One policy may govern them all.
+    // Cached by policy, because one policy may govern all these MSPs.
     let (mut found, mut verdicts) = (None, BTreeMap::new());
     let mut is_possible = |policy: &Policy| {
         let verdict = verdicts.entry(std::ptr::from_ref(policy));
@@ -69,8 +71,9 @@ fn no_administrator(msp: &Msp) -> String {
     )
 }
 
-/// Fabric sets an MSP up with any family, and looks at it only when it verifies a signature. A new organisation may
-/// mean SHA3, if it has only clients that sign so.
+/// One message for each MSP whose `signature_hash_family` verifies no usual signature. Fabric accepts any family, and
+/// reads it only when it verifies a signature. A new organisation may choose SHA3, because it may have only clients
+/// that sign with it.
 pub(super) fn wrong_hash_families(
     current: Option<&ChannelConfig>,
     next: &ChannelConfig,
@@ -96,7 +99,8 @@ fn unusable_lists(config: &ChannelConfig) -> impl Iterator<Item = String> {
     })
 }
 
-/// Refuses for now an update that concerns the writers, if only a consenter whose identity is unknown may be one.
+/// Refuses an update as undecided if it affects Writers, and only a consenter with an unknown identity might satisfy
+/// that policy.
 pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Result<(), Refusal> {
     let is_shown = |consenters: &ValidatedConsenters<'_>| {
         satisfies(&consenters.only(|it| consenters.signers.of(it).is_some()), WRITERS)
@@ -109,7 +113,7 @@ pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsent
     Err(undecided(&format!("a consenter would satisfy {path}"), &awaited))
 }
 
-/// Why it can never be changed.
+/// The reasons why the configuration can never be changed.
 pub(super) fn flaws(
     consenters: &ValidatedConsenters<'_>,
     counts: &dyn Fn(&Policy) -> bool,

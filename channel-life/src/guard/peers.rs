@@ -1,4 +1,4 @@
-//! Whether peers can find an orderer and trust it. Those that cannot would never get the block that corrects it.
+//! Whether peers can find an orderer and trust it. Peers that cannot would never get the block that corrects this.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,8 +7,9 @@ use fabric_channel::{ChannelConfig, Consenter, Msp};
 
 use super::Refusal;
 
-/// Refuses to lose the last route that peers can dial, or the last that is known to lead to an orderer. What their
-/// libraries take may change, and an orderer may answer at any other address, so this is no rule of execution.
+/// Refuses an update that removes the last route that peers can dial, or the last one known to lead to an orderer. This
+/// is not part of `update_rule`: what the peers' libraries accept may change, and an orderer may answer at any other
+/// address.
 pub(super) fn check_routes(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Refusal> {
     let (before, after) = (Routes::of(current), Routes::of(next));
     let loses_last = |kind: fn(&Route<'_>) -> bool| before.has_trusted(kind) && !after.has_trusted(kind);
@@ -33,7 +34,8 @@ fn malformed(config: &ChannelConfig) -> Option<String> {
     ))
 }
 
-/// gRPC takes a target with any scheme but its own for an address, which then has too many colons.
+/// Whether gRPC cannot dial the endpoint's host. gRPC reads a target with an unknown scheme as an address, which then
+/// has too many colons.
 fn has_malformed_host(endpoint: &str) -> bool {
     let host = endpoint.rsplit_once(':').map_or("", |(host, _)| host).to_ascii_lowercase();
     let may_have_colons =
@@ -54,14 +56,16 @@ fn mislabelled_msps(config: &ChannelConfig) -> impl Iterator<Item = &str> {
     msps.filter(|msp| msp.has_mislabelled_tls_authority()).map(Msp::id)
 }
 
-/// Why peers can get no block. They may have overrides for the addresses and authorities that it begins with.
+/// The reasons why peers can get no block. Peers may have local overrides for the addresses and authorities of a
+/// channel's first configuration.
 pub(super) fn flaws(config: &ChannelConfig) -> impl Iterator<Item = String> {
     let causes = [untrusted(config), unknown(config)];
     let rest = unusable(config).filter(|why| !causes.contains(&Some(*why)));
     causes.into_iter().chain([rest]).flatten().map(|why| format!("peers can get no block: {why}"))
 }
 
-/// Warns of endpoints that stay behind at the address or on the host of a consenter. No node notices that they are dead.
+/// Warns of an endpoint that stays at the address or on the host of a consenter that leaves or moves. No node would
+/// notice that the endpoint is dead.
 pub(super) fn stale_endpoints(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
     let places = |config: &ChannelConfig| -> BTreeSet<String> {
         let places = config.consenters().iter().flat_map(|it| [it.address(), it.host.clone()]);
@@ -90,7 +94,8 @@ pub(super) fn replaced_endpoints(current: &ChannelConfig, next: &ChannelConfig) 
     })
 }
 
-/// Warns of the endpoints that are listed under the wrong organisation. Their nodes notice nothing.
+/// Warns of endpoints that are listed under an organisation without their TLS authority. The nodes there do not notice
+/// that peers refuse them.
 pub(super) fn misplaced(config: &ChannelConfig) -> Option<String> {
     misplaced_since(None, &Routes::of(config))
 }
@@ -112,7 +117,8 @@ fn misplaced_since(before: Option<&Routes<'_>>, after: &Routes<'_>) -> Option<St
     ))
 }
 
-/// The address, in lower case, if peers can dial and trust only one. Any that is no consenter's counts as trusted.
+/// The only endpoint that peers can dial and trust, in lower case, if there is exactly one. An address that is no
+/// consenter's counts as trusted.
 #[must_use]
 pub fn sole_endpoint(config: &ChannelConfig) -> Option<String> {
     let mut usable = Routes::of(config).all.into_iter().filter(|(_, route)| route.can_dial);
@@ -125,16 +131,16 @@ const NAMED_MAX: usize = 8;
 /// The endpoints that peers use, with the listings of each address merged.
 struct Routes<'a> {
     config: &'a ChannelConfig,
-    /// By the address in lower case.
+    /// Keyed by the address in lower case.
     all: BTreeMap<String, Route<'a>>,
 }
 
-/// What a peer makes of an endpoint, as far as the configuration shows.
+/// Whether a peer can use an endpoint, as far as the configuration shows.
 struct Route<'a> {
-    /// Only at a consenter's address is the certificate known. Any other counts as trusted.
+    /// The consenter at this address. Any other address has no known certificate, and counts as trusted.
     consenter: Option<&'a Consenter>,
     is_trusted: bool,
-    /// Can it read the address, and load authorities by which it trusts it?
+    /// Whether a peer can parse the address, and load TLS authorities by which it trusts the endpoint.
     can_dial: bool,
 }
 
@@ -158,7 +164,7 @@ impl<'a> Routes<'a> {
         self.all.values().any(|route| route.is_trusted && kind(route))
     }
 
-    /// Whether only organisations that do not list this address have the authority of the consenter there.
+    /// Whether the consenter at this address has a TLS authority only in organisations that do not list the address.
     fn is_misplaced(&self, address: &str) -> bool {
         let refused = self.all.get(address).filter(|route| !route.is_trusted);
         refused.and_then(|route| route.consenter).is_some_and(|it| has_tls_issuer(self.config, it))
@@ -178,8 +184,8 @@ pub(super) fn lost_readers(current: &ChannelConfig, next: &ChannelConfig) -> Opt
     ))
 }
 
-/// Warns of an organisation whose peers need another node OU than before, or than the usual one if they needed none. The
-/// configuration has no peer's certificate to try it on.
+/// Warns if an organisation's peers will need another node OU than before, or than `peer` if they needed none. The
+/// configuration holds no peer's certificate to test the OU against.
 pub(super) fn renamed_unit(current: &ChannelConfig, next: &ChannelConfig) -> Option<String> {
     next.bundle().application()?.organizations.values().find_map(|msp_id| {
         let before = current.msps().msp(msp_id).and_then(|msp| msp.node_ous().peer_name()).unwrap_or("peer");

@@ -3,7 +3,7 @@
 //! Open links hide a wrong address or key until the nodes restart, and then no update can correct it. So what counts is
 //! how each node is found now, and not what an earlier configuration says of it.
 //!
-//! A refusal is final only if it rests on what nodes have shown. One that rests on their silence is undecided.
+//! A refusal is final only if it rests on what nodes have shown. If it rests on missing answers, it is undecided.
 
 use blockcutter::update_rule::consenters::name;
 use fabric_channel::{ChannelConfig, Consenter};
@@ -16,11 +16,11 @@ use crate::trial::{can_begin, founders};
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sighting {
-    /// What the server at its address has shown.
+    /// The result of a TLS handshake with the consenter's address.
     pub handshake: Handshake,
-    /// Does the present group have it, with this address and these TLS keys?
+    /// Whether the present group has this consenter, with the same address and TLS keys.
     pub is_unchanged: bool,
-    /// What the frontend has of it as a member of the present group.
+    /// The frontend's session with the node as a member of the present group.
     pub session: Session,
 }
 
@@ -39,16 +39,16 @@ pub enum Handshake {
 /// A frontend's session with the node that a consenter names.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Session {
-    /// There is none.
+    /// The frontend has no session with the node.
     #[default]
     None,
-    /// It stands, and nothing in it contradicts the configuration.
+    /// The session is open, and nothing in it contradicts the configuration.
     Stands,
-    /// The node answers, but has not told its TLS client key. A wrong one would keep it from telling.
+    /// The node answers, but has not reported its TLS client key. A node with a wrong key could not report it.
     UnknownClientKey,
-    /// The node has told of another TLS client key.
+    /// The node has reported another TLS client key than the configuration names.
     OtherClientKey,
-    /// The node at its address has it as a member with another enrolment key.
+    /// The node at the consenter's address is a member with another enrolment key.
     OtherSigningKey,
 }
 
@@ -62,22 +62,22 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     !current.consenters().iter().map(described).eq(next.consenters().iter().map(described))
 }
 
-/// Checks an update that moves the channel to the group `view`. It needs `n - f` members to begin, and a crash-only one
-/// needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
+/// Checks an update that moves the channel to the group `view`. A new group needs `n - f` members to begin, and a
+/// crash-only group needs all (docs/internals/recovery.md#a-new-group). In a trial, the `founders` may be enough.
 ///
 /// # Errors
-/// Who is missing, and the remedy.
+/// The consenters that are missing, and the remedy.
 pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
     judge(sightings, |sightings| {
         check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
     })
 }
 
-/// Checks a move that gets no trial, as beside an earlier release: those who are seen must also be able to certify
-/// blocks. On type BFT a new node shows only its TLS key here, so blocks must not need its signature.
+/// Checks a move that gets no trial, as when a member runs an earlier release. The consenters in reach must also be
+/// able to certify blocks. On type BFT a new node shows only its TLS key here, so blocks must not need its signature.
 ///
 /// # Errors
-/// Who is missing, and the remedy.
+/// The consenters that are missing, and the remedy.
 pub fn check_untried(
     view: &View,
     (current, next): (&ChannelConfig, &ChannelConfig),
@@ -96,16 +96,17 @@ pub fn check_untried(
         let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
         check_without(next, known, &ids, &reasons)
     };
-    // A connection that has merely broken looks like an earlier release too, so an unchecked key is no verdict.
+    // A broken connection also looks like an earlier release, so an unchecked key leaves the refusal undecided.
     check_signers(sightings, Some(UNCHECKED_KEY))
         .map_err(|why| Refusal::new(why, check_signers(&at_best(sightings), None).is_ok()))
 }
 
-/// Checks an update that gives members of the group `view` other addresses or TLS keys. A node that is only down takes
-/// nothing from it. One node may always be named otherwise than it runs, or a small group could change no key.
+/// Checks an update that gives members of the group `view` other addresses or TLS keys. An unchanged node that is
+/// merely down does not count against the update. One node may always differ from what the update names, or a small
+/// group could never change a key.
 ///
 /// # Errors
-/// Who would be cut off, and the remedy.
+/// The consenters that would be cut off, and the remedy.
 pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
     judge(sightings, |sightings| {
@@ -159,12 +160,13 @@ fn check(
 }
 
 impl Sighting {
-    /// A member that has just restarted may lack a link yet, and the trial shows whether its key is right.
+    /// Like [`Self::absence`], but accepts an unchanged member whose TLS client key is unknown. A member that has just
+    /// restarted may have no link yet, and the trial shows whether its key is right.
     fn absence_from_move(self) -> Option<&'static str> {
         self.absence().filter(|_| !self.is_unchanged || self.session != Session::UnknownClientKey)
     }
 
-    /// What is said after the name of a consenter that could not take part; none if it could.
+    /// Why the consenter could not take part, as text to append to its name. `None` if it could.
     const fn absence(self) -> Option<&'static str> {
         match (self.session, self.handshake) {
             (Session::OtherClientKey, _) => Some(" (its node has another TLS client key)"),
@@ -185,7 +187,7 @@ impl Sighting {
         self.handshake == Handshake::OtherKey || !matches!(self.session, Session::None | Session::Stands)
     }
 
-    /// The same node with a good answer in the place of each that it has not given.
+    /// The best case: every answer that the node has not given is assumed to be good.
     fn at_best(self) -> Self {
         if self.handshake == Handshake::OtherKey {
             return self;

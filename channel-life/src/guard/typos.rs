@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use super::peers::{misplaced, misspelled};
 
-/// The first of each kind, with its remedy. A configuration can have thousands.
+/// The first mistake of each kind, with its remedy. A configuration can have thousands.
 pub(super) fn find(config: &ChannelConfig) -> Vec<String> {
     let closed = |name| closed_to_applications(config, name);
     let readers = closed(READERS).or_else(|| closed_to_peers(config));
@@ -32,7 +32,8 @@ fn portless(config: &ChannelConfig) -> Option<String> {
     Some(format!("the orderer endpoint {endpoint:?} has no port, so peers cannot use it (`channel update endpoints`)"))
 }
 
-/// Peers look the policy up only at a request, and `GetPolicy` panics at the root's own path (`common/policies/policy.go`).
+/// Warns of an ACL that names no policy. Peers look the policy up only when a request arrives, and `GetPolicy` panics
+/// at the root's own path (`common/policies/policy.go`).
 fn dangling_acl(config: &ChannelConfig) -> Option<String> {
     let value = config.bundle().tree().group("Application")?.values.get("ACLs")?;
     let acls = Acls::decode(value.value.clone()).ok()?.acls;
@@ -52,7 +53,8 @@ fn dangling_acl(config: &ChannelConfig) -> Option<String> {
     ))
 }
 
-/// A single organisation may be left out on purpose.
+/// Warns if no application organisation can satisfy the channel's policy `name`. A single one may be left out on
+/// purpose.
 fn closed_to_applications(config: &ChannelConfig, name: &str) -> Option<String> {
     let organizations = &config.bundle().application()?.organizations;
     let path = format!("/Channel/{name}");
@@ -65,7 +67,7 @@ fn closed_to_applications(config: &ChannelConfig, name: &str) -> Option<String> 
     })
 }
 
-/// A single organisation may have only clients.
+/// Warns if the peers of no application organisation satisfy Readers. A single organisation may have only clients.
 fn closed_to_peers(config: &ChannelConfig) -> Option<String> {
     let organizations = &config.bundle().application()?.organizations;
     let policy = config.bundle().policies().policy("/Channel/Readers")?;

@@ -1,4 +1,5 @@
-//! What does not stop a channel, but leaves it less margin. None of it is refused: a stolen key must stay revocable.
+//! Warnings about what does not stop a channel but leaves it less margin. None refuses an update: a stolen key must
+//! stay revocable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -15,18 +16,19 @@ use super::{changing, peers, releases, typos};
 /// Who has made an update, and when.
 #[derive(Clone, Copy, Debug)]
 pub struct Authors<'a> {
-    /// The serialized identities that have signed it; none for a draft.
+    /// The serialized identities that have signed the update; none for a draft.
     pub signers: &'a [Vec<u8>],
-    /// The elements that it writes.
+    /// The elements that the update writes.
     pub changed: &'a [ElementKey],
-    /// The serialized identity of the orderer that takes it.
+    /// The serialized identity of the orderer that receives the update.
     pub orderer: Option<&'a [u8]>,
     /// Seconds since 1970.
     pub now_unix_s: i64,
 }
 
-/// What an update takes from those who make it. The keys of other administrators are invisible, and an expired
-/// certificate can be renewed, so none of this is certain to do harm.
+/// Warns of rights that an update takes from its signers or from the orderer that receives it, and of expired new
+/// certificates. None of this is certain to do harm: other administrators may have keys, and a certificate can be
+/// renewed.
 #[must_use]
 pub fn of_authors(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<'_>) -> Vec<String> {
     let mut warnings = Vec::from_iter(irreversible(current, next, authors));
@@ -57,7 +59,7 @@ fn irreversible(current: &ChannelConfig, next: &ChannelConfig, authors: Authors<
     let (mut found, mut verdicts) = (None, BTreeMap::new());
     for_each_element(next, &mut |element| {
         let Some(policy) = element.policy.filter(|_| found.is_none() && changed.contains(&element.key)) else { return };
-        // The members of a new group have needed no signature of their own.
+        // The elements inside a newly added group needed no signature for their own `mod_policy`.
         let was_theirs = !groups_above(&element.key).any(|group| changed.contains(&group));
         if was_theirs
             && !*verdicts.entry(std::ptr::from_ref(policy)).or_insert_with(|| policy.is_satisfied_by(&signers))
@@ -83,8 +85,9 @@ fn groups_above(key: &str) -> impl Iterator<Item = String> {
     path.rmatch_indices('/').map(|(at, _)| format!("group {}", &path[..at]))
 }
 
-/// What is new after an update. A state that does harm whatever has led to it belongs in [`of_config`], which nodes keep
-/// showing. Here is only what may be meant, or shows only beside the former configuration.
+/// The warnings that an update newly causes. A state that is harmful however it came about belongs in [`of_config`],
+/// whose warnings nodes keep showing. This function adds only what may be intended, or shows only by comparison with
+/// the former configuration.
 pub(super) fn of_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Vec<String> {
     let before = of_config(now);
     let mut warnings = of_config(then);
@@ -114,7 +117,8 @@ pub(super) fn of_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenter
     warnings
 }
 
-/// Only the nodes can tell whether one of them has a key, and beside an earlier release they cannot always.
+/// Warns if blocks will need a new consenter's signature. Only the nodes can check that the new node has its key, and
+/// they cannot always while a member runs an earlier release.
 fn needed_newcomers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let newcomers: Vec<u32> =
         then.members.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
@@ -127,7 +131,8 @@ fn needed_newcomers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_
     })
 }
 
-/// Open links hide a wrong client key. On type BFT the enrolment key can vouch for another.
+/// Warns if blocks need an etcdraft consenter whose TLS client key changes, because open links hide a wrong key. On
+/// type BFT the enrolment key can vouch for another client key.
 fn needed_client_keys(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let changed = then.config.consenters().iter().filter(|it| has_other_client_key(now, it));
     let ids: Vec<u32> = changed.map(|it| it.id).collect();
@@ -140,8 +145,8 @@ fn needed_client_keys(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<
     })
 }
 
-/// The present consenters certify the block of a move. One that leaves keeps its links for that, but not its right to
-/// Deliver, by which a node comes back that has lost the channel.
+/// Warns if the block of a move needs the signature of a consenter whose organisation the update removes too. That node
+/// keeps its links in order to sign, but loses its right to Deliver, which it needs if it loses the channel.
 fn needed_leavers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let has_left = |msp_id: &str| now.config.is_orderer_msp(msp_id) && !then.config.is_orderer_msp(msp_id);
     let is_shut_out = |it: &Consenter| !then.has(it) && it.msp_id.as_deref().is_some_and(has_left);
@@ -156,7 +161,8 @@ fn needed_leavers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>)
     })
 }
 
-/// On type etcdraft the configuration does not show who signs, so without the nodes the margin cannot be told.
+/// Warns if the number of consenters changes but BlockValidation does not. On type etcdraft the configuration does not
+/// show who signs, so the fault tolerance cannot be computed while a signer is unknown.
 fn stale_policy(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let policy = then.config.block_policy().policy();
     let is_kept = now.members.len() != then.members.len() && policy == now.config.block_policy().policy();
@@ -175,7 +181,8 @@ pub(super) fn of_config(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
         .concat()
 }
 
-/// That size does not count the framing of envelopes, nor the signatures.
+/// Warns of a `PreferredMaxBytes` close to the message limit. It counts neither the framing of envelopes nor the
+/// block's signatures.
 fn huge_blocks(config: &ChannelConfig) -> Option<String> {
     (config.batch_size().preferred_max_bytes > 99 << 20).then(|| {
         "PreferredMaxBytes allows blocks that peers cannot get. Level 5 splits them, but not while a consenter is \
@@ -230,7 +237,7 @@ pub(super) fn of_signers(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
     warnings
 }
 
-/// Says how few nodes may fail, if the group tolerates more.
+/// Warns if the signers let fewer nodes fail than the group tolerates.
 fn margin(consenters: &ValidatedConsenters<'_>) -> Option<String> {
     let view = consenters.view.as_ref().filter(|_| consenters.can_certify())?;
     // Three consenters tolerate no malicious node, but order without any one.

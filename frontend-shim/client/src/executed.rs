@@ -13,20 +13,21 @@ use mod_smart::{Request, Sealed};
 
 use crate::dispatch::{Amount, Dispatcher, Envelope, OpenBlock, Outlet};
 
-/// A decision, with all that came of it.
+/// A decision, with everything that its execution produced.
 #[derive(Clone, Copy, Debug)]
 pub struct Executed<'a> {
-    /// What was executed.
+    /// The requests of the decided batch.
     pub requests: &'a [Sealed<Request>],
-    /// The envelopes that it has ordered.
+    /// The envelopes that the decision ordered, or skipped as duplicates.
     pub noted: &'a Noted,
-    /// Its results.
+    /// The outputs of executing the decision.
     pub outputs: &'a [Output],
-    /// The state after it.
+    /// The group's state after the decision.
     pub ordering: &'a Ordering,
 }
 
-/// What the execution of one decision has given to its [`Note`](blockcutter::ordering::Note).
+/// The envelopes that one decision ordered or skipped as duplicates, collected through a
+/// [`Note`](blockcutter::ordering::Note).
 #[derive(Debug, Default)]
 pub struct Noted {
     digests: Vec<EnvelopeDigest>,
@@ -34,7 +35,8 @@ pub struct Noted {
 }
 
 impl Executed<'_> {
-    /// Has the dispatcher answer the clients of what was ordered, and submit what would wait in vain.
+    /// Reports the decision to the dispatcher. It then answers the clients of ordered envelopes, and submits the
+    /// envelopes that the leader will not order.
     pub fn tell<E: Envelope>(&self, dispatcher: &mut Dispatcher<E>, now: Instant, outlet: &mut impl Outlet<E>) {
         let (mut changed, mut outdated) = (self.noted.channels.iter().collect::<BTreeSet<_>>(), BTreeSet::new());
         for output in self.outputs {
@@ -50,16 +52,18 @@ impl Executed<'_> {
             (channel.clone(), self.ordering.chain(channel).filter(|chain| !chain.is_moved()).map(open_block))
         });
         let requests = self.requests.iter().map(Sealed::digest);
-        // First, or a probe in this decision would seem to have overtaken what was ordered long ago.
+        // Look up earlier envelopes first. Otherwise a probe in this decision would seem to have overtaken envelopes
+        // that were ordered long ago.
         dispatcher.look_up(|channel, digest| has_ordered(self.ordering, channel, digest), outlet);
         dispatcher.on_decision((requests, &self.noted.digests), changed, now, outlet);
         outdated.into_iter().for_each(|channel| dispatcher.flush_channel(channel, now, outlet));
-        // Last, because this decision may have ordered envelopes in the chain that it closes.
+        // Update the bases last, because this decision may have ordered envelopes in a chain that it also closes.
         self.ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
     }
 }
 
-/// Has the dispatcher of a node that has restored a state answer the clients of what that state has ordered.
+/// Reports a restored state to the dispatcher, which then answers the clients of the envelopes that this state has
+/// ordered.
 pub fn tell_restored<E: Envelope>(ordering: &Ordering, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
     ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
     dispatcher.on_restored(|channel, digest| has_ordered(ordering, channel, digest), outlet);
@@ -70,7 +74,7 @@ fn has_ordered(ordering: &Ordering, channel: &ChannelId, digest: &EnvelopeDigest
 }
 
 impl Noted {
-    /// Takes the channel and the digest of an envelope.
+    /// Records that the envelope with this digest is ordered in `channel`.
     pub fn add(&mut self, channel: &ChannelId, digest: EnvelopeDigest) {
         self.digests.push(digest);
         if !self.channels.contains(channel) {

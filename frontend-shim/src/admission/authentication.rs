@@ -15,12 +15,12 @@ use crate::limits::TIMESTAMP_WINDOW;
 pub struct Authentication {
     /// Greatest distance of a Deliver request's timestamp from the clock here.
     pub time_window: Duration,
-    /// Takes creators whose certificates have expired, in Broadcast and in Deliver.
+    /// Whether Broadcast and Deliver accept creators whose certificates have expired.
     pub no_expiration_checks: bool,
 }
 
 impl Default for Authentication {
-    /// Fabric's: fifteen minutes, and expired certificates are refused.
+    /// Fabric's defaults: a window of fifteen minutes, and expired certificates are refused.
     fn default() -> Self {
         Self { time_window: TIMESTAMP_WINDOW, no_expiration_checks: false }
     }
@@ -43,7 +43,6 @@ impl Clock {
         Self(Arc::new(now))
     }
 
-    /// Reads the current time.
     #[must_use]
     pub fn now(&self) -> SystemTime {
         (self.0)()
@@ -59,14 +58,12 @@ impl fmt::Debug for Clock {
 /// The time checks with their clock.
 #[derive(Clone, Debug)]
 pub struct Timing {
-    /// Which checks are made.
     pub authentication: Authentication,
-    /// The source of the time.
     pub clock: Clock,
 }
 
 impl Timing {
-    /// Reads the clock.
+    /// Reads the clock, for the validation of one message.
     #[must_use]
     pub fn moment(&self) -> Moment {
         Moment { now: self.clock.now(), checks_expiry: !self.authentication.no_expiration_checks }
@@ -82,7 +79,6 @@ impl Default for Timing {
 /// The time one message is validated at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
-    /// The reading of the clock.
     pub now: SystemTime,
     /// Whether expired certificates are refused.
     pub checks_expiry: bool,

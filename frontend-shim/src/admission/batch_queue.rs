@@ -25,7 +25,7 @@ struct Waiting<I, O> {
 
 struct Item<I, O> {
     input: I,
-    /// Released when the item is done.
+    /// The item's share of the pool's quota, released when the item is done.
     _permit: OwnedSemaphorePermit,
     done: oneshot::Sender<O>,
 }
@@ -35,8 +35,9 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         Self { pool, waiting: Arc::new(Mutex::new(Waiting { items: VecDeque::new(), jobs: 0 })) }
     }
 
-    /// Queues an item for `work`, and gives `None` if that panicked on it. All callers must pass equivalent `work` that
-    /// keeps the order of its items. The item is skipped if the future is dropped before its turn.
+    /// Queues an item for `work`. The future gives `None` if `work` panicked on the item. All callers must pass
+    /// equivalent `work` that keeps the order of its items. The item is skipped if the future is dropped before its
+    /// turn.
     pub(crate) fn run(
         &self,
         permit: OwnedSemaphorePermit,
@@ -67,7 +68,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         pool.spawn(move || {
             run_batch(self.take_batch(), &work);
             if self.has_more() {
-                // Queues behind the pool's other jobs.
+                // Start a new job instead of looping, so that the pool's other jobs get their turn.
                 self.start_job(work);
             }
         });
@@ -76,12 +77,12 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
     /// This job's share of the items; empty if another job has taken the last.
     fn take_batch(&self) -> Vec<Item<I, O>> {
         let mut waiting = self.lock();
-        // `jobs` includes this one, so it is not 0.
+        // `jobs` includes the calling job, so it is not 0.
         let share = waiting.items.len().div_ceil(waiting.jobs).min(BATCH_MAX);
         waiting.items.drain(..share).collect()
     }
 
-    /// Whether items wait. If not, the job counts as ended.
+    /// Whether items are waiting. If not, the calling job is counted as ended.
     fn has_more(&self) -> bool {
         let mut waiting = self.lock();
         let has_more = !waiting.items.is_empty();
@@ -89,14 +90,14 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         has_more
     }
 
-    /// No code panics while it holds the lock, so the queue is whole.
+    /// Ignores poisoning: no code panics while it holds the lock, so the queue is consistent.
     fn lock(&self) -> MutexGuard<'_, Waiting<I, O>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 fn run_batch<I: Clone, O>(mut items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> Vec<O>) {
-    // Otherwise a queue that is longer than its callers' patience would work for nobody.
+    // Skip items whose callers have timed out. Otherwise a long queue would do all its work for nobody.
     items.retain(|item| !item.done.is_closed());
     if items.is_empty() {
         return;
@@ -133,7 +134,7 @@ impl<I, O> Clone for BatchQueue<I, O> {
     }
 }
 
-/// Larger batches save little, and delay the answer to their first item.
+/// The most items in a batch. Larger batches save little, and delay the answer to their first item.
 const BATCH_MAX: usize = 16;
 
 #[cfg(test)]

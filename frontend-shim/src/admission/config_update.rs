@@ -37,7 +37,7 @@ use crate::channels::{Channel, ChannelLevel};
 /// An update that may be ordered.
 #[derive(Clone, Debug)]
 pub struct WrappedUpdate {
-    /// The config sequence that it applies to.
+    /// The config sequence that the update applies to.
     pub sequence: u64,
     /// The CONFIG envelope, canonical.
     pub config: Bytes,
@@ -45,14 +45,15 @@ pub struct WrappedUpdate {
     pub update: Envelope,
     /// The submitter's identity, for the log.
     pub submitter: String,
-    /// What it changes, for the log.
+    /// The elements that the update changes, for the log.
     pub changes: String,
-    /// The configuration that it leads to, if that names other consenters, or other addresses or TLS keys for many.
+    /// The next configuration, if its consenters must be dialled before the update is submitted. That is the case if it
+    /// changes a consenter, an address or a TLS key.
     pub moves_to: Option<Arc<ChannelConfig>>,
 }
 
 impl WrappedUpdate {
-    /// The order for the cluster.
+    /// The CONFIG envelope as an [`Order`] to submit to the cluster.
     #[must_use]
     pub fn order(&self) -> Order {
         Order::Config { sequence: self.sequence, envelope: self.config.clone() }
@@ -73,7 +74,8 @@ pub fn wrap_update(
     wrap_update_with((&ChannelLevel::default(), known, &LogPace::default()), config, update, signer, moment)
 }
 
-/// The same at the level of its channel, and with what is known of its members.
+/// Validates and wraps an update like [`wrap_update`], but at the channel's level, and with its settings and known
+/// signers.
 pub(crate) fn wrap_update_at(
     channel: &Channel,
     config: &ChannelConfig,
@@ -96,7 +98,7 @@ fn wrap_update_with(
     let now = moment.unix_s();
     filters::check(config, update, moment.expiry_unix_s())
         .map_err(|reject| Refusal::filtered(INITIAL_CHECKS, &reject))?;
-    // The configuration block would hold all of it.
+    // The config block would hold the whole update, so the block's size limit applies.
     if update.size() > CONFIG_BLOCK_BYTES_MAX {
         let size = update.size();
         let info = format!("{INITIAL_CHECKS}it has {size} bytes, more than {CONFIG_BLOCK_BYTES_MAX}: split it");
@@ -133,7 +135,8 @@ fn wrap_update_with(
     let authors =
         Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
     let warnings: Vec<_> = warnings.into_iter().chain(guard::of_authors(config, &next, authors)).collect();
-    // A client can repeat an update until one is in force. The warnings of another must not be held back for that.
+    // A client can repeat an update until one is in force. Rate-limit by content, so that the repeats do not suppress
+    // the warnings about another update.
     if !warnings.is_empty()
         && let Some(held_back) = pace.due_about((config.sequence(), &warnings))
     {
@@ -170,7 +173,7 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         ));
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
-    // The fault is ours here too. Members would refuse the request without an answer.
+    // This too is the fault of this orderer's identity. Members would refuse the request without an answer.
     allowlist::check_config_creator(config, &envelope)
         .map_err(|why| Refusal::unavailable(format!("{FINAL_CHECKS}try another orderer: {why}")))?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {

@@ -1,4 +1,4 @@
-//! The short way through admission for a copy of a [known](crate::channels::known) envelope.
+//! The fast path through admission for a copy of a [known](crate::channels::known) envelope.
 
 use bytes::Bytes;
 use fabric_channel::first_release;
@@ -11,15 +11,15 @@ use super::{Admissible, Admitted, Judged, check_ready};
 use crate::channels::known::Known;
 use crate::channels::{Channel, Channels};
 
-/// Admits a known envelope after the checks that depend on the time or on this process, or refuses it because its channel
-/// is not ready. If another check is in doubt, the envelope must go the whole way, which words the refusal.
+/// Admits a known envelope after the checks that depend on the time or on this process, or refuses it because its
+/// channel is not ready. Returns `None` if any other check may fail: full validation then words the refusal.
 pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(Judged, EnvelopeDigest)> {
     let known = channels.known().find(bytes)?;
     let envelope = Envelope::decode(bytes.clone()).ok()?;
     let channel = channels.find(envelope.channel_id())?;
     let config = channel.config();
     let digest = known.under(&config)?;
-    // Reading it anew could mean validating a chain, which only the pool may do.
+    // Use only a cached identity. Deserialising one could validate a certificate chain, which only the pool may do.
     let creator = config.msps().cached(&envelope.signature_header().ok()?.creator)?;
     let is_unexpired = |now| now < creator.certificate().not_after_unix_s();
     let is_permitted = channel.level().admit(&config, || first_release::of_identity(&creator)).is_ok()
@@ -31,13 +31,15 @@ pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Opti
     is_permitted.then_some((Judged { channel: Some(channel), header_type, verdict }, digest))
 }
 
-/// Remembers an ordinary envelope that has gone the whole way, and returns its digest. Only a member does so.
+/// Remembers an ordinary envelope that has passed full validation, and returns its digest. Does nothing in a standalone
+/// frontend.
 pub(crate) fn remember(judged: &Judged) -> Option<EnvelopeDigest> {
     let Admitted { channel, what } = judged.verdict.as_ref().ok()?;
     keep(channel, what)
 }
 
-/// The same for one that has passed the filters, whether or not its channel is ready.
+/// Remembers an ordinary envelope that has passed the filters, whether or not its channel is ready, and returns its
+/// digest.
 pub(super) fn keep(channel: &Channel, what: &Admissible) -> Option<EnvelopeDigest> {
     let Admissible::Ordinary(order) = what else { return None };
     let digest = channel.known().is_enabled().then(|| Envelope::digest_of(order.envelope()))?;

@@ -12,9 +12,9 @@ use tokio::time::{Instant, timeout_at};
 
 /// Submits admitted envelopes to the cluster.
 pub trait Submit: Send + Sync {
-    /// Submits an order for `channel`. The future is done when enough nodes hold it durably that it cannot be lost, or
-    /// when that failed. Must not block; what happens to the order may not depend on the future being polled to its
-    /// end.
+    /// Submits an order for `channel`. The future completes when enough nodes have stored the order that it cannot be
+    /// lost, or when the submission has failed. Must not block, and the order must proceed even if the future is not
+    /// polled to its end.
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>>;
 
     /// Like [`Self::submit`], for a client that is to be answered by `deadline`.
@@ -40,7 +40,7 @@ pub trait Submit: Send + Sync {
         self.submit_until(channel, order, deadline)
     }
 
-    /// Like [`Self::submit_from`], from a caller that may have the envelope's digest.
+    /// Like [`Self::submit_from`], with the envelope's digest if the caller has computed it.
     fn submit_digested(
         &self,
         (connection, _digest): (u64, Option<[u8; 32]>),
@@ -74,14 +74,14 @@ pub trait Submit: Send + Sync {
 pub enum Order {
     /// An ordinary envelope for the next block.
     Envelope {
-        /// The config sequence under which it was admitted.
+        /// The config sequence under which the envelope was admitted.
         sequence: u64,
-        /// In canonical form.
+        /// The envelope in canonical form.
         envelope: Bytes,
     },
     /// A change to the next configuration.
     Config {
-        /// The config sequence that it applies to.
+        /// The config sequence that the change applies to.
         sequence: u64,
         /// A CONFIG envelope in canonical form.
         envelope: Bytes,
@@ -97,12 +97,12 @@ impl Order {
         }
     }
 
-    /// The deadline of its submission, if that begins now.
+    /// The deadline for a submission of this order that begins now.
     pub(crate) fn deadline(&self) -> Instant {
         Instant::now() + submit_timeout(self.envelope().len())
     }
 
-    /// The config sequence under which it was validated.
+    /// The config sequence under which the envelope was validated.
     #[must_use]
     pub const fn sequence(&self) -> u64 {
         match self {
@@ -111,7 +111,7 @@ impl Order {
     }
 }
 
-/// Why an envelope was not taken, or is not known to be.
+/// Why an envelope was not accepted, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// Too much is waiting here or at the nodes.

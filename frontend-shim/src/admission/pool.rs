@@ -33,7 +33,7 @@ impl ValidationPool {
         Self::start_with("admission-long", processors().div_ceil(2), VALIDATION_LONG_BYTES_MAX)
     }
 
-    /// Starts the threads for config updates, which may wait for a token's signature.
+    /// Starts the threads for config updates, which may wait for an HSM's signature.
     pub(crate) fn start_for_updates() -> Self {
         Self::start_with("admission-update", processors().div_ceil(2), VALIDATION_BYTES_MAX)
     }
@@ -57,13 +57,13 @@ impl ValidationPool {
         self.quota.clone().acquire_many_owned(self.cost(bytes)).await.ok()
     }
 
-    /// The permits that a message needs. One above the whole bound takes all.
+    /// The permits that a message of this size needs. A message larger than the whole quota takes all of them.
     fn cost(&self, bytes: usize) -> u32 {
         const { assert!(VALIDATION_BYTES_MAX < VALIDATION_LONG_BYTES_MAX && VALIDATION_LONG_BYTES_MAX <= u32::MAX as usize) };
         bytes.saturating_add(VALIDATION_OVERHEAD_BYTES).min(self.bytes_max) as u32
     }
 
-    /// How many threads there are: none if the system gave none.
+    /// The number of threads: 0 if the system could not start any.
     pub(crate) fn threads(&self) -> usize {
         self.threads.as_ref().map_or(0, |threads| threads.count())
     }

@@ -15,7 +15,7 @@ use crate::admission::authentication::Moment;
 use crate::channels::Channel;
 use crate::channels::recent_updates::UpdateDigests;
 
-/// Takes the refusal of an update back if a recent config block holds the update, and no later one has changed the same
+/// Overrides the refusal of an update if a recent config block holds the update, and no later one has changed the same
 /// elements. May read files.
 ///
 /// # Errors
@@ -34,7 +34,7 @@ pub(super) fn check_in_force(
         let may_be_in_force = may_write() && is_reflected(config, update);
         return Err(if may_be_in_force { Refusal::unavailable(info.to_owned()) } else { refusal });
     };
-    // The update may have taken the right to write from its own submitter, as one that begins maintenance does.
+    // An update may take the right to write from its own submitter, for example by beginning maintenance.
     let is_same_envelope = |ordered: UpdateDigests| ordered.envelope == digests.envelope;
     let applied =
         recent.iter().find(|applied| applied.sequence <= config.sequence() && applied.is_same_change(&digests));
@@ -49,7 +49,8 @@ pub(super) fn check_in_force(
     }
 }
 
-/// Whether the configuration has every element that the update changes as the update has written it.
+/// Whether every element that the update changes has, in the configuration, the version and content that the update
+/// wrote.
 fn is_reflected(config: &ChannelConfig, update: &Envelope) -> bool {
     bounds::check_update(config.bundle(), update.data()).is_ok()
         && SignedUpdate::read(update.bytes()).is_ok_and(|update| {
@@ -57,7 +58,8 @@ fn is_reflected(config: &ChannelConfig, update: &Envelope) -> bool {
         })
 }
 
-/// An update changes the elements of its write set that its read set lacks, or has with another version.
+/// Whether `present` has every change that `written` makes. An update changes the elements of its write set that its
+/// read set lacks, or has with another version.
 fn is_group_reflected(written: &Group, read: Option<&Group>, present: Option<&Group>) -> bool {
     let Some(present) = present else { return false };
     let is_subgroup_reflected = |(name, group): (&String, &Group)| {
@@ -71,7 +73,7 @@ fn is_group_reflected(written: &Group, read: Option<&Group>, present: Option<&Gr
         && written.groups.iter().all(is_subgroup_reflected)
 }
 
-/// `parts` gives the version and the content of an element.
+/// Whether `present` has every changed element of `written`. `parts` gives the version and the content of an element.
 fn are_reflected<E, C: PartialEq>(
     written: &BTreeMap<String, E>,
     read: Option<&BTreeMap<String, E>>,

@@ -1,4 +1,5 @@
-//! This crate's own side of [`Submit`], whose methods are released and so can take no further argument.
+//! All arguments of a submission in one struct. The methods of [`Submit`] are released, and so can take no further
+//! argument.
 
 use fabric_proto::ChannelId;
 use futures::future::BoxFuture;
@@ -6,20 +7,20 @@ use tokio::time::Instant;
 
 use super::order::{Order, Submit, SubmitError};
 
-/// An order with all that is known of it.
+/// An order with its channel, deadline and origin.
 pub(crate) struct Submission<'a> {
     pub(crate) channel: &'a ChannelId,
     pub(crate) order: Order,
-    /// When its client is to be answered.
+    /// When the client must be answered.
     pub(crate) deadline: Instant,
-    /// The number of the client connection that it came on.
+    /// The number of the client connection that the envelope came on.
     pub(crate) connection: Option<u64>,
-    /// That of its envelope.
+    /// The envelope's digest, if admission has computed it.
     pub(crate) digest: Option<[u8; 32]>,
 }
 
 impl Submission<'_> {
-    /// Calls the method of `submitter` that takes all of it.
+    /// Submits the order through the method of `submitter` that takes all of these fields.
     pub(crate) fn pass_to(self, submitter: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.connection {
             Some(connection) => {

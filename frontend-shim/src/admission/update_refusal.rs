@@ -1,4 +1,5 @@
-//! Words the refusal of a configuration update. It begins as Fabric's does, because scripts and Fabric's tests look for that.
+//! Words the refusal of a configuration update. The text begins as Fabric's does, because scripts and Fabric's tests
+//! match on it.
 
 use fabric_channel::config_change::ChangeError;
 use fabric_channel::{BundleError, ChannelConfig, MaintenanceError, RaftMetadataError};
@@ -6,7 +7,7 @@ use fabric_proto::common::Status;
 
 use crate::admission::Refusal;
 
-/// The beginning of Fabric's text shows at which stage an update failed.
+/// The refusal of an invalid update. As in Fabric, the beginning of the text shows at which stage the update failed.
 pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refusal {
     let why = fabrics_cause(error).map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"));
     let stage = match error {
@@ -14,7 +15,7 @@ pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refu
         ChangeError::Bundle(_) => "initializing channelconfig failed: ".to_owned(),
         ChangeError::Resources(_) => "config update is not compatible: ".to_owned(),
         ChangeError::Transition(_) => String::new(),
-        // Fabric v3 does not survive another type than BFT; these are the words of v2.5.
+        // Fabric v3 does not survive a change to a type other than BFT, so this is the wording of v2.5.
         ChangeError::Maintenance(_) | ChangeError::RaftMetadata(RaftMetadataError::Type(_)) => {
             let info = format!(
                 "config update for existing channel did not pass maintenance checks: \
@@ -23,7 +24,7 @@ pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refu
             return Refusal::new(Status::BadRequest, info);
         }
         ChangeError::RaftMetadata(_) => "consensus metadata update for channel config update is invalid: ".to_owned(),
-        // Fabric finds this out only when it hands the update on to be ordered.
+        // Fabric detects invalid BFT settings only when it submits the update for ordering, and so answers 503.
         ChangeError::Bft(_) => return Refusal::new(Status::ServiceUnavailable, why),
     };
     let channel = config.channel_id();

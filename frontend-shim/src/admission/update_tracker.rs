@@ -24,7 +24,7 @@ use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};
 
-/// Submits wrapped updates and tracks them. Clones share the bound.
+/// Submits wrapped updates and tracks them. Clones share the memory quota.
 #[derive(Clone)]
 pub(crate) struct UpdateTracker {
     submit: Arc<dyn Submit>,
@@ -43,13 +43,13 @@ struct Tracked {
 
 /// What has become of an update, now that the configuration that it was wrapped for has been replaced.
 enum Fate {
-    /// The config block of this number holds it.
+    /// The config block with this number holds the update.
     InForce(u64),
-    /// The ledger does not tell yet.
+    /// The ledger does not show the outcome yet.
     Unknown,
     /// Another update came first, and this one is still valid.
     Overtaken(Box<WrappedUpdate>),
-    /// Another update came first, and this one is not taken any more.
+    /// Another update came first, and this one is refused under the new configuration.
     Refused(Refusal),
 }
 
@@ -67,7 +67,8 @@ impl UpdateTracker {
         timing: Timing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        // Both envelopes are kept, and no update is larger than the whole bound: nothing above 4 MiB is wrapped.
+        // Both envelopes are kept, so both are charged. No update exceeds the whole quota: nothing above 4 MiB is
+        // wrapped.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are in progress, try again later";
@@ -89,7 +90,7 @@ impl Tracked {
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {
         self.submit_and_wait().await?;
         loop {
-            // Read before the ledger is, so that the last look sees all blocks.
+            // Read the state before the ledger, so that the last look at a closed channel sees all its blocks.
             let is_closed = self.channel.state() == ChannelState::Closed;
             let tracked = self.clone();
             match tokio::task::spawn_blocking(move || tracked.fate()).await.map_err(|_| unknown_outcome())? {
@@ -118,14 +119,15 @@ impl Tracked {
             () = self.wait_for_change() => return Ok(()),
             Err(error) = self.submit() => error,
         };
-        // The nodes may have failed it for a configuration that reaches this process a moment later.
+        // The submission may have failed because of a new configuration that reaches this process a moment later.
         timeout(CHANGE_ARRIVES_WITHIN, self.wait_for_change()).await.map_err(|_| match error {
             SubmitError::TimedOut | SubmitError::Closed => unknown_outcome(),
             error => reject_submitted(&self.channel, error),
         })
     }
 
-    /// A channel moves only to a group that has been seen to decide.
+    /// Submits the update. One that changes the consenters first gets a trial, so that a channel moves only to a group
+    /// that can decide.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
         if let Some(next) = &self.update.moves_to {
@@ -142,14 +144,15 @@ impl Tracked {
         }
     }
 
-    /// An administrator fetches the config block next, and only a certified block is served. The update is decided
-    /// whether or not the signatures come in time.
+    /// Waits briefly until the config block is certified: an administrator fetches it next, and only certified blocks
+    /// are served. The update is decided whether or not the signatures come in time.
     async fn wait_for_certificate(&self, block: u64) {
         let mut certified = self.channel.ledger().watch_certified();
         drop(timeout(CERTIFIED_WITHIN, certified.wait_for(|height| *height > block)).await);
     }
 
-    /// Reads the ledger and evaluates the update, which is too slow for an async task.
+    /// Finds out what became of the update. Reads the ledger and evaluates the update, which is too slow for an async
+    /// task.
     fn fate(&self) -> Fate {
         let (config, first_new) = (self.channel.config(), self.update.sequence.saturating_add(1));
         let recent = self.channel.recent_updates(config.sequence().max(first_new));

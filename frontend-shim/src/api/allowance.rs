@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A client's host. The 2^64 addresses of an IPv6 network count as one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Host {
-    /// At the other end of a Unix socket, or of something without an address.
+    /// A client on a Unix socket, or on another transport without an IP address.
     Here,
     At(IpAddr),
 }
@@ -58,10 +58,7 @@ impl Allowance {
         Arc::new(Self { total_max, taken: Mutex::default() })
     }
 
-    /// Takes `amount` for a host.
-    ///
-    /// # Errors
-    /// Too little is left, in total or for this host.
+    /// Takes `amount` of the quota for a host, unless too little is left in total or for this host.
     pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, Lack> {
         let mut taken = self.lock();
         let of_host = taken.by_host.get(&host).copied().unwrap_or(0);
@@ -76,7 +73,7 @@ impl Allowance {
         Ok(Share { allowance: Arc::clone(self), host, amount })
     }
 
-    /// The amount at which this lack begins.
+    /// The limit that this kind of shortage refers to: the total, or one host's part.
     pub(crate) const fn bound(&self, lack: Lack) -> usize {
         match lack {
             Lack::OfAll | Lack::OfHost(Host::Here) => self.total_max,
@@ -91,14 +88,14 @@ impl Allowance {
 }
 
 impl Share {
-    /// Whether releasing this share would relieve the lack.
+    /// Whether releasing this share would relieve this shortage of `allowance`.
     pub(crate) fn is_blocking(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }
 }
 
 impl Lack {
-    /// Whether this host's shares count towards the lack.
+    /// Whether this host's shares count towards the limit that was reached.
     pub(crate) fn concerns(self, host: Host) -> bool {
         self == Self::OfAll || self == Self::OfHost(host)
     }

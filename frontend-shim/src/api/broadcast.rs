@@ -63,7 +63,7 @@ pub struct BroadcastHandler {
     audit: Option<AuditLog>,
     submit: Arc<dyn Submit>,
     counters: Arc<Counters>,
-    /// With the pool in which it signs.
+    /// The identity that signs the results of config updates, and the pool in which it signs.
     signer: Option<(Signer, ValidationPool)>,
     ordinary: Lane,
     long: Lane,
@@ -102,7 +102,7 @@ impl BroadcastHandler {
         Self { client: address.into(), ..self.clone() }
     }
 
-    /// Takes configuration updates too, whose results this identity signs.
+    /// Accepts configuration updates too, and signs their results with this identity.
     #[must_use]
     pub fn signing_with(mut self, signer: Signer) -> Self {
         self.signer = Some((signer, ValidationPool::start_for_updates()));
@@ -162,7 +162,7 @@ impl BroadcastHandler {
         if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
-    /// The refusal that the size filter would give.
+    /// Refuses an envelope that was too long to be read, in the words of the size filter.
     fn refuse_length(&self, bytes: usize, bytes_max: usize, mut trace: Traced) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
         trace.as_deref_mut().and_then(OpenTrace::on_ready);
@@ -199,10 +199,10 @@ impl BroadcastHandler {
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
         let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        // A copy costs less than the trip to the pool.
+        // Admitting a copy of a known envelope here costs less than the trip to the pool.
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
         let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
-        // The pool logs a refusal, because a line may cost a signature.
+        // Leave refusals to the pool: logging one may need a signature verification.
         let validating = match copy.filter(|(judged, _)| judged.verdict.is_ok()) {
             Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
@@ -255,7 +255,7 @@ impl BroadcastHandler {
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
-                // The refusal after a trial names the remedy, so the client must get it.
+                // Allow time for the trial: its refusal names the remedy, so the client must get it.
                 let trial = if update.moves_to.is_some() { trial::TIME_MAX } else { Duration::ZERO };
                 let deadline = deadline + trial + UPDATE_DECISION_WAIT;
                 return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
@@ -281,10 +281,10 @@ struct Handling {
 type Traced = Option<Box<OpenTrace>>;
 
 struct Validated {
-    /// With the deadline of its answer.
+    /// The admitted envelope with the deadline of its answer, or the refusal.
     verdict: Result<(Admitted, Instant), Refusal>,
     handling: Handling,
-    /// For the audit log, if it is a config update.
+    /// The entry for the audit log, if the envelope is a config update.
     entry: Option<Box<Entry>>,
     digest: Option<EnvelopeDigest>,
 }
@@ -294,21 +294,21 @@ struct Outcome {
     result: Result<(), Refusal>,
     handling: Handling,
     call: Option<Box<Call>>,
-    /// Whether it is a valid update that was not in force yet. Anybody can send a copy of one that is.
+    /// Whether the envelope is a valid update that was not in force yet. Anybody can send a copy of an update that is.
     is_new_update: bool,
 }
 
-/// An envelope that waits for capacity; then it is being validated.
+/// A task that waits for pool capacity for an envelope, and then returns the future of its validation.
 type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
     handler: Arc<BroadcastHandler>,
     authorisation: Authorisation,
-    /// Whom the audit log names for the stream's config updates. Without one they get no entry here.
+    /// The caller that the audit log names for the stream's config updates. Without a caller they get no entry here.
     caller: Option<Arc<Caller>>,
     tracer: Option<CallTracer>,
-    /// `None` once nothing more is read.
+    /// The client's envelopes. `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no capacity for it.
     entering: Option<Entering>,
@@ -395,8 +395,8 @@ where
         while let Poll::Ready(Some(Validated { verdict, mut handling, entry, digest })) = self.validated.poll_next(cx) {
             let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
             let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
-            // A client that takes no answers can delay this at will. The name may stand for another chain by now, and
-            // the nodes would take the envelope as admitted there.
+            // Check again, because a client that reads no answers can delay this step at will. By now the channel's
+            // name may stand for another chain, in which the nodes would take the envelope as admitted.
             let is_still_ready = |Admitted { channel, what }: &Admitted| check_ready(channel, what.is_update());
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
@@ -410,7 +410,7 @@ where
                     }));
                 }
                 Err(refusal) => {
-                    // Its answer will end the stream, so nothing after it may be ordered.
+                    // The refusal will end the stream, so no later envelope may be ordered.
                     self.stop_reading();
                     let outcome = Outcome { result: Err(refusal), handling, call, is_new_update };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
@@ -473,7 +473,7 @@ where
         this.submit_validated(cx);
         match this.waiting.poll_next(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
-            // Nothing waits: either there may be more, or the client is done.
+            // No envelope awaits its answer: either more may come, or the client is done.
             Poll::Ready(None) if !this.is_over() => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(this.broken.pop_front().map(Err)),
             Poll::Pending => Poll::Pending,
@@ -481,7 +481,7 @@ where
     }
 }
 
-/// A longer envelope is compared with the known ones in the pool.
+/// The longest envelope that the stream's own task compares with the known envelopes. Longer ones go to the pool.
 const COPY_IN_TASK_BYTES_MAX: usize = 64 << 10;
 
 /// `BroadcastResponse{status: SUCCESS}`.

@@ -30,7 +30,6 @@ impl From<Channel> for AtomicBroadcastClient {
 }
 
 impl AtomicBroadcastClient {
-    /// A client over this connection.
     #[must_use]
     pub fn new(channel: Channel) -> Self {
         let grpc = Grpc::new(channel);
@@ -39,9 +38,6 @@ impl AtomicBroadcastClient {
     }
 
     /// Opens a Broadcast stream: encoded envelopes out, encoded [`BroadcastResponse`]s in.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
     pub async fn broadcast(
         &mut self,
         envelopes: impl Stream<Item = Bytes> + Send + 'static,
@@ -50,9 +46,6 @@ impl AtomicBroadcastClient {
     }
 
     /// Opens a Deliver stream: encoded request envelopes out, encoded [`DeliverResponse`]s in.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
     pub async fn deliver(
         &mut self,
         requests: impl Stream<Item = Bytes> + Send + 'static,
@@ -60,10 +53,7 @@ impl AtomicBroadcastClient {
         self.stream(DELIVER_PATH, requests).await
     }
 
-    /// Like [`Self::deliver`], at a peer. Its service has another name, and answers with the same messages.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
+    /// Like [`Self::deliver`], at a peer. A peer's service has another name, but answers with the same messages.
     pub async fn deliver_at_peer(
         &mut self,
         requests: impl Stream<Item = Bytes> + Send + 'static,
@@ -72,9 +62,6 @@ impl AtomicBroadcastClient {
     }
 
     /// Asks for the health of a service with an encoded `HealthCheckRequest`; the answer is encoded too.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
     pub async fn check_health(&mut self, request: Bytes) -> Result<Bytes, Status> {
         self.ready().await?;
         let path = PathAndQuery::from_static(HEALTH_CHECK_PATH);
@@ -82,9 +69,6 @@ impl AtomicBroadcastClient {
     }
 
     /// Asks for the health of all services; the answer is an encoded `HealthListResponse`.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
     pub async fn list_health(&mut self) -> Result<Bytes, Status> {
         self.ready().await?;
         let path = PathAndQuery::from_static(Method::HealthList.path());
@@ -92,9 +76,6 @@ impl AtomicBroadcastClient {
     }
 
     /// Watches the health of a service: an encoded `HealthCheckRequest` out, encoded `HealthCheckResponse`s in.
-    ///
-    /// # Errors
-    /// The connection or the call failed with this gRPC status.
     pub async fn watch_health(&mut self, request: Bytes) -> Result<Streaming<Bytes>, Status> {
         self.stream(Method::HealthWatch.path(), futures::stream::iter([request])).await
     }
@@ -115,22 +96,16 @@ impl AtomicBroadcastClient {
 }
 
 /// Decodes one item of [`AtomicBroadcastClient::broadcast`].
-///
-/// # Errors
-/// The bytes are no such message.
 pub fn broadcast_response(message: Bytes) -> Result<BroadcastResponse, prost::DecodeError> {
     BroadcastResponse::decode(message)
 }
 
 /// Decodes one item of [`AtomicBroadcastClient::deliver`]; a block in it shares the buffer.
-///
-/// # Errors
-/// The bytes are no such message.
 pub fn deliver_response(message: Bytes) -> Result<DeliverResponse, prost::DecodeError> {
     DeliverResponse::decode(message)
 }
 
-/// Messages as their bytes.
+/// A codec that passes encoded messages through unchanged.
 #[derive(Clone, Copy, Debug, Default)]
 struct RawCodec;
 

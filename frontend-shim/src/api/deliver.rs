@@ -54,7 +54,8 @@ pub struct DeliverHandler {
     pool: ValidationPool,
     timing: Timing,
     refusals: Arc<RefusalLog>,
-    /// The transport ends a stream at a longer message, but does not know its channel.
+    /// The longest message that may be sent. The transport enforces it, but only this handler knows the channel to name
+    /// in the log.
     pub(super) send_bytes_max: usize,
     pub(super) pools: Pools,
 }
@@ -177,7 +178,7 @@ impl DeliverHandler {
     }
 }
 
-/// What the items of a stream of answers are.
+/// Whether a Deliver stream may yield a block's message in several pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Portions {
     /// Whole messages only.
@@ -192,9 +193,9 @@ struct Session<R> {
     client: ClientConnection,
     authorisation: Authorisation,
     portions: Portions,
-    /// `None` once the stream is to end.
+    /// The client's requests. `None` once the stream is to end.
     requests: Option<R>,
-    /// Among the streams that wait for a request, or among those that serve such a range.
+    /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
     place: Option<Place>,
     range: Option<BlockRange>,
     /// The rest of a block that is sent in pieces.

@@ -13,12 +13,12 @@ use tokio::time::{Instant, sleep_until};
 #[derive(Debug, Default)]
 pub(crate) struct Handshakes {
     tasks: JoinSet<()>,
-    /// In order of their beginning; those that have ended are removed now and then.
+    /// The handshakes with their start times, oldest first. Finished ones are removed now and then.
     running: VecDeque<(Instant, AbortHandle)>,
 }
 
 impl Handshakes {
-    /// Waits until one more may begin.
+    /// Waits until one more handshake may begin.
     pub(crate) async fn wait_for_capacity(&mut self) {
         while self.tasks.try_join_next().is_some() {}
         while self.tasks.len() >= HANDSHAKES_MAX {
@@ -45,7 +45,8 @@ impl Handshakes {
     }
 }
 
-/// Far more than run at once, even when all clients of a large network reconnect: each takes some milliseconds.
+/// The most handshakes in progress. Even when all clients of a large network reconnect there are far fewer, because
+/// each takes only milliseconds.
 const HANDSHAKES_MAX: usize = 1_000;
 /// How long a handshake is safe from being aborted.
 const FAIR_TIME: Duration = Duration::from_secs(1);

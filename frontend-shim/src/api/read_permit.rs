@@ -27,9 +27,6 @@ pub enum ReadDenied {
 
 impl ReadPermit {
     /// Verifies the signature of a request, and evaluates the policy for its signer.
-    ///
-    /// # Errors
-    /// [`ReadDenied::Policy`].
     pub fn issue(config: &ChannelConfig, request: SignedData<'_>) -> Result<Self, ReadDenied> {
         let verdict = filters::check_reader(config, request);
         if let Err(ReaderReject::NotAReader(unsatisfied)) = &verdict {
@@ -40,9 +37,6 @@ impl ReadPermit {
     }
 
     /// Checks that the reader's certificate is still valid.
-    ///
-    /// # Errors
-    /// [`ReadDenied::Expired`].
     pub fn check_expiry(self, now: Moment) -> Result<(), ReadDenied> {
         if self.expires_at.is_some_and(|end| now.is_after(end)) { Err(ReadDenied::Expired) } else { Ok(()) }
     }

@@ -10,7 +10,7 @@ use crate::api::allowance::Share;
 /// One message of a stream.
 #[derive(Debug)]
 pub enum Received {
-    /// All of its bytes.
+    /// The complete message, with its share of the memory quota.
     Whole(Bytes, UnderWay),
     /// The message is too long to be of use. Its bytes were discarded.
     TooLong {
@@ -41,7 +41,7 @@ pub(crate) struct Authorisation {
     connection: u64,
 }
 
-/// That of a new connection.
+/// The state of a new connection, which gets the next connection number.
 impl Default for Authorisation {
     fn default() -> Self {
         static CONNECTIONS: AtomicU64 = AtomicU64::new(0);

@@ -11,7 +11,8 @@ use tracing::Level;
 
 use crate::channels::Channels;
 
-/// Logs the refusals of one service. Each kind has its own pace, so that a frequent one hides no other.
+/// Logs the refusals of one service. Each kind of status has its own rate limit, so that a frequent kind hides no
+/// other.
 #[derive(Debug, Default)]
 pub(super) struct RefusalLog {
     forbidden: LogPace,
@@ -21,17 +22,17 @@ pub(super) struct RefusalLog {
 
 /// One refusal.
 pub(super) struct Refused<'a> {
-    /// Such as "an envelope".
+    /// What was refused, such as "an envelope".
     pub(super) what: &'static str,
     pub(super) client: &'a str,
     pub(super) status: Status,
     pub(super) why: &'a dyn Display,
-    /// Empty if it was not read.
+    /// The refused message. Empty if it was not read.
     pub(super) request: Bytes,
 }
 
 impl RefusalLog {
-    /// Only a line that is written costs a second look at the request.
+    /// Logs a refusal, subject to the rate limit. The request is decoded and verified again only if a line is written.
     pub(super) fn note(&self, channels: &Channels, Refused { what, client, status, why, request }: Refused<'_>) {
         let pace = match status {
             Status::Forbidden => &self.forbidden,
@@ -53,7 +54,7 @@ impl RefusalLog {
     }
 }
 
-/// Who it claims to be, and what its channel makes of that.
+/// Describes the identity that a request claims, and why its certificate or signature is invalid, if it is.
 fn describe_creator(channels: &Channels, request: &Envelope) -> Option<String> {
     let config = channels.find(request.channel_id())?.config();
     let identity = match config.msps().deserialise(&request.signature_header().ok()?.creator) {

@@ -82,12 +82,12 @@ pub struct Service {
     caller: Option<Arc<Caller>>,
 }
 
-/// How much a process serves at a time. Clients of one host have half of it.
+/// How many connections and streams a process serves at a time. The clients of one host get half of each.
 #[derive(Clone, Copy, Debug)]
 pub struct ServiceLimits {
-    /// Connections of clients.
+    /// The most connections of clients.
     pub connections_max: usize,
-    /// Streams and calls on all of them.
+    /// The most streams and calls on all connections together.
     pub streams_max: usize,
 }
 
@@ -98,12 +98,12 @@ impl Default for ServiceLimits {
 }
 
 impl ServiceLimits {
-    /// The limits of a process that has at most so many connections of clients open, or half as many as it may have
-    /// files.
+    /// The limits of a process that keeps at most `connections_max` client connections open, and at most half of its
+    /// limit of open files.
     #[must_use]
     pub fn for_connections(connections_max: usize) -> Self {
         let open_max = descriptors::connections(connections_max);
-        // The rest is for connections that wait until an idle one has ended.
+        // Keep a sixteenth for new connections that wait while an idle one is evicted.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
 }
@@ -116,7 +116,7 @@ impl Service {
         Self::with_limits(channels, submit, counters, ServiceLimits::default())
     }
 
-    /// As [`Service::new`], with bounds other than the usual ones.
+    /// Like [`Service::new`], with these limits on connections and streams.
     #[must_use]
     pub fn with_limits(
         channels: Channels,
@@ -140,8 +140,8 @@ impl Service {
         }
     }
 
-    /// Takes configuration updates too, whose results this MSP identity signs. It has to be one that may write to the
-    /// channels.
+    /// Accepts configuration updates too, and signs their results with this MSP identity. The identity must be allowed
+    /// to write to the channels.
     #[must_use]
     pub fn signing_with(mut self, signer: Signer) -> Self {
         self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).signing_with(signer));
@@ -230,7 +230,7 @@ impl Service {
         }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
-            // So the alerts that Fabric advises cover this bound too.
+            // Count this as a pool's rejection, so that the alerts that Fabric recommends cover this limit too.
             if let Some(pool) = Pool::first_of(method) {
                 self.counters.pool(pool).on_rejected();
             }
@@ -355,14 +355,12 @@ fn is_grpc(request: &hyper::Request<Incoming>) -> bool {
 
 type Response = hyper::Response<Body>;
 
-/// Path of Broadcast.
 pub const BROADCAST_PATH: &str = Method::Broadcast.path();
-/// Path of Deliver.
 pub const DELIVER_PATH: &str = Method::Deliver.path();
-/// Path of the health check.
 pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
-/// Some clients read nothing before they have the headers.
+/// How long Broadcast holds back its response headers for the first answer. Some clients read nothing before they have
+/// the headers.
 const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
 const GRPC: &str = "application/grpc";
-/// A piece of this size takes no further answer.
+/// Answers are joined into one piece for the connection until it has this size.
 const COALESCED_BYTES_MAX: usize = 2048;

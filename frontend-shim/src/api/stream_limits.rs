@@ -35,7 +35,7 @@ pub struct StreamLimits {
     pub seek_timeout: Option<Duration>,
 }
 
-/// Gives streams their places. Clones share the counts.
+/// Enforces the stream limits by handing out slots in pools. Clones share the counts.
 #[derive(Clone, Debug)]
 pub(crate) struct Pools {
     pub(crate) limits: StreamLimits,
@@ -49,7 +49,7 @@ pub(crate) struct Place(Option<(Arc<Counters>, Pool)>);
 /// The place of a Broadcast stream, which lasts until the last answer. `None` if no limit applies to Broadcast.
 pub(crate) type BroadcastPlace = Option<Arc<Mutex<Place>>>;
 
-/// A stream has found no place. The text is Fabric's.
+/// A pool has no slot left for a stream. The text is Fabric's.
 #[derive(Debug, thiserror::Error)]
 #[error("too many {} {} streams, exceeding concurrency limit ({limit})", .pool.service(), .pool.label())]
 pub(crate) struct PoolFull {
@@ -67,8 +67,8 @@ impl Pools {
         self.try_enter(pool).inspect_err(|full| self.reject(full))
     }
 
-    /// Takes a place for a Deliver stream that waits for a request. Silent strangers must not keep a consenter from its
-    /// blocks, so consenters have a reserve.
+    /// Takes a slot for a Deliver stream that waits for a request. Consenters have a reserve, so that idle streams of
+    /// other clients cannot keep them from their blocks.
     pub(crate) fn enter_waiting(&self, is_consenter: impl Fn() -> bool) -> Result<Place, PoolFull> {
         match self.try_enter(Pool::DeliverWaiting) {
             Err(_) if is_consenter() => self.enter(Pool::ConsenterWaiting),
@@ -148,7 +148,8 @@ impl Drop for Place {
     }
 }
 
-/// The time runs only while a message is awaited, and not while the one before it is served.
+/// Ends a stream with `error` if no message arrives within `timeout`. The time runs only while a message is awaited,
+/// not while the previous one is served.
 fn end_when_idle<M, S>(
     mut messages: S,
     timeout: Option<Duration>,

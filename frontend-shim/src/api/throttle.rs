@@ -5,7 +5,7 @@
 //! is not read until the next second; its streams take turns. No envelope is refused.
 //!
 //! Fabric knows a client by the key identifier that its certificate states. Here the key itself counts, which the
-//! handshake has proved: `cryptogen` writes no identifier, and anybody can state that of another client.
+//! handshake has proved: `cryptogen` writes no identifier, and anybody can state another client's identifier.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -39,7 +39,8 @@ pub struct ThrottledAs {
 type Key = [u8; 32];
 
 impl ThrottledAs {
-    /// The holder of a certificate, in DER. One that does not parse is its own organisation.
+    /// Identifies the holder of a certificate, given in DER. A certificate that does not parse counts as its own
+    /// organisation.
     #[must_use]
     pub fn holder_of(certificate: &[u8]) -> Self {
         let key = |bytes: &[u8]| Sha256::digest(bytes).into();
@@ -131,7 +132,8 @@ impl Shares {
         if budget.turn.try_lock().is_ok_and(|mut turn| self.take(&budget, &mut turn)) {
             return;
         }
-        // A task waits, because a stream whose client takes no answers is not polled, and would keep the turn for ever.
+        // Wait in a task of its own. A stream whose client reads no answers is not polled, and would hold the turn for
+        // ever.
         let shares = Arc::clone(self);
         let waiting = tokio::spawn(async move {
             let mut turn = budget.turn.lock().await;
@@ -148,7 +150,7 @@ impl Shares {
         if now >= turn.began + self.period {
             *turn = Turn { began: now, used: 0 };
         }
-        // Others may have come or gone in the meantime.
+        // Compute the share anew: other clients may have become active or inactive meanwhile.
         let has_room = turn.used < self.share();
         if has_room {
             turn.used += 1;
@@ -157,7 +159,7 @@ impl Shares {
         has_room
     }
 
-    /// At least one, so that every client makes progress.
+    /// The envelopes that each client may send in a period. At least one, so that every client makes progress.
     fn share(&self) -> u32 {
         let sharing = u32::try_from(self.known().budgets.len()).unwrap_or(u32::MAX).max(1);
         (self.throttling.rate.get() / sharing).max(1)

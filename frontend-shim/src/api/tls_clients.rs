@@ -37,7 +37,7 @@ pub async fn serve_tls(
     serve(service, listener, config, binding, shutdown).await;
 }
 
-/// The same on a Unix socket, for a peer that demands TLS of every orderer.
+/// Serves Fabric clients over TLS on a Unix socket until `shutdown`, for a peer that demands TLS of every orderer.
 pub async fn serve_unix_tls(
     service: &Service,
     listener: UnixListener,
@@ -80,7 +80,7 @@ async fn serve(
                     let service = service.called_by(|| caller_showing(&client.address, chain, binding));
                     tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
                 }
-                // A probe that only connects ends with another error.
+                // A health probe that only connects fails with another kind of error, and is not counted.
                 Err(TlsError::Protocol(error)) => service.on_handshake_failed(&address, &error),
                 Err(error) => tracing::debug!("no TLS with {address}: {error}"),
             }
@@ -105,7 +105,8 @@ pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: Ce
     }
 }
 
-/// The same client for the audit log. Only a listener that requires certificates verifies them.
+/// Describes a client that has shown this chain, for the audit log. Only a listener that requires certificates verifies
+/// them.
 #[must_use]
 pub fn caller_showing(address: &str, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> Caller {
     Caller::over_tls(

@@ -35,7 +35,7 @@ pub struct Entry {
     /// The number of a join block, or of the config block that has come into force.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub block: Option<u64>,
-    /// The hash of that block's header, in hexadecimal.
+    /// The hash of the header of `block`, in hexadecimal.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub block_hash: Option<String>,
     /// The config sequence that has come into force.
@@ -72,7 +72,6 @@ pub enum Way {
 }
 
 impl Entry {
-    /// An entry without details.
     #[must_use]
     pub fn new(way: Way, action: &str) -> Self {
         Self {
@@ -91,7 +90,7 @@ impl Entry {
         }
     }
 
-    /// The line with the present time, and with its line feed.
+    /// The entry as a line of JSON, with the present time and a line feed.
     pub(super) fn line(&self) -> String {
         #[derive(Serialize)]
         struct Timed<'a> {

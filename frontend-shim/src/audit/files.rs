@@ -23,7 +23,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// `count` is at least 2.
+    /// `count` is the number of files, at least 2.
     pub(super) fn new(dir: &Path, name: &'static str, count: u32, file_bytes_max: u64) -> Self {
         Self { dir: dir.to_owned(), name, count, file_bytes_max, is_synced: false }
     }
@@ -42,7 +42,7 @@ impl Files {
         self.open().map(drop)
     }
 
-    /// Moves lines into the files. After an error, those that were not written and synced are left.
+    /// Moves lines into the files. After an error, `lines` keeps those that were not written and synced.
     pub(super) fn append(&self, lines: &mut VecDeque<String>) -> io::Result<()> {
         loop {
             let (mut file, bytes) = self.open()?;
@@ -54,7 +54,8 @@ impl Files {
             };
             let count = lines.iter().take_while(fits).count();
             let written = lines.iter().take(count).try_for_each(|line| file.write_all(line.as_bytes()));
-            // A full disk may have taken a part of a line, and a second sync would not save what the first has lost.
+            // Truncate after an error: a full disk may have taken a part of a line, and a second sync would not save
+            // what the first has lost.
             written.and_then(|()| self.sync(&file)).inspect_err(|_| drop(file.set_len(bytes)))?;
             lines.drain(..count);
             if lines.is_empty() {
@@ -64,7 +65,8 @@ impl Files {
         }
     }
 
-    /// The newest file with its length. A line that a crash has torn is ended, so that it spoils no other.
+    /// Opens the newest file, and returns it with its length. A line that a crash has torn is terminated, so that it
+    /// does not spoil the next one.
     fn open(&self) -> io::Result<(File, u64)> {
         DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(&self.dir)?;
         let (path, mut options) = (self.path(0), OpenOptions::new());
@@ -94,7 +96,8 @@ impl Files {
         Ok((file, bytes + 1))
     }
 
-    /// Renames only up to the first gap, so that repeating a rotation that failed halfway drops no further file.
+    /// Renames each file to the next age. Stops at the first gap, so that repeating a rotation that failed halfway
+    /// drops no further file.
     fn rotate(&self) -> io::Result<()> {
         let oldest = self.count - 1;
         let gap = (1..oldest).find(|age| !may_exist(&self.path(*age))).unwrap_or(oldest);

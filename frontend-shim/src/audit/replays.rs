@@ -3,12 +3,12 @@
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
 
-/// The digests of what their signers have signed, oldest first.
+/// The digests of the signed content of the newest valid updates, oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Replays(Mutex<VecDeque<[u8; 32]>>);
 
 impl Replays {
-    /// Is this digest new? It is known from now on.
+    /// Remembers this digest, and returns whether it was new.
     pub(super) fn is_first(&self, digest: [u8; 32]) -> bool {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if known.contains(&digest) {
@@ -22,5 +22,5 @@ impl Replays {
     }
 }
 
-/// 32 KiB. Only administrators can make that many valid updates.
+/// How many updates are remembered, in 32 KiB. Only administrators can make that many valid updates.
 const KNOWN_MAX: usize = 1024;

@@ -1,4 +1,4 @@
-//! What others have written, cut to a bounded length for an audit entry.
+//! Untrusted text, cut to a bounded length for an audit entry.
 
 use fabric_channel::Certificate;
 use replica_host::log::printable::truncated;
@@ -10,13 +10,13 @@ use sha2::{Digest as _, Sha256};
 pub struct Text(String);
 
 impl Text {
-    /// A name or a path.
+    /// A name or a path, cut to `NAME_BYTES_MAX`.
     #[must_use]
     pub fn name(text: &str) -> Self {
         Self::cut(text, NAME_BYTES_MAX)
     }
 
-    /// A sentence or a few.
+    /// A message of a few sentences, cut to `PROSE_BYTES_MAX`.
     #[must_use]
     pub fn prose(text: &str) -> Self {
         Self::cut(text, PROSE_BYTES_MAX)
@@ -63,5 +63,5 @@ impl CertificateSummary {
 
 const NAME_BYTES_MAX: usize = 256;
 const PROSE_BYTES_MAX: usize = 2048;
-/// RFC 5280 allows 20.
+/// The most bytes of a serial number that are recorded. RFC 5280 allows 20.
 const SERIAL_BYTES_MAX: usize = 32;

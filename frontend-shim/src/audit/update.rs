@@ -13,7 +13,7 @@ use super::text::{CertificateSummary, Text};
 /// The parties to an update.
 #[derive(Debug, Serialize)]
 pub struct Update {
-    /// Of the envelope's payload, which is the same at submission and in the config block.
+    /// The hash of the envelope's payload, which is the same at submission and in the config block.
     sha256: String,
     /// The hash of the `ConfigUpdate`. A submitter can change all the rest without new signatures of administrators.
     #[serde(skip)]
@@ -27,9 +27,9 @@ pub struct Update {
 /// How many signatures are worth verifying.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrutiny {
-    /// All that an update of its size may have: the update is valid, or comes from an administrator.
+    /// Verify as many as an update of its size may have: the update is valid, or comes from an administrator.
     Full,
-    /// The first few, and only if the submitter's counts: anybody may have sent the update.
+    /// Verify the first few, and only if the submitter's signature counts: anybody may have sent the update.
     Brief,
 }
 
@@ -72,7 +72,7 @@ impl Update {
         let signer = |encoded: &[u8]| {
             let entry = go::decode::<ConfigSignature>(encoded).unwrap_or_default();
             let creator = go::decode::<SignatureHeader>(entry.signature_header.clone()).unwrap_or_default().creator;
-            // The update may be long.
+            // Build the signed bytes only if they will be verified, because the update may be long.
             let data = if verdicts.is_ok() { preimages.of(&entry.signature_header) } else { &[] };
             let signed = SignedData { data, identity: &creator, signature: &entry.signature };
             Party::new(&creator, flaw(&mut verdicts, &signed))
@@ -100,7 +100,7 @@ impl Party {
     }
 }
 
-/// Why a signature does not count. `verdicts` may be the reason not to look.
+/// Why a signature does not count, if it does not. An error in `verdicts` is the reason why no signature is examined.
 fn flaw(verdicts: &mut Result<SignatureVerdicts<'_>, &str>, entry: &SignedData<'_>) -> Option<String> {
     verdicts.as_mut().map_or_else(|why| Some((*why).to_owned()), |verdicts| verdicts.examine(entry).flaw)
 }
@@ -109,6 +109,6 @@ fn flaw(verdicts: &mut Result<SignatureVerdicts<'_>, &str>, entry: &SignedData<'
 const CONFIG_UPDATE_FIELD: u64 = 1;
 const SIGNATURES_FIELD: u64 = 2;
 
-/// Signers in one entry. With every character escaped, such an entry has less than 512 KiB.
+/// The most signers in one entry. Even with every character escaped, such an entry has less than 512 KiB.
 const SIGNERS_MAX: usize = 64;
 const BRIEF_SIGNERS_MAX: usize = 16;

@@ -1,7 +1,7 @@
 //! The queue and the thread of one audit log.
 //!
-//! Lines stay in the queue's account until they are written. So a disk that fails for a while loses nothing until the
-//! queue is full, and the line that counts the lost entries stands where they would have stood.
+//! Lines count against the queue's limit until they are written. So a disk that fails for a while loses nothing until
+//! the queue is full, and the line that counts the lost entries stands where they would have stood.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -29,11 +29,11 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Queue {
     lines: VecDeque<String>,
-    /// Of these lines, and of those that the thread has taken and not written.
+    /// The bytes of `lines`, plus those of the lines that the thread has taken but not written.
     bytes: usize,
     written: u64,
     lost: u64,
-    /// Lost entries that no line counts yet.
+    /// Lost entries that no `lost` line has reported yet.
     untold: u64,
     failure: Option<String>,
     is_closed: bool,
@@ -93,7 +93,7 @@ impl Shared {
         loop {
             let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.untold == 0 && !queue.is_closed;
             let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
-            // While the disk fails, a line for each attempt would let the queue grow.
+            // While the disk fails, adding a `lost` line at each attempt would let the queue grow.
             if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
                 queue.tell_losses();
             }
@@ -110,7 +110,7 @@ impl Shared {
         }
     }
 
-    /// Puts back what it cannot write.
+    /// Writes the lines, and returns whether all were written. The others go back to the front of the queue.
     fn write(&self, files: &Files, mut lines: VecDeque<String>) -> bool {
         let bytes_of = |lines: &VecDeque<String>| lines.iter().map(String::len).sum::<usize>();
         let (count, bytes) = (lines.len(), bytes_of(&lines));

@@ -17,7 +17,7 @@ use super::config_difference::difference;
 use super::{Channel, ChannelState};
 use crate::audit::{AuditLog, Entry, Scrutiny, Standing, Text, Update, Way};
 
-/// What the log has of one channel.
+/// Tracks which configurations of one channel the audit log has recorded.
 pub(super) struct AuditTrail {
     channel: Arc<Channel>,
     log: AuditLog,
@@ -42,7 +42,8 @@ impl AuditTrail {
         loop {
             let recorded = self.recorded;
             tokio::select! {
-                // The update that removes this node from the channel needs its entry too.
+                // Prefer a new sequence to the closing: the update that removes this node from the channel needs its
+                // entry too.
                 biased;
                 _ = sequences.wait_for(|sequence| *sequence > recorded) => {}
                 _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
@@ -57,7 +58,8 @@ impl AuditTrail {
         }
     }
 
-    /// Returns the sequence that it has come to, which is lower while the ledger lacks blocks that it may still get.
+    /// Records the configurations up to sequence `in_force`. Returns the sequence reached, which is lower while the
+    /// ledger lacks blocks that it may still get.
     fn record_up_to(&mut self, in_force: u64) -> u64 {
         let is_closed = self.channel.state() == ChannelState::Closed;
         self.record_stored(in_force).filter(|reached| *reached == in_force || !is_closed).unwrap_or_else(|| {
@@ -66,8 +68,9 @@ impl AuditTrail {
         })
     }
 
-    /// Does not wait for the newest block, because the next start takes every stored one for recorded. `None` if the
-    /// ledger cannot be read.
+    /// Records the configurations whose blocks are stored, and returns the sequence reached; `None` if the ledger
+    /// cannot be read. Does not wait for the newest block, because the next start treats every stored block as
+    /// recorded.
     fn record_stored(&mut self, in_force: u64) -> Option<u64> {
         let ledger = self.channel.ledger();
         let mut number = last_config(ledger, ledger.height().checked_sub(1)?).ok()?;
@@ -103,7 +106,7 @@ impl AuditTrail {
     }
 }
 
-/// Adds as much as can be read of a config block and of the configuration before it.
+/// Fills in the entry with as much as can be read of a config block and of the configuration before it.
 fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
     let stored = ledger.read(number).ok()??;
     entry.block_hash = Some(hex::encode(stored.header.hash()));

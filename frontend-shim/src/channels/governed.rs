@@ -6,12 +6,12 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// What is known of one channel; it only grows.
+/// How far the configurations of one channel's ledger are known to be in force. The numbers only grow.
 #[derive(Debug, Default)]
 pub(crate) struct Governed {
-    /// Config blocks up to this one: their configuration is in force, or a later one is.
+    /// For every config block up to this number, its configuration or a later one is in force.
     config_block: AtomicU64,
-    /// Heights up to this one: the same for all that governs the blocks below.
+    /// For every block below this height, the configuration that governs it or a later one is in force.
     height: AtomicU64,
     /// The newest config block that readers have waited for too long.
     late: AtomicU64,

@@ -24,11 +24,12 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// With the number of its entry in `oldest_first`. An end that is kept again has several entries there.
+    /// The envelopes by their last eight bytes, each with the number of its entry in `oldest_first`. A key that is
+    /// added again has several entries there.
     by_end: HashMap<u64, (u64, Known)>,
-    /// With the memory that each is charged.
+    /// The keys in the order of insertion, each with the memory that it is charged.
     oldest_first: VecDeque<(u64, usize)>,
-    /// How many entries have gone, which is the number of the oldest.
+    /// How many entries have been evicted, which is also the number of the oldest remaining one.
     forgotten: u64,
     bytes: usize,
 }
@@ -42,13 +43,13 @@ pub struct Known {
 }
 
 impl Known {
-    /// `config` permits the envelope with this digest.
+    /// Records that `config` permits the envelope with this digest.
     #[must_use]
     pub fn new(envelope: Bytes, digest: EnvelopeDigest, config: &Arc<ChannelConfig>) -> Self {
         Self { envelope, digest, config: Arc::downgrade(config) }
     }
 
-    /// Its digest, if the verdict was reached under this very configuration.
+    /// The envelope's digest, if it was validated under this very configuration.
     #[must_use]
     pub fn under(&self, config: &Arc<ChannelConfig>) -> Option<EnvelopeDigest> {
         std::ptr::eq(self.config.as_ptr(), Arc::as_ptr(config)).then_some(self.digest)
@@ -56,7 +57,7 @@ impl Known {
 }
 
 impl KnownEnvelopes {
-    /// The process is a member. A standalone frontend gets no copies, and needs no digests.
+    /// Turns the cache on, for a process that is a member. A standalone frontend gets no copies, and needs no digests.
     pub fn enable(&self) {
         self.0.is_enabled.store(true, Ordering::Relaxed);
     }
@@ -65,7 +66,7 @@ impl KnownEnvelopes {
         self.0.is_enabled.load(Ordering::Relaxed)
     }
 
-    /// What is known of exactly these bytes.
+    /// The entry for an envelope with exactly these bytes.
     #[must_use]
     pub fn find(&self, envelope: &[u8]) -> Option<Known> {
         let end = end_of(envelope).filter(|_| self.is_enabled())?;
@@ -73,8 +74,9 @@ impl KnownEnvelopes {
         known.filter(|known| known.envelope == envelope)
     }
 
-    /// Adds envelopes that together keep `bytes` of memory alive, unless that is much. If they are less than half of it,
-    /// they are copied out, so that requests full of duplicates do not empty the cache.
+    /// Adds envelopes whose shared buffer keeps `bytes` of memory alive. If they fill less than half of the buffer,
+    /// they are copied out, so that requests full of duplicates do not empty the cache. Nothing is added if it would
+    /// take more than a quarter of the cache.
     pub fn keep(&self, mut envelopes: Vec<Known>, bytes: usize) {
         let own_bytes: usize = envelopes.iter().map(|known| known.envelope.len()).sum();
         let is_small_part = own_bytes < bytes / 2;
@@ -89,7 +91,7 @@ impl KnownEnvelopes {
         }
         let (entries, last) = (&mut *self.entries(), envelopes.len() - 1);
         for (at, known) in envelopes.into_iter().enumerate() {
-            // Their memory is free only when the last of them has gone.
+            // Charge the buffer to the last envelope, because it is freed only when that one is evicted.
             let (end, charge) =
                 (end_of(&known.envelope).unwrap_or(0), ENTRY_BYTES + if at == last { bytes } else { 0 });
             let number = entries.forgotten + entries.oldest_first.len() as u64;
@@ -117,10 +119,10 @@ fn end_of(envelope: &[u8]) -> Option<u64> {
     envelope.last_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// 3,500 transactions of usual size, more than lie between two copies.
+/// The size of the cache: 3,500 transactions of usual size, more than arrive between two copies of one envelope.
 const KNOWN_BYTES_MAX: usize = 16 << 20;
 
-/// An entry in both tables, which are up to half empty.
+/// The memory of one entry in both tables, which are up to half empty.
 const ENTRY_BYTES: usize = 256;
 
 #[cfg(test)]

@@ -14,24 +14,25 @@ use fabric_channel::first_release::{self, Unsupported};
 #[derive(Debug, Default)]
 pub struct ChannelLevel {
     carried: AtomicU16,
-    /// The level at which a replica in this process executes it, in its present group.
+    /// The level at which a replica in this process executes the channel, in its present group.
     executed: AtomicU16,
-    /// The level that the nodes of its present group report.
+    /// The level that the nodes of the channel's present group report.
     reported: AtomicU16,
-    /// The highest that the nodes of any of its groups have reported. A standalone frontend carries no level.
+    /// The highest level that the nodes of any of the channel's groups have reported. It stands in for `carried`, which
+    /// a standalone frontend lacks.
     highest_reported: AtomicU16,
     /// The config sequence that was looked at last, and whether the first release can read its configuration.
     readable: Mutex<Option<(u64, bool)>>,
 }
 
 impl ChannelLevel {
-    /// The level that it takes along when it moves.
+    /// The level that the channel takes along when it moves to another group.
     #[must_use]
     pub fn carried(&self) -> Level {
         Level(self.carried.load(Ordering::Relaxed)).max(Level::FIRST)
     }
 
-    /// Raises the level that it takes along to at least this one.
+    /// Raises the level that the channel takes along to at least this one.
     pub fn carry(&self, level: Level) {
         self.carried.fetch_max(level.0, Ordering::Relaxed);
     }
@@ -42,13 +43,13 @@ impl ChannelLevel {
         self.on_reported(Level::FIRST);
     }
 
-    /// The level of its present group.
+    /// The level of the channel's present group.
     #[must_use]
     pub fn in_force(&self) -> Level {
         Level(self.executed.load(Ordering::Relaxed).max(self.reported.load(Ordering::Relaxed))).max(Level::FIRST)
     }
 
-    /// Records that a replica in this process orders it at this level.
+    /// Records that a replica in this process orders the channel at this level.
     pub fn on_executed(&self, level: Level) {
         self.executed.fetch_max(level.0, Ordering::Relaxed);
         self.carry(level);
@@ -65,8 +66,8 @@ impl ChannelLevel {
         config: &ChannelConfig,
         unsupported: impl FnOnce() -> Option<Unsupported>,
     ) -> Result<(), String> {
-        // The first release cannot read a group mark. So a change of settings refuses nobody, although its new group
-        // stays at level 1 while a member is down.
+        // The first release cannot read a group mark, so it is no member of such a group. A change of settings
+        // therefore refuses no client, even though its new group stays at level 1 while a member is down.
         if self.in_force() > Level::FIRST || config.has_group_marks() {
             return Ok(());
         }

@@ -28,9 +28,9 @@ pub enum Outage {
 /// The outages of a channel.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
-    /// Every envelope reads it, so it takes no lock.
+    /// One bit for each outage that holds. Atomic, because every envelope reads it.
     set: AtomicU8,
-    /// By the bit of an outage, the nodes that were last missed for it.
+    /// For each outage's bit, the names of the nodes that were last missing.
     absent: Mutex<BTreeMap<u8, String>>,
 }
 
@@ -57,12 +57,12 @@ impl Channel {
         is_change
     }
 
-    /// Notes the names of the nodes for want of which an outage holds.
+    /// Records the names of the nodes whose absence causes an outage.
     pub(crate) fn note_absent(&self, outage: Outage, names: String) {
         self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner).insert(outage.bit(), names);
     }
 
-    /// The cause of an outage, with the nodes that are missed, if they are known.
+    /// The cause of an outage, followed by the names of the missing nodes if they are known.
     pub(crate) fn naming_absent(&self, outage: Outage, cause: &str) -> String {
         let absent = self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner);
         absent.get(&outage.bit()).map_or_else(|| cause.to_owned(), |names| format!("{cause} (missing: {names})"))

@@ -14,7 +14,8 @@ use prost::Message as _;
 use super::Channel;
 use crate::limits::UPDATES_REMEMBERED;
 
-/// What has been read from the ledger, the newest first. Anybody can cause a look, so no config block is read twice.
+/// A cache of the updates read from the ledger, newest first. Anybody can trigger a lookup, so no config block is read
+/// twice.
 #[derive(Default)]
 pub(super) struct RecentUpdates(ArcSwap<Vec<AppliedUpdate>>);
 
@@ -22,18 +23,18 @@ pub(super) struct RecentUpdates(ArcSwap<Vec<AppliedUpdate>>);
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppliedUpdate {
     pub(crate) block: u64,
-    /// The config sequence that it has led to.
+    /// The config sequence that the update produced.
     pub(crate) sequence: u64,
-    /// None in a genesis block.
+    /// The update's digests. `None` for a genesis block.
     pub(crate) digests: Option<UpdateDigests>,
 }
 
 /// Identifies a CONFIG_UPDATE envelope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UpdateDigests {
-    /// Of the update without any signature. `peer channel update` signs anew each time that it is run.
+    /// The digest of the update without any signature. `peer channel update` signs anew each time that it is run.
     pub(crate) change: [u8; 32],
-    /// Of the payload and its signature.
+    /// The digests of the envelope's payload and of its signature.
     pub(crate) envelope: [[u8; 32]; 2],
 }
 
@@ -49,7 +50,7 @@ impl UpdateDigests {
 }
 
 impl AppliedUpdate {
-    /// Whether it is this update, whoever has signed and wrapped it.
+    /// Whether `other` is the same update, whoever has signed and wrapped it.
     pub(crate) fn is_same_change(&self, other: &UpdateDigests) -> bool {
         self.digests.is_some_and(|digests| digests.change == other.change)
     }
@@ -72,7 +73,8 @@ impl Channel {
     }
 }
 
-/// Ends early at a block that is pruned or damaged.
+/// Reads the updates of the newest config blocks, newest first, reusing those in `known`. Stops early at a block that
+/// is pruned or damaged.
 fn read_back(ledger: &Ledger, known: &[AppliedUpdate]) -> Vec<AppliedUpdate> {
     let last_before = |end: u64| {
         let block = last_config_index(&read(ledger, end.checked_sub(1)?)?).ok().filter(|block| *block < end)?;

@@ -4,14 +4,14 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwapOption;
 
-/// Shared between the disk monitor and admission.
+/// The switch that pauses admission for lack of disk space. The disk monitor and admission share it.
 #[derive(Clone, Debug, Default)]
 pub struct Room(Arc<ArcSwapOption<Lack>>);
 
 /// Why admission is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Lack {
-    /// For clients and the log.
+    /// The explanation for clients and the log.
     pub reason: String,
     /// Whether space is so low that requests of remote frontends are refused too. They get no reason, and send again.
     pub is_urgent: bool,

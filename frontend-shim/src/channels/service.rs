@@ -1,4 +1,4 @@
-//! The verdict on whether this process serves a channel, and the part of its evidence that has no other home.
+//! The verdict on whether this process serves a channel, and the evidence for it that no other module keeps.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,21 +13,22 @@ use fabric_channel::{ConsensusType, Consenter, go_duration};
 
 use super::{Channel, ChannelState};
 
-/// Every envelope reads the verdict, so that takes no lock.
+/// A channel's verdict and the evidence for it. Every envelope reads the verdict, so reading it takes no lock.
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    /// None in a program that has no registrar.
+    /// `None` in a program that has no registrar to compute a verdict.
     verdict: ArcSwapOption<Verdict>,
     is_said_to_be_open: AtomicBool,
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
-    /// By MSP ID and whether the block was pruned, so the channel's organisations bound it.
+    /// Peers' requests, keyed by MSP ID and by whether the block was pruned. So the channel's organisations bound the
+    /// size.
     peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
 }
 
 impl Channel {
-    /// The verdict of this process.
+    /// The verdict on whether this process serves the channel.
     #[must_use]
     pub fn verdict(&self) -> Option<Arc<Verdict>> {
         self.service.verdict.load_full()
@@ -45,7 +46,7 @@ impl Channel {
         }
     }
 
-    /// Have enough nodes told its frontend, at any time, that it is open?
+    /// Whether enough nodes have ever told this frontend that the channel is open.
     #[must_use]
     pub fn is_said_to_be_open(&self) -> bool {
         self.service.is_said_to_be_open.load(Ordering::Relaxed)
@@ -57,7 +58,7 @@ impl Channel {
         self.note_cut(height);
     }
 
-    /// Notes that the group's state has so many blocks.
+    /// Records that the group has cut the channel's blocks up to this height.
     pub fn note_cut(&self, height: u64) {
         self.service.cut.fetch_max(height, Ordering::Relaxed);
     }
@@ -71,7 +72,7 @@ impl Channel {
         Ok(self.ledger.header_hash(0)?.map(|hash| *known.get_or_init(|| hash)))
     }
 
-    /// How far its blocks have come. It does not wait for the ledger, whose disk may hang.
+    /// The heights up to which blocks are cut, stored and certified. Does not wait for the ledger, whose disk may hang.
     #[must_use]
     pub fn heights(&self) -> Heights {
         let heights = *self.ledger.watch().borrow();
@@ -88,8 +89,8 @@ impl Channel {
         }
     }
 
-    /// How long an orderer of Fabric goes without word of a leader, at the least, before it stands for election. None
-    /// on type BFT.
+    /// How long a Raft orderer of Fabric waits at least without hearing from a leader before it starts an election.
+    /// `None` on type BFT.
     #[must_use]
     pub fn election_timeout(&self) -> Option<Duration> {
         let config = self.config.load();
@@ -101,8 +102,8 @@ impl Channel {
         Some(timeout.max(ELECTION_TIMEOUT_MIN))
     }
 
-    /// Of each organisation's requests since the last call, the one that began furthest, and the furthest that was
-    /// refused as pruned.
+    /// Takes the peers' requests since the last call. For each organisation these are the one that starts at the
+    /// highest block, and the highest one that was refused as pruned.
     #[must_use]
     pub fn take_peer_requests(&self) -> Vec<PeerRequest> {
         let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
@@ -145,8 +146,8 @@ impl Channel {
     }
 }
 
-/// That of `configtxgen`: ten ticks of 500 ms.
+/// The default election timeout of `configtxgen`: ten ticks of 500 ms.
 const ELECTION_TIMEOUT_DEFAULT: Duration = Duration::from_secs(5);
 
-/// Long enough for TCP to send a lost heartbeat again, several times.
+/// The shortest election timeout: long enough for TCP to retransmit a lost heartbeat several times.
 const ELECTION_TIMEOUT_MIN: Duration = Duration::from_secs(2);

@@ -9,7 +9,6 @@ use serde::{Deserialize, Serialize};
 /// One channel's entry in the section [`Self::SECTION`] of the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelSettings {
-    /// The channel's name.
     pub channel: String,
     /// The settings as the channel or the file names them. Weights among them may have lapsed.
     pub settings: GroupSettings,
@@ -19,21 +18,21 @@ pub struct ChannelSettings {
     pub config_block: Option<u64>,
     /// Why the weights are not in force, if they are not.
     pub lapsed: Option<String>,
-    /// The settings, as `key = value`, that would make the file of this process say the same.
+    /// The settings, as `key = value`, that the local file would need in order to match the channel.
     pub file_lacks: Vec<String>,
 }
 
-/// What the file of this process says.
+/// The shared settings in the configuration file of this process.
 #[derive(Clone, Copy, Debug)]
 pub struct FileSettings<'a> {
-    /// All but the checkpoint interval.
+    /// All shared settings but the checkpoint interval.
     pub settings: &'a GroupSettings,
-    /// None in a standalone frontend.
+    /// Decisions between checkpoints. `None` in a standalone frontend.
     pub checkpoint_interval: Option<u64>,
 }
 
 impl ChannelSettings {
-    /// The name of the section.
+    /// The name of the section in the status.
     pub const SECTION: &'static str = "settings";
 
     pub(super) fn new(

@@ -24,7 +24,7 @@ async fn follow(channel: Arc<Channel>, tracer: Tracer, mut next: u64) {
     let (mut heights, mut states) = (channel.ledger().watch_certified(), channel.watch_state());
     loop {
         tokio::select! {
-            // The block that removes this node from the channel has a trace too.
+            // Prefer a new block to the closing: the block that removes this node from the channel has a trace too.
             biased;
             _ = heights.wait_for(|height| *height > next) => {}
             _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
@@ -44,7 +44,8 @@ async fn follow(channel: Arc<Channel>, tracer: Tracer, mut next: u64) {
     }
 }
 
-/// A config block is known by the signature of its update, which stays the same however often that is wrapped.
+/// The bytes by which traces recognise their envelopes in a block. For a config block this is the signature of its
+/// update, which stays the same however often the update is wrapped.
 fn marks(channel: &Channel, number: u64) -> Option<Vec<Bytes>> {
     let stored = channel.ledger().read(number).ok()??;
     let entries = BlockData::decode(stored.data()).ok()?.data;
@@ -55,5 +56,5 @@ fn marks(channel: &Channel, number: u64) -> Option<Vec<Bytes>> {
     Some(vec![ConfigContent::outline(wrapped.data()).ok()?.last_update?.signature])
 }
 
-/// A node that catches up does not read all blocks again for the sake of traces.
+/// How many of the newest blocks are read for traces at once, so that a node that catches up does not read them all.
 const BLOCKS_BEHIND_MAX: u64 = 256;

@@ -30,7 +30,7 @@ use crate::channels::Channel;
 /// The counts of one channel. They begin anew when a channel is removed and joined again.
 #[derive(Debug, Default)]
 pub struct ChannelTraffic {
-    /// By type of message and status. Most pairs never happen, so their counts are made when they do.
+    /// The counts by message type and status. Most pairs never occur, so each is allocated on first use.
     broadcast: [[OnceLock<Box<BroadcastCounts>>; BROADCAST_STATUSES.len()]; MESSAGE_TYPES.len() + 1],
     deliver_requests_received: AtomicU64,
     deliver_requests_succeeded: AtomicU64,
@@ -51,9 +51,9 @@ struct BroadcastCounts {
 /// How long one message took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BroadcastTimes {
-    /// Until it was validated.
+    /// The time until the message was validated.
     pub(crate) validate: Duration,
-    /// Until the cluster had taken it, or had not; `None` if it was not offered.
+    /// The time from submission until the cluster accepted or failed it; `None` if it was not submitted.
     pub(crate) enqueue: Option<Duration>,
 }
 
@@ -84,9 +84,9 @@ pub struct BroadcastSnapshot {
     pub status: &'static str,
     /// The number of such messages.
     pub processed: u64,
-    /// How long they took until they were validated.
+    /// How long these messages took until they were validated.
     pub validate_duration: HistogramSnapshot,
-    /// How long those that were offered to the cluster took from then on.
+    /// How long the submitted ones among these messages took from submission to their result.
     pub enqueue_duration: HistogramSnapshot,
 }
 
@@ -113,12 +113,12 @@ impl ChannelTraffic {
         add_one(&self.deliver_blocks_sent);
     }
 
-    /// Returns whether no block of this length has been refused before.
+    /// Records that a block was too long to be sent. Returns whether it is the longest such block so far.
     pub(crate) fn on_block_unsent(&self, bytes: usize) -> bool {
         self.longest_unsent_block.fetch_max(bytes as u64, Ordering::Relaxed) < bytes as u64
     }
 
-    /// The bytes of the longest block that a Deliver stream has ended at, because of the bound on messages.
+    /// The size of the longest block that has ended a Deliver stream by exceeding the limit on messages.
     #[must_use]
     pub fn longest_unsent_block(&self) -> Option<u64> {
         Some(load(&self.longest_unsent_block)).filter(|bytes| *bytes > 0)

@@ -15,7 +15,7 @@ pub(super) enum InOrder<T> {
 }
 
 impl<T> InOrder<T> {
-    /// The caller must poll afterwards.
+    /// Adds a future. It registers no waker, so the caller must poll afterwards.
     pub(super) fn push_back(&mut self, future: BoxFuture<'static, T>) {
         *self = match std::mem::take(self) {
             Self::Empty => Self::One(future),
@@ -39,7 +39,7 @@ impl<T> InOrder<T> {
         self.len() == 0
     }
 
-    /// `None` if there is no future.
+    /// Polls the oldest future. `None` if there is none.
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
         match self {
             Self::Empty => Poll::Ready(None),

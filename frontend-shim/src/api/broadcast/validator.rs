@@ -24,7 +24,7 @@ pub(super) struct Validator {
     pub(super) channels: Channels,
     pub(super) is_audited: bool,
     pub(super) timing: Timing,
-    /// Signs the results of config updates, in this pool. A token may take seconds for that.
+    /// The identity that signs the results of config updates, and the pool in which it signs. An HSM may take seconds.
     pub(super) signer: Option<(Signer, ValidationPool)>,
     pub(super) refusals: Arc<RefusalLog>,
 }
@@ -33,7 +33,7 @@ pub(super) struct Validator {
 #[derive(Clone)]
 pub(super) struct Job {
     pub(super) bytes: Bytes,
-    /// If it is traced.
+    /// Where to put the envelope's description for its trace, if it is traced.
     pub(super) subject: Option<SubjectSlot>,
     pub(super) client: Arc<str>,
 }
@@ -52,16 +52,16 @@ impl Job {
 /// The result for one envelope of a batch.
 pub(super) enum Validation {
     Done(Verdict),
-    /// It is a config update. Gives `None` if its validation panicked.
+    /// A config update, which is validated in another pool. The future gives `None` if the validation panicked.
     Deferred(BoxFuture<'static, Option<Verdict>>),
 }
 
-/// A result with what else was found.
+/// The result of validating an envelope, with its audit entry and its digest.
 pub(super) struct Verdict {
     pub(super) judged: Judged,
-    /// If it is of a config update, and the process has an audit log.
+    /// The audit entry, if the envelope is a config update and the process has an audit log.
     pub(super) entry: Option<Box<Entry>>,
-    /// If it admits an ordinary envelope in a member, or refuses a known one.
+    /// The envelope's digest, if a member has admitted it as an ordinary envelope, or has refused a known one.
     pub(super) digest: Option<EnvelopeDigest>,
 }
 
@@ -78,7 +78,7 @@ impl From<(Judged, EnvelopeDigest)> for Verdict {
 }
 
 impl Validator {
-    /// Keeps the order of the envelopes.
+    /// Validates a batch. The results have the order of the jobs.
     pub(super) fn validate(&self, jobs: Vec<Job>) -> Vec<Validation> {
         let _entered = Stage::Admission.enter();
         let copies = Vec::from_iter(jobs.iter().map(|job| copies::admit(&self.channels, &job.begin(), &self.timing)));
@@ -110,7 +110,8 @@ impl Validator {
         result
     }
 
-    /// If the pool is full, this thread does the work, which slows the senders down.
+    /// Validates a config update in the signer's pool. If that pool is full, this thread does the work, which slows the
+    /// senders down.
     fn defer(&self, update: Job, signer: Signer, pool: &ValidationPool) -> Validation {
         let (permit, validator) = (pool.try_acquire(update.bytes.len()), self.clone());
         let job = move || {

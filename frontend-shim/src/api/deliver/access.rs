@@ -20,7 +20,7 @@ pub(super) struct Access {
 
 #[derive(Clone, Copy, Debug)]
 struct Grant {
-    /// The config sequence in force then.
+    /// The config sequence under which the permit was issued.
     sequence: u64,
     permit: ReadPermit,
 }
@@ -34,7 +34,8 @@ impl Access {
         &self.request
     }
 
-    /// Looks at the clock, and evaluates the policy if the configuration is another one than the last time.
+    /// Checks that the creator may still read. Checks expiry each time, and the Readers policy only after the
+    /// configuration has changed.
     pub async fn check(&mut self, channel: &Channel) -> Result<(), RequestReject> {
         let config = channel.config();
         let sequence = config.sequence();

@@ -1,4 +1,5 @@
-//! Notes the heights that peers tell, to find those beyond either end of the ledger, for [`channel_life::serving`].
+//! Records the heights that peers ask from, so that [`channel_life::serving`] can detect peers beyond either end of the
+//! ledger.
 
 use channel_life::serving::PeerRequest;
 use fabric_proto::Envelope;
@@ -9,7 +10,7 @@ use replica_host::log::printable::{printable, truncated};
 use crate::channels::Channel;
 use crate::channels::traffic::Counters;
 
-/// Only for a request whose creator may read the channel. Returns what it has noted.
+/// Records and returns a peer's height, if the request shows one. Call this only if the creator may read the channel.
 ///
 /// A peer asks from its height to the greatest number, for blocks and for headers alike. `peer channel fetch` asks for
 /// one block, and an application may wait for any block, so neither tells a height.
@@ -49,5 +50,5 @@ fn number_of(position: Option<&SeekPosition>) -> Option<u64> {
     Some(specified.number)
 }
 
-/// The reader's authority chooses its name.
+/// The longest peer name that is kept. The peer's certificate authority chooses the name.
 const NAME_BYTES_MAX: usize = 256;

@@ -27,8 +27,8 @@ impl InFlight {
         Self { bytes: AtomicUsize::new(0), written: Notify::new(), counters }
     }
 
-    /// Counts `message` as in flight until the last copy of the result is dropped. Keeps the block it is a part of
-    /// alive as long, so that other streams find it.
+    /// Counts `message` as in flight until the last copy of the result is dropped. Keeps `block` alive until then, so
+    /// that other streams find it in the cache.
     pub fn track(self: &Arc<Self>, message: Bytes, block: Option<Arc<StoredBlock>>) -> Bytes {
         self.bytes.fetch_add(message.len(), Ordering::AcqRel);
         self.counters.on_bytes_given(message.len());

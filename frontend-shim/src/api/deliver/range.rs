@@ -25,7 +25,8 @@ use crate::limits::DELIVER_READS_MAX;
 
 /// A block that is ready to be sent.
 pub(super) enum Block {
-    /// Its message, and the block if that is a part of it: other streams find it as long as it is held.
+    /// The block's whole message, and the stored block if the message shares its memory. While that is held, other
+    /// streams find it in the cache.
     Whole(Bytes, Option<Arc<StoredBlock>>),
     InPieces(BlockPieces),
 }
@@ -45,7 +46,7 @@ pub(super) struct BlockRange {
     state: watch::Receiver<ChannelState>,
     access: Access,
     counted: CountedRequest,
-    /// If the reader is a peer that follows the chain.
+    /// The reader's request, if the reader is a peer that follows the chain.
     peer: Option<PeerRequest>,
 }
 
@@ -58,8 +59,8 @@ enum Behavior {
 impl BlockRange {
     /// Turns positions into numbers, or says why there is nothing to serve.
     ///
-    /// In a pruned ledger `oldest` is the first block of the unbroken chain. Alone, it stays the genesis block,
-    /// which scripts fetch in that way.
+    /// In a pruned ledger `oldest` is the first block of the unbroken chain. From `oldest` to `oldest` still means the
+    /// genesis block, because scripts fetch it in that way.
     pub(super) fn resolve(
         channel: Arc<Channel>,
         (seek, tolerance): (&SeekInfo, Tolerance),
@@ -140,7 +141,7 @@ impl BlockRange {
         self.next += 1;
         self.channel.traffic().on_block_sent();
         self.channel.trace_delivered(stored.number);
-        // A config block is needed whole: its readers verify what follows by it.
+        // A config block is sent whole even to readers of headers: they verify later blocks by its configuration.
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
         }
@@ -156,7 +157,8 @@ impl BlockRange {
         Ok(Block::Whole(stored.message(), Some(stored)))
     }
 
-    /// A follower, which may look like a peer, asks for the best effort. It fast-forwards by itself.
+    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a follower may look like a
+    /// peer, but fast-forwards by itself.
     fn note_pruned(&self) {
         if let (Some(peer), Tolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
             let pruned_below = Some(self.channel.ledger().first());
@@ -164,7 +166,8 @@ impl BlockRange {
         }
     }
 
-    /// Marks the state as seen before it looks at the outages, so that no change is missed.
+    /// Whether this reader is still served. Marks the channel's state as seen before it looks at the outages, so that
+    /// no change is missed.
     fn is_served(&mut self) -> bool {
         let state = *self.state.borrow_and_update();
         self.tolerance.is_served(&self.channel, state)
@@ -253,7 +256,7 @@ impl BlockRange {
             return Ok(block);
         }
         let ledger = Arc::clone(self.channel.ledger());
-        // A task waits for the permit, so that none is granted to a stream that is not polled.
+        // Wait for the permit in a task of its own, so that a stream that is not polled cannot hold one.
         let reading = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = READS.acquire().await;
             let read = tokio::task::spawn_blocking(move || (ledger.read(number), turn)).await;

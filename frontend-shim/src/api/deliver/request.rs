@@ -18,16 +18,16 @@ use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
 use crate::limits::DELIVER_REQUEST_BYTES_MAX;
 
-/// What is known of the connection a request came over.
+/// What is known of the connection that a request came over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConnection {
     /// Where the client is, for log lines.
     pub address: String,
-    /// How its requests are tied to its TLS certificate.
+    /// How the client's requests are tied to its TLS certificate.
     pub binding: TlsBinding,
-    /// The identity under which its envelopes are throttled; `None` if it showed no certificate.
+    /// The identity under which the client's envelopes are throttled; `None` if it showed no certificate.
     pub throttled_as: Option<ThrottledAs>,
-    /// The public key of the certificate that it showed, in DER.
+    /// The public key of the client's certificate, in DER.
     pub key: Option<Bytes>,
 }
 
@@ -67,9 +67,9 @@ impl ClientConnection {
 pub enum TlsBinding {
     /// No TLS, or the listener does not require client certificates.
     NotRequired,
-    /// The listener requires client certificates; this is SHA-256 of the DER of the client's.
+    /// The listener requires client certificates.
     Required {
-        /// What requests must carry as `tls_cert_hash`.
+        /// The SHA-256 of the client's certificate in DER, which requests must carry as `tls_cert_hash`.
         certificate_hash: [u8; 32],
     },
 }

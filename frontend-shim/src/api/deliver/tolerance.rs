@@ -12,22 +12,22 @@ use sha2::{Digest as _, Sha256};
 
 use crate::channels::{Channel, ChannelState, Outage};
 
-/// What a reader puts up with.
+/// Whether a reader still wants blocks from a channel that is in error or has an outage.
 #[derive(Clone, Debug)]
 pub(super) enum Tolerance {
-    /// It wants nothing from a channel in trouble.
+    /// The reader wants an error instead of blocks from such a channel.
     Strict {
-        /// The hash of the TLS certificate that its request names; may be empty.
+        /// The hash of the TLS certificate that the request names; may be empty.
         tls_cert_hash: Vec<u8>,
-        /// The identity that its request names.
+        /// The serialized identity that the request names.
         creator: Bytes,
     },
-    /// It takes whatever is here.
+    /// The reader takes whatever blocks this process has.
     BestEffort,
 }
 
 impl Tolerance {
-    /// Unknown numbers count as strict.
+    /// Reads the request's `error_response`. Unknown values count as strict.
     pub(super) fn of(request: &Envelope, seek: &SeekInfo) -> Self {
         if seek.error_response == i32::from(SeekErrorResponse::BestEffort) {
             return Self::BestEffort;
@@ -47,15 +47,16 @@ impl Tolerance {
         !self.is_ended_by(channel, Outage::RejectedIdentity) && !self.is_ended_by(channel, Outage::Stalled)
     }
 
-    /// Does this process know that it lacks blocks? They may admit the reader, or include its first block. A reader of
-    /// the best effort asks about what is here.
+    /// Whether a strict reader asks while this process knows that it lacks blocks. The missing blocks may admit the
+    /// reader, or include its first block. A best-effort reader asks only about the blocks that are here.
     pub(super) fn finds_outdated(&self, channel: &Channel) -> bool {
         let reason = channel.verdict().and_then(|verdict| verdict.reason());
         matches!((self, reason), (Self::Strict { .. }, Some(Reason::Behind | Reason::Fetching | Reason::CatchingUp)))
     }
 
-    /// A new consenter of the first release pulls the chain with strict requests, and the quorum may depend on it. So
-    /// no outage ends the request of an orderer. The claim needs no proof: anybody may ask for the best effort.
+    /// Whether this outage ends the request. No outage ends an orderer's request: a new consenter of the first release
+    /// pulls the chain with strict requests, and the quorum may depend on it. The claim to be an orderer needs no
+    /// proof, because anybody may ask for the best effort.
     fn is_ended_by(&self, channel: &Channel, outage: Outage) -> bool {
         let Self::Strict { tls_cert_hash, creator } = self else { return false };
         channel.has_outage(outage)
@@ -69,8 +70,8 @@ fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
     config.consenters().iter().any(|consenter| is_named(&consenter.server_tls_cert))
 }
 
-/// The request may name another TLS certificate than the channel does, or none. The MSP's name is compared first, which
-/// spares the validation of most readers' certificates.
+/// Whether the creator is an orderer. This covers requests that name another TLS certificate than the channel does, or
+/// none. The MSP's name is compared first, which spares the validation of most readers' certificates.
 fn is_of_orderer(creator: &Bytes, config: &ChannelConfig) -> bool {
     let Ok(SerializedIdentity { mspid, .. }) = SerializedIdentity::decode(creator.clone()) else { return false };
     // Without roles, a peer of the same organisation looks like an orderer, and peers must go elsewhere.

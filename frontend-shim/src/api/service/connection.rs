@@ -74,7 +74,8 @@ impl Service {
         self.serve_boxed(Box::new(io), client, shutdown).await;
     }
 
-    /// Boxed, or each crate that serves would compile the gRPC server again.
+    /// Serves one connection. The stream and the future are boxed, or each calling crate would compile the gRPC server
+    /// again.
     fn serve_boxed(
         &self,
         io: Box<dyn ByteStream>,
@@ -112,7 +113,8 @@ impl Service {
         self.counters.on_connection_closed();
     }
 
-    /// Once a peer has come in, the settings suit peers, and a failure is the client's own affair.
+    /// Counts and logs a failed TLS handshake. It warns only until a peer has been admitted: from then on the settings
+    /// are known to suit peers, so a failure is the client's problem.
     pub(crate) fn on_handshake_failed(&self, client: &str, error: &rustls::Error) {
         let why = printable(&error.to_string()).into_owned();
         let failed = self.counters.on_handshake_failed(why.clone());

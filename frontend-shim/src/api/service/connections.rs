@@ -33,13 +33,13 @@ struct Served {
     last: u64,
 }
 
-/// A connection that has a slot.
+/// A client connection that is being served.
 #[derive(Debug)]
 pub(super) struct Connection {
     streams: Mutex<Streams>,
     since: Instant,
     pub sender: Sender,
-    /// The places for its health watches.
+    /// The permits for the connection's health watches.
     pub watchers: Arc<Semaphore>,
     /// Cancelled when the connection is to end.
     pub ending: CancellationToken,
@@ -48,7 +48,7 @@ pub(super) struct Connection {
 #[derive(Debug)]
 struct Streams {
     open: usize,
-    /// When the last one ended.
+    /// When the connection's last stream ended.
     idle_since: Instant,
 }
 
@@ -112,7 +112,7 @@ impl Connections {
         (label, format!("too many are open {whose} (at most {bound}). {remedy}"))
     }
 
-    /// Ends the connection that has been idle for longest, of those whose end would help.
+    /// Evicts the connection that has been idle for longest, among those that count towards the limit that was reached.
     fn evict_idlest(&self, lack: Lack) -> bool {
         let served = self.served();
         let idle = served.blocking(lack).filter_map(|it| Some((it.idle_since()?, it)));
@@ -120,8 +120,8 @@ impl Connections {
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
-    /// Ends the unauthorised connection with most streams. Another unauthorised connection causes that only for its
-    /// first stream, or they would evict each other for ever.
+    /// Evicts the unauthorised connection with the most streams. If `asking` is unauthorised too, it may evict only for
+    /// its first stream, or such connections would evict each other for ever.
     fn evict_unauthorised_for(&self, asking: &Connection, lack: Lack) -> bool {
         if asking.sender.authorisation.is_unauthorised() && asking.streams().open > 0 {
             return false;
@@ -164,7 +164,8 @@ impl Served {
 }
 
 impl Connection {
-    /// `None` if it is in use. An unauthorised connection counts as idle from its start, whatever streams it has.
+    /// Since when the connection has been idle; `None` if it is in use. An unauthorised connection counts as idle from
+    /// its start, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
         if self.sender.authorisation.is_unauthorised() {
             return Some(self.since);
@@ -192,8 +193,9 @@ impl Drop for Place {
     }
 }
 
-/// A connection is not idle as soon as it has no stream: the first or the next may be in flight.
+/// How long a connection must be idle before it can be evicted. Its first or next stream may be on the way.
 const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
-/// How long a new connection or stream waits for the slot of another: longer than that one may take to end.
+/// How long a new connection or stream waits for the slot of an evicted connection. Longer than that connection may
+/// take to end.
 const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
 const PLACE_SOUGHT_EVERY: Duration = Duration::from_millis(10);

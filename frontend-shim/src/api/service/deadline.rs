@@ -12,7 +12,7 @@ use tonic::Status;
 pub(super) struct Deadline(Option<Instant>);
 
 impl Deadline {
-    /// A header that is malformed sets none.
+    /// Reads the header `grpc-timeout`. A malformed header sets no deadline.
     pub(super) fn of(headers: &HeaderMap) -> Self {
         let allowed = headers.get("grpc-timeout").and_then(|value| parse(value.to_str().ok()?));
         Self(allowed.and_then(|allowed| Instant::now().checked_add(allowed)))

@@ -24,16 +24,17 @@ impl<IO> Lenient<IO> {
     }
 }
 
-/// Where the stream is among its frames.
+/// The parser's position in the connection's HTTP/2 frames.
 struct Frames {
     head: [u8; HEAD_BYTES],
     head_read: usize,
     payload_left: usize,
-    /// In a frame of headers.
+    /// The state of the search for `:authority`, while a HEADERS frame is read.
     authority: Option<Authority>,
 }
 
-/// Where a frame of headers is in a literal field `:authority`. The C core spells out its name and its value.
+/// The parser's position in a literal `:authority` field of a HEADERS frame. gRPC's C core sends its name and value
+/// uncompressed.
 #[derive(Clone, Copy)]
 enum Authority {
     Name { matched: usize },
@@ -72,7 +73,8 @@ impl Frames {
         let before = self.head_read;
         self.head_read += part.len();
         self.head[before..self.head_read].copy_from_slice(part);
-        // If a read ends between the type and the flags, the library counts the frame.
+        // If a read ends between the frame's type and its flags, the frame stays as it is, and the HTTP/2 library
+        // counts it.
         if before <= TYPE_AT && self.head_read > FLAGS_AT && self.head.starts_with(&EMPTY_DATA) {
             part[TYPE_AT - before] = UNKNOWN_TYPE;
         }
@@ -85,7 +87,8 @@ impl Frames {
 }
 
 impl Authority {
-    /// Lengths are those of RFC 7541, section 5.1. The path of a socket needs three bytes at most.
+    /// Advances by one byte, and replaces a percent sign in the value. Lengths are encoded as in RFC 7541, section 5.1;
+    /// the length of a socket's path needs three bytes at most.
     fn after(self, byte: &mut u8) -> Self {
         match (self, usize::from(*byte)) {
             (Self::Name { matched }, _) if *byte == NAME[matched] && matched + 1 == NAME.len() => Self::Length,
@@ -145,12 +148,12 @@ const PREFACE_BYTES: usize = 24;
 const HEAD_BYTES: usize = 9;
 const TYPE_AT: usize = 3;
 const FLAGS_AT: usize = 4;
-/// No length, type DATA, and no flag: it does not end its stream.
+/// The start of an empty DATA frame that does not end its stream: length 0, type DATA, no flags.
 const EMPTY_DATA: [u8; 5] = [0; 5];
 const HEADERS: u8 = 1;
-/// No extension of HTTP/2 has it.
+/// A frame type that no extension of HTTP/2 uses.
 const UNKNOWN_TYPE: u8 = 0xfb;
-/// With its length.
+/// The field name `:authority` with its length prefix, as HPACK writes a literal.
 const NAME: &[u8] = b"\x0a:authority";
 
 #[cfg(test)]

@@ -22,9 +22,9 @@ use crate::limits::{
 pub(super) struct MessageQuotas {
     short: Arc<Allowance>,
     long: Arc<Allowance>,
-    /// For messages that have arrived in one piece.
+    /// The quota for messages that have arrived in one piece.
     whole: Arc<Allowance>,
-    /// For streams with a message that waits for capacity.
+    /// The quota for streams whose next message waits for capacity.
     waiting: Arc<Allowance>,
     timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
@@ -35,7 +35,7 @@ pub(super) struct MessageQuotas {
 pub(super) struct Sender {
     pub host: Host,
     pub authorisation: Authorisation,
-    /// For its messages that wait for capacity.
+    /// The connection's quota for messages that wait for capacity.
     waiting: Arc<Allowance>,
 }
 
@@ -55,7 +55,7 @@ struct StallTimeouts {
 #[derive(Debug)]
 struct UnfinishedMessages {
     all: Vec<Weak<Unfinished>>,
-    /// The length at which ended messages are swept.
+    /// The length of `all` at which the entries of ended messages are removed.
     swept_at: usize,
     /// The time of the last search for stalled messages.
     searched: Instant,
@@ -65,7 +65,7 @@ struct UnfinishedMessages {
 #[derive(Debug)]
 pub(super) struct Unfinished {
     length: usize,
-    /// `None` once it was given up.
+    /// The bytes so far. `None` once the message is complete or was given up.
     part: Mutex<Option<Part>>,
 }
 
@@ -73,11 +73,11 @@ pub(super) struct Unfinished {
 struct Part {
     bytes: BytesMut,
     share: Share,
-    /// The time and length of its last progress.
+    /// When the message last made enough progress, and its length then.
     step: (Instant, usize),
 }
 
-/// The message was given up.
+/// The message stalled, and its bytes were dropped.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct GivenUp;
 
@@ -116,7 +116,8 @@ impl MessageQuotas {
         taken.ok()
     }
 
-    /// The same for one that has arrived in one piece.
+    /// Capacity for a message that has arrived in one piece; `None` if there is none now. Falls back to the usual
+    /// quota.
     pub fn take_for_whole(&self, host: Host, length: usize) -> Option<Share> {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
@@ -171,7 +172,7 @@ impl MessageQuotas {
 }
 
 impl Unfinished {
-    /// Takes the next bytes of the message out of `arrived`. Gives it, with its quota, once it is whole.
+    /// Moves the message's next bytes out of `arrived`. Returns the message with its quota once it is complete.
     pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
         let mut guard = self.part();
         let part = guard.as_mut().ok_or(GivenUp)?;
@@ -185,7 +186,7 @@ impl Unfinished {
         Ok(whole.map(|part| (part.bytes.freeze(), part.share)))
     }
 
-    /// `None` if it was given up.
+    /// The time since the message last made progress; `None` if it was given up.
     fn stalled_for(&self) -> Option<Duration> {
         self.part().as_ref().map(|part| part.step.0.elapsed())
     }
@@ -195,13 +196,13 @@ impl Unfinished {
     }
 }
 
-/// What a message takes besides its bytes.
+/// The memory that a message is charged besides its bytes.
 const OVERHEAD_BYTES: usize = 512;
-/// The slowest possible message arrives in this many steps, each just in time.
+/// A message must advance by at least this fraction of its length (1 in `STEPS_MAX`) within each stall timeout.
 const STEPS_MAX: usize = 16;
 /// The least interval between searches for stalled messages.
 const SEARCHES_APART: Duration = Duration::from_millis(100);
-/// Fewer entries are not worth a sweep.
+/// The list of unfinished messages is not swept while it is shorter than this.
 const SWEPT_MIN: usize = 1024;
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
 
 /// The messages of one request.
 pub(super) struct Messages<B = Incoming> {
-    /// `None` once nothing more is read.
+    /// The request's body. `None` once nothing more is read.
     body: Option<B>,
     /// What was read and belongs to no message yet.
     arrived: Bytes,
@@ -36,21 +36,21 @@ pub(super) struct Messages<B = Incoming> {
 
 /// How long messages may be.
 pub(super) struct Bounds {
-    /// Longer ones end the stream, as at Fabric's server.
+    /// A longer message ends the stream, as at Fabric's server.
     pub bytes_max: usize,
-    /// Longer ones are discarded.
+    /// A message that is too long to be of use is discarded, and the stream goes on.
     pub useful: Useful,
 }
 
 /// The length up to which a message can be of use.
 pub(super) enum Useful {
     UpTo(usize),
-    /// An envelope for one of these channels.
+    /// The length of the largest envelope that one of these channels allows.
     Envelope(Channels),
 }
 
 impl Useful {
-    /// The greatest length, if `bytes` is more.
+    /// The limit, if a message of `bytes` exceeds it.
     fn exceeded_by(&self, bytes: usize) -> Option<usize> {
         let (counted, beside) = match self {
             Self::UpTo(bytes_max) => (*bytes_max, 0),
@@ -67,9 +67,9 @@ impl Useful {
 
 /// The progress of the next message.
 enum Next {
-    /// Its flag and length, of which so many bytes are there.
+    /// The message's flag and length are being read: the buffer, and how many of its bytes have arrived.
     Head([u8; HEAD_BYTES], usize),
-    /// It waits for capacity, and holds a share of the quota for waiting.
+    /// The message waits for capacity, and meanwhile holds a share of the quota for waiting.
     Waiting {
         length: usize,
         _place: Option<[Share; 2]>,
@@ -82,7 +82,7 @@ enum Next {
     },
 }
 
-/// What has to come before a message can be given.
+/// What is missing before the next message can be returned.
 enum Lacking {
     Bytes,
     Quota,
@@ -181,7 +181,7 @@ where
         message
     }
 
-    /// Even the empty rest of what was read keeps the connection's buffer that it is a part of.
+    /// Releases the connection's buffer once `arrived` is consumed. Even an empty slice would keep that buffer alive.
     fn let_go_of_what_is_read(&mut self) {
         if self.arrived.is_empty() {
             self.arrived = Bytes::new();
@@ -209,7 +209,7 @@ where
         }
     }
 
-    /// Ready when so much time has passed since the first call.
+    /// Ready when `after` has passed since the first call.
     fn poll_timer(&mut self, cx: &mut Context<'_>, after: Duration) -> Poll<()> {
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + after)));
         ready!(timer.as_mut().poll(cx));
@@ -260,9 +260,9 @@ fn given_up() -> Status {
     Status::deadline_exceeded("the rest of the message did not come")
 }
 
-/// A flag for compression, and four bytes of length.
+/// The prefix of a gRPC message: a flag for compression, and four bytes of length.
 const HEAD_BYTES: usize = 5;
-/// How often a message looks for capacity.
+/// How often a waiting message tries again to get quota.
 const QUOTA_SOUGHT_EVERY: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -1,8 +1,8 @@
 //! Runs the streams of a connection in the connection's own task.
 //!
 //! A gateway opens a stream for each envelope. A task for each would cost its allocation, several trips through the
-//! scheduler, and a fight for the connection's lock between processors. It would also write each answer with a system
-//! call of its own, although one decision answers a hundred streams.
+//! scheduler, and contention for the connection's lock between processors. It would also write each answer with a
+//! system call of its own, although one decision answers a hundred streams.
 
 use std::future::poll_fn;
 use std::panic::AssertUnwindSafe;
@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper::rt::Executor;
 
-/// Takes the streams that a connection opens while it is polled.
+/// The executor for hyper, which collects the streams that a connection opens while it is polled.
 #[derive(Clone, Default)]
 pub(super) struct NewStreams(Arc<Mutex<Vec<BoxFuture<'static, ()>>>>);
 
@@ -27,7 +27,8 @@ pub(super) struct Streams {
 
 impl<F: Future<Output: Send> + Send + 'static> Executor<F> for NewStreams {
     fn execute(&self, stream: F) {
-        // A panic ends only its stream. Flow control bounds the work of a poll, and the task's budget is the socket's.
+        // A panic ends only its own stream. Streams run outside tokio's cooperative budget, which is left to the
+        // socket: flow control bounds the work of a poll.
         let stream = tokio::task::unconstrained(AssertUnwindSafe(stream).catch_unwind()).map(drop);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(stream.boxed());
     }
@@ -41,8 +42,8 @@ impl Streams {
     /// Runs the connection that has this executor, with its streams, to its end.
     pub(super) async fn run<C: Future>(&mut self, mut connection: Pin<&mut C>) -> C::Output {
         poll_fn(|context| {
-            // First the streams, so that the connection writes their answers at once. Nothing counts cancelled streams,
-            // so no new ones are accepted until they have ended.
+            // Poll the streams first, so that the connection writes their answers at once. No limit counts cancelled
+            // streams, so no new streams are accepted until those have ended.
             ready!(self.poll_open(context));
             let ended = connection.as_mut().poll(context);
             self.open.extend(self.new.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..));
@@ -62,7 +63,7 @@ impl Streams {
     }
 }
 
-/// After so many streams have ended, other tasks get their turn.
+/// After this many streams have ended in one poll, the connection's task yields to other tasks.
 const ENDED_AT_ONCE_MAX: usize = 256;
 
 #[cfg(test)]

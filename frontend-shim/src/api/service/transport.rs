@@ -15,10 +15,10 @@ use crate::limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PR
 /// Bounds of the connections of clients. The default is Fabric's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransportLimits {
-    /// Bytes of one message from a client. More than [`MESSAGE_BYTES_MAX`] is of no effect.
+    /// The most bytes of one message from a client. A value above [`MESSAGE_BYTES_MAX`] has no effect.
     pub receive_bytes_max: usize,
-    /// Bytes of one message to a client; one that would be longer ends its stream. No message has more than
-    /// [`MESSAGE_BYTES_MAX`] and a little.
+    /// The most bytes of one message to a client; a longer message ends its stream. No message is much longer than
+    /// [`MESSAGE_BYTES_MAX`].
     pub send_bytes_max: usize,
     /// How long a new connection may stay silent.
     pub preface_timeout: Duration,
@@ -51,7 +51,7 @@ impl TransportLimits {
     where
         S: Stream<Item = Result<Bytes, tonic::Status>> + Send,
     {
-        // What is still to come of the message.
+        // The bytes of the current message that later pieces will bring.
         let mut left = 0;
         pieces.map(move |piece| {
             let piece = piece?;
@@ -76,5 +76,5 @@ fn frame_len(first: &[u8]) -> usize {
     FRAME_HEAD_BYTES + length as usize
 }
 
-/// Not compressed, and four bytes of length.
+/// The prefix of a gRPC message: a flag for compression, and four bytes of length.
 const FRAME_HEAD_BYTES: usize = 5;

@@ -22,7 +22,6 @@ pub(crate) struct CallCounts {
 /// The counts of one method at one moment.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CallSnapshot {
-    /// The method.
     pub method: Method,
     /// Calls that began.
     pub begun: u64,
@@ -30,7 +29,7 @@ pub struct CallSnapshot {
     pub messages_received: u64,
     /// Messages handed to their connections.
     pub messages_sent: u64,
-    /// How long the calls took that have ended, by Go's name of their status code. Only codes that have occurred.
+    /// The durations of the ended calls, by Go's name of their status code. Only codes that have occurred.
     pub ended: Vec<(&'static str, Distribution)>,
 }
 
@@ -53,7 +52,7 @@ impl Method {
     /// All methods, in the order of their declaration.
     pub const ALL: [Self; 5] = [Self::Broadcast, Self::Deliver, Self::HealthCheck, Self::HealthList, Self::HealthWatch];
 
-    /// Its path in HTTP/2: `/SERVICE/METHOD`.
+    /// The method's path in HTTP/2: `/SERVICE/METHOD`.
     #[must_use]
     pub const fn path(self) -> &'static str {
         match self {
@@ -97,7 +96,7 @@ impl CallCounts {
 #[derive(Debug)]
 pub(crate) struct CountedCall {
     counts: Arc<CallCounts>,
-    /// `None` once it has ended.
+    /// When the call began. `None` once it has ended.
     since: Option<Instant>,
 }
 

@@ -14,7 +14,7 @@ use super::{
 };
 use crate::channels::Channels;
 
-/// What the client side counts. What it reports only grows, except for bytes that wait.
+/// The counters of the client side. All reported counts only grow, except for the bytes in flight.
 #[derive(Debug, Default)]
 pub struct Counters {
     broadcast: [AtomicU64; BROADCAST_STATUSES.len()],
@@ -67,7 +67,7 @@ impl Counters {
         self.deliver_bytes_in_flight.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// They were written, or their stream has ended.
+    /// Bytes of blocks were written to a connection, or their Deliver stream has ended.
     pub(crate) fn on_bytes_gone(&self, bytes: usize) {
         self.deliver_bytes_in_flight.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
@@ -82,7 +82,7 @@ impl Counters {
         add_one(&self.connections_closed);
     }
 
-    /// A connection has found no place. Returns how many this limit has refused.
+    /// A connection was refused at a limit. Returns how many connections this limit has refused.
     pub(crate) fn on_connection_refused(&self, limit: &'static str, whose_and_why: String) -> u64 {
         let mut refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
         refused.last = Some((Instant::now(), whose_and_why));
@@ -95,7 +95,7 @@ impl Counters {
         self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner).by_limit.clone()
     }
 
-    /// Whose connection was refused last and why, unless that was longer ago.
+    /// Whose connection was refused last and why, if that happened within `time`.
     #[must_use]
     pub fn connection_refused_within(&self, time: Duration) -> Option<String> {
         let refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
@@ -114,17 +114,18 @@ impl Counters {
         failed.0
     }
 
-    /// A Deliver request was accepted. Other nodes try TLS first and then go without, so their attempts are forgotten.
+    /// A Deliver request was accepted. This resets the count of TLS attempts, because other nodes try TLS first and
+    /// then connect without it.
     pub(crate) fn on_reader_admitted(&self) {
         self.tls_hellos.store(0, Ordering::Relaxed);
     }
 
-    /// That reader was a peer.
+    /// A peer's Deliver request was accepted.
     pub(crate) fn on_peer_admitted(&self) {
         self.has_admitted_peer.store(true, Ordering::Relaxed);
     }
 
-    /// Connections that began with TLS at a port without it, since a reader was last admitted.
+    /// Connections that began with a TLS handshake at a plaintext port, since a reader was last admitted.
     #[must_use]
     pub fn tls_hellos(&self) -> u64 {
         load(&self.tls_hellos)
