@@ -10,7 +10,7 @@ use bytes::Bytes;
 use frontend_shim::links::counters::FrontendCounters;
 use frontend_shim::status::StatusReport;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
-use orderer_node::operations::status::OrderingReport;
+use orderer_node::status::OrderingReport;
 
 use crate::process::POLL;
 use crate::verifier::Verifier;

@@ -1,6 +1,17 @@
 //! The commands that `orderer` sends to a running node or frontend, on its status socket.
 
+pub mod hand_over;
+pub(crate) mod level;
+pub mod migration;
+pub mod procedures;
+pub mod prune;
+pub mod recover;
+pub(crate) mod recovery;
 pub(crate) mod renew;
+pub mod settings;
+mod stopped;
+pub mod verify;
+pub(crate) mod waiting;
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -11,10 +22,10 @@ use fabric_proto::ChannelId;
 use frontend_shim::status::{fetch, order};
 use replica_host::log::printable::{in_json, in_lines};
 
-use crate::channels::registrar::Disposal;
-pub use crate::operations::socket::status_socket;
-use crate::operations::socket::{ShortPath, Socket};
-use crate::operations::{prune, settings, status};
+use crate::ledgers::Disposal;
+use crate::status;
+pub use crate::status::socket::status_socket;
+use crate::status::socket::{ShortPath, Socket};
 
 /// A command for a running node.
 #[derive(Debug, Subcommand)]

@@ -144,7 +144,7 @@ pub struct Config {
     pub traces: TraceSettings,
     /// What to log, in the syntax of `FABRIC_LOGGING_SPEC`.
     pub log: String,
-    /// How a line of the log looks, as [`crate::operations::logging`] says; empty for Fabric's own shape.
+    /// How a line of the log looks, as [`crate::logging`] says; empty for Fabric's own shape.
     pub log_format: String,
 }
 

@@ -49,7 +49,7 @@ use scenario::Scenario;
 use wan::WanOptions;
 
 use crate::config::GroupLife;
-use crate::operations::logging::{Spec, SpecError};
+use crate::logging::{Spec, SpecError};
 use crate::stop_signals::{StopSignals, Terminal};
 
 /// What network to run, and for how long.

@@ -2,15 +2,14 @@
 
 pub mod application;
 mod block_hashes;
+pub mod catch_up;
 pub(crate) mod copies;
-mod cut_times;
-pub mod embedded;
+pub(crate) mod cut_times;
 pub(crate) mod evidence;
-pub mod group;
 pub mod hosted;
 pub mod joined;
 pub(crate) mod observer;
-mod opening_votes;
+pub(crate) mod opening_votes;
 pub(crate) mod own_requests;
 pub mod resubmission;
 mod signature_style;

@@ -13,7 +13,7 @@ use mod_smart::replica::RecoveryError;
 use replica_host::HostFault;
 use replica_host::journal::JournalError;
 
-use crate::sessions::credential_store::CredentialError;
+use crate::keys::credential_store::CredentialError;
 
 /// Why a node cannot go on.
 #[derive(Debug, thiserror::Error)]

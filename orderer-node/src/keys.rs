@@ -6,6 +6,7 @@
 //! See fabric-channel/CONTRACT.md#local-msp, fabric-channel/CONTRACT.md#signing and
 //! fabric-channel/CONTRACT.md#bft-consenters.
 
+pub mod credential_store;
 mod frontend_admission;
 mod frontends;
 mod keyring;

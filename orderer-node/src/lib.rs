@@ -20,35 +20,32 @@
 //!   networks that were set up for 0.1.0 rely on that.
 #![forbid(unsafe_code)]
 
+pub mod channel_table;
 pub mod channels;
 pub mod cli;
 pub mod client;
 pub mod commands;
 pub mod config;
+mod data_folder;
 pub mod dev;
+pub mod disk_space;
 pub mod error_text;
 pub mod execution;
 pub mod exit_status;
 pub mod fault;
+pub mod groups;
+mod health;
+pub mod http_server;
 pub mod keys;
+pub mod ledgers;
+mod life_lock;
+pub mod logging;
 pub mod node;
 pub mod operations;
-pub mod recover;
 pub mod runtime;
 pub mod sessions;
 pub mod standalone;
+pub mod status;
 pub mod stop_signals;
 mod tasks;
-pub mod verify;
-
-/// The commands `rehearse` and `export`.
-pub mod migration {
-    pub use crate::channels::registrar::migration::export::{ExportArgs, export};
-    pub use crate::channels::registrar::migration::rehearsal::rehearse;
-}
-
-/// The commands `check` and `restore`.
-pub mod procedures {
-    pub use crate::channels::registrar::procedures::check::{CheckArgs, check};
-    pub use crate::channels::registrar::procedures::restore::{RestoreArgs, restore};
-}
+mod warning;

@@ -2,10 +2,7 @@
 
 mod builder;
 pub(crate) mod connections;
-pub(crate) mod folders;
-pub(crate) mod journal_folder;
 mod journal_move;
-pub(crate) mod owned;
 pub(crate) mod permissions;
 pub(crate) mod services;
 
@@ -39,17 +36,19 @@ use tokio_util::sync::CancellationToken;
 pub use self::builder::NodeBuilder;
 use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 use crate::channels::participation::JoinError;
-use crate::channels::registrar::renewal::{Audience, Credential};
-use crate::channels::registrar::{HostingSetup, Registrar, RegistrarSetup};
-use crate::commands::renew;
+use crate::channels::registrar::{Registrar, RegistrarSetup};
+use crate::commands::{hand_over, level, prune, renew};
 use crate::config::{CertificateFiles, Config, FabricFolders};
+use crate::data_folder::{folders, journal_folder};
+use crate::disk_space::Disks;
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
+use crate::groups::hosting::HostingSetup;
+use crate::health::renewal::{Audience, Credential};
 use crate::keys::VoteSecret;
-use crate::operations::disk_space::Disks;
-use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, WatchedCertificate, hand_over, level, prune};
+use crate::operations::{LogSpec, WatchedCertificate};
 use crate::runtime::begin_start_step;
+use crate::status::NodeStatus;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// What is read before the first socket opens.
@@ -195,10 +194,10 @@ impl Node {
         if let Some((socket, short_path)) = bind_status(config)? {
             let others = hand_over::routes(registrar.clone(), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
-            let others = others.merge(crate::operations::settings::routes(self.channels.clone()));
+            let others = others.merge(crate::commands::settings::routes(self.channels.clone()));
             let others = others.merge(renew::routes(registrar.clone()));
             let others = audit::http::commands(others, self.audit.clone());
-            let others = others.merge(crate::channels::registrar::recovery::routes(registrar.clone()));
+            let others = others.merge(crate::commands::recovery::routes(registrar.clone()));
             let observer = Arc::clone(&observer);
             spawn(shutdown.clone().run_until_cancelled_owned(async move {
                 socket.serve(move |listener| Arc::clone(&observer).serve_status(listener, others.clone())).await;

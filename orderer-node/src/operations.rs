@@ -6,24 +6,15 @@
 //! do. See fabric-channel/CONTRACT.md#operations-endpoint.
 
 pub(crate) mod certificate_expiry;
-pub mod disk_space;
-pub mod hand_over;
-mod health;
-pub mod http_server;
-pub(crate) mod level;
-pub mod logging;
+pub(crate) mod health;
 mod measurements;
 mod metrics;
 mod page;
-pub mod prune;
 mod readiness;
 mod report;
-mod routes;
-pub mod settings;
+pub(crate) mod routes;
 mod snapshot;
-pub(crate) mod socket;
 mod statsd;
-pub mod status;
 pub mod version;
 
 use std::sync::Arc;
@@ -38,12 +29,11 @@ pub use self::readiness::{Component, readiness};
 pub use self::report::CertificateEnd;
 pub use self::routes::router;
 pub use self::snapshot::{
-    ConsenterCertificate, DiskSpace, Inodes, NodeObserver, Observed, ProcessFigures, Snapshot, Surroundings,
-    WatchedCertificate,
+    ConsenterCertificate, NodeObserver, Observed, ProcessFigures, Snapshot, Surroundings, WatchedCertificate,
 };
 pub use self::statsd::push;
-use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
-use crate::operations::logging::LogCounts;
+use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
+use crate::logging::LogCounts;
 
 /// What is logged, and how to change it while the node runs. The syntax is Fabric's: `info:orderer.consensus=debug`.
 pub trait LogSpec: Send + Sync + 'static {
@@ -62,7 +52,7 @@ pub trait LogSpec: Send + Sync + 'static {
     }
 }
 
-impl LogSpec for crate::operations::logging::LogControl {
+impl LogSpec for crate::logging::LogControl {
     fn spec(&self) -> String {
         Self::spec(self)
     }

@@ -3,6 +3,8 @@
 //! A start may wait for a disk or a token at any point, and no endpoint answers before it is over. So it runs in a task
 //! of its own, while its caller hears signals and logs the step that it has come to.
 
+pub(crate) mod hangs;
+
 use std::fmt::Display;
 use std::io::Write as _;
 use std::panic::{set_hook, take_hook};

@@ -10,7 +10,6 @@
 //! its remaining channels.
 
 mod block_server;
-pub mod credential_store;
 mod dispatch_messages;
 mod handshake;
 mod inbound;
@@ -62,7 +61,7 @@ use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
-use crate::sessions::credential_store::CredentialStore;
+use crate::keys::credential_store::CredentialStore;
 
 /// What all sessions of one group at this node share.
 #[derive(Debug)]

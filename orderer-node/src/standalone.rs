@@ -28,15 +28,16 @@ use tokio_util::task::TaskTracker;
 use self::listeners::Socket;
 use self::setup::Setup;
 use crate::channels::registrar::{FrontendSetup, Registrar};
+use crate::commands::prune;
 use crate::config::Config;
+use crate::disk_space::{Disks, has_ended_full};
 use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::node::connections::bind_status;
 use crate::node::permissions::tighten_data;
 use crate::node::{report_unsynced, services};
-use crate::operations::disk_space::{Disks, has_ended_full};
-use crate::operations::status::NodeStatus;
-use crate::operations::{LogSpec, prune};
+use crate::operations::LogSpec;
 use crate::runtime::{begin_start_step, watch_start};
+use crate::status::NodeStatus;
 use crate::tasks::spawn_blocking;
 
 /// A running standalone frontend.

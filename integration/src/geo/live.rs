@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use frontend_shim::status::StatusReport;
-use orderer_node::operations::status::RoundTripReport;
+use orderer_node::status::RoundTripReport;
 
 use super::deployment::{Deployment, Pattern};
 use super::matrix::{Matrix, RoundTrip, SITES_MAX};

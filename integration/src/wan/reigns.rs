@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
 use futures::future::join_all;
-use orderer_node::operations::status::OrderingReport;
+use orderer_node::status::OrderingReport;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::site::Site;

@@ -16,7 +16,7 @@ use integration::network::Network;
 use integration::site::{NodeId, section, wait_until};
 use integration::standalone::StandaloneFrontend;
 use lies::Lie;
-use orderer_node::operations::status::OrderingReport;
+use orderer_node::status::OrderingReport;
 use serde_json::Value;
 
 use crate::processes::chains::chain_after;

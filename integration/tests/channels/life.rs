@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use integration::site::PATIENCE;
-use orderer_node::channels::participation::ChannelStatus as Status;
+use orderer_node::channel_table::info::ChannelStatus as Status;
 
 use super::nodes::{Nodes, with_another_previous_hash};
 

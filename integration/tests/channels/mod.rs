@@ -10,9 +10,8 @@ use std::assert_matches;
 
 use fabric_proto::common::Status as Answer;
 use integration::client::{key_of, occurrences};
-use orderer_node::channels::participation::{
-    ChannelInfo, ChannelStatus as Status, ConsensusRelation, JoinError, RemoveError,
-};
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus as Status, ConsensusRelation};
+use orderer_node::channels::participation::{JoinError, RemoveError};
 
 use self::nodes::Nodes;
 

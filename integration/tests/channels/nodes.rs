@@ -15,7 +15,7 @@ use integration::ports::free_ports;
 use integration::settings::{self, SETTINGS_FILE};
 use integration::site::PATIENCE;
 use integration::verifier::{VerifiedBlock, Verifier};
-use orderer_node::channels::participation::{ChannelInfo, ChannelStatus};
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus};
 use orderer_node::channels::registrar::Registrar;
 use orderer_node::client::{BroadcastClient, Endpoint};
 use orderer_node::config::load_file;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use fabric_proto::common::Block;
 use integration::client::{key_of, occurrences};
 use integration::material::{self, ORDERER_MSP_ID};
-use orderer_node::channels::participation::{ChannelStatus as Status, ConsensusRelation as Relation};
+use orderer_node::channel_table::info::{ChannelStatus as Status, ConsensusRelation as Relation};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 

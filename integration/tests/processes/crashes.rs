@@ -17,7 +17,7 @@ use integration::site::{NodeId, PATIENCE, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
-use orderer_node::operations::status::OrderingReport;
+use orderer_node::status::OrderingReport;
 use replica_host::settings::WrittenSettings;
 
 use super::chains::chain_after;

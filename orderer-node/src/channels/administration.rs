@@ -15,12 +15,11 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
-use crate::channels::participation::{
-    BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError, RemoveError,
-    UpdateError,
-};
-use crate::channels::registrar::{Patience, Registrar};
-use crate::operations::status::hung_disk;
+use crate::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::channels::participation::{BlockChoice, FetchError, JoinBlock, JoinError, RemoveError, UpdateError};
+use crate::channels::registrar::Registrar;
+use crate::life_lock::Patience;
+use crate::runtime::hangs::hung_disk;
 use crate::tasks::spawn_blocking;
 
 /// What an administrator of this node can do.

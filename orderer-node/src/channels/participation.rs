@@ -9,7 +9,6 @@
 
 mod answer;
 mod audit;
-mod channel_info;
 mod errors;
 mod form;
 mod routes;
@@ -24,11 +23,11 @@ use frontend_shim::channels::Channels;
 use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
-pub use self::channel_info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
 pub(crate) use self::errors::JOIN_LATER;
 pub use self::errors::{FetchError, JoinError, RemoveError, UpdateError};
 pub use self::routes::router;
-use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
+pub use crate::channel_table::info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
 
 /// Longest body of a request if the configuration says nothing else: `ChannelParticipation.MaxRequestBodySize`.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;

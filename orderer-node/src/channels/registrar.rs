@@ -4,31 +4,6 @@
 //! Its [`Life`](channel_life::life::Life) decides what becomes of each channel, and the module `performer` does it.
 //! Changes are serialised; reads do not wait for them.
 
-mod destinations;
-mod fitness;
-mod follower;
-mod guarding;
-mod hosting;
-mod join_block;
-mod ledgers;
-mod life_lock;
-pub(crate) mod migration;
-mod move_detection;
-mod opening;
-mod performer;
-pub(crate) mod procedures;
-pub(crate) mod recovery;
-pub(crate) mod relays;
-pub(crate) mod renewal;
-mod serving;
-mod sources;
-mod start;
-mod stopped;
-pub(crate) mod store;
-pub(crate) mod stored_settings;
-mod takeover;
-mod trial;
-
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
@@ -51,28 +26,26 @@ use mod_smart::GroupId;
 use replica_host::tls::identity::TlsIdentity;
 use tokio_util::task::AbortOnDropHandle;
 
-use self::fitness::{Seat, TlsKeys};
-use self::follower::Progress;
-pub use self::hosting::{HostedGroup, Hosting, HostingSetup};
-use self::join_block::{JoinBlock, OurKeys, check_type};
-pub use self::ledgers::Disposal;
-pub(crate) use self::ledgers::empty_removed;
-use self::ledgers::{ChannelLocks, OpenLedgers};
-use self::life_lock::{LifeLock, Work};
-pub(crate) use self::performer::Patience;
-use self::performer::{Performer, Remembered};
-use self::relays::Relayed;
-use self::renewal::Renewals;
-use self::serving::Judges;
-pub(crate) use self::serving::Service;
-use self::sources::Puller;
-pub(crate) use self::start::FrontendSetup;
-use self::store::JoinStore;
-use crate::channels::participation::{ChannelInfo, ConsensusRelation, JOIN_LATER, JoinError, RemoveError};
+use crate::channel_table::info::{ChannelInfo, ConsensusRelation};
+use crate::channel_table::intended_consenter::{Seat, TlsKeys};
+use crate::channels::follower::Progress;
+use crate::channels::participation::{JOIN_LATER, JoinError, RemoveError};
+use crate::channels::performer::{Performer, Remembered};
+pub(crate) use crate::channels::start::FrontendSetup;
+use crate::data_folder::join_block::{JoinBlock, OurKeys, check_type};
+use crate::data_folder::store::JoinStore;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
-use crate::operations::status::subject::Warning;
+use crate::groups::hosting::{Hosting, HostingSetup};
+use crate::groups::relays::Relayed;
+use crate::health::guarding;
+use crate::health::renewal::Renewals;
+use crate::health::serving::Judges;
+use crate::ledgers::sources::Puller;
+use crate::ledgers::{ChannelLocks, OpenLedgers};
+use crate::life_lock::{LifeLock, Patience, Work};
 use crate::tasks::{aside, spawn};
+use crate::warning::Warning;
 
 /// What a registrar begins with.
 #[derive(Debug)]
@@ -91,43 +64,43 @@ pub struct RegistrarSetup {
 
 /// The channels of this node. Clones share them.
 #[derive(Clone, Debug)]
-pub struct Registrar(Arc<Inner>);
+pub struct Registrar(pub(crate) Arc<Inner>);
 
 #[derive(Debug)]
-struct Inner {
-    scope: Scope,
-    data_dir: PathBuf,
-    ledgers_dir: PathBuf,
+pub(crate) struct Inner {
+    pub(crate) scope: Scope,
+    pub(crate) data_dir: PathBuf,
+    pub(crate) ledgers_dir: PathBuf,
     /// The write-ahead logs of Fabric's orderer that were there at the start.
-    fabrics_logs: BTreeMap<ChannelId, PathBuf>,
-    keys: OurKeys,
-    tls_keys: ArcSwap<TlsKeys>,
-    renewals: Renewals,
-    puller: Puller,
-    channels: Channels,
-    hosting: Hosting,
-    store: Arc<JoinStore>,
-    remembered: Remembered,
-    lanes: trial::Lanes,
-    entries: Mutex<BTreeMap<ChannelId, Entry>>,
+    pub(crate) fabrics_logs: BTreeMap<ChannelId, PathBuf>,
+    pub(crate) keys: OurKeys,
+    pub(crate) tls_keys: ArcSwap<TlsKeys>,
+    pub(crate) renewals: Renewals,
+    pub(crate) puller: Puller,
+    pub(crate) channels: Channels,
+    pub(crate) hosting: Hosting,
+    pub(crate) store: Arc<JoinStore>,
+    pub(crate) remembered: Remembered,
+    pub(crate) lanes: trial::Lanes,
+    pub(crate) entries: Mutex<BTreeMap<ChannelId, Entry>>,
     /// The addresses of the consenters that no takeover waits for.
-    take_over_without: Vec<String>,
+    pub(crate) take_over_without: Vec<String>,
     /// Its lock serialises all changes of channels and groups.
-    life: Arc<LifeLock>,
+    pub(crate) life: Arc<LifeLock>,
     /// Keep the folder of a ledger in place. Pruning and long readings hold one shared, and whatever deletes the folder
     /// holds it exclusively. All take it under the lock of `life`, so only a deletion ever waits.
-    folders: ChannelLocks,
+    pub(crate) folders: ChannelLocks,
     /// A pruning holds one exclusively, or another could drop the blocks that it has still to archive.
-    prunings: ChannelLocks,
-    open_ledgers: OpenLedgers,
+    pub(crate) prunings: ChannelLocks,
+    pub(crate) open_ledgers: OpenLedgers,
     /// The heights that ledgers had before a frontend's configuration named a block beyond them.
-    own_heights: Mutex<BTreeMap<ChannelId, u64>>,
-    judges: Judges,
+    pub(crate) own_heights: Mutex<BTreeMap<ChannelId, u64>>,
+    pub(crate) judges: Judges,
 }
 
 /// What works on a channel here, and what its administrator sees.
 #[derive(Debug)]
-enum Entry {
+pub(crate) enum Entry {
     Consenter {
         group: GroupId,
         channel: Arc<JoinedChannel>,
@@ -164,20 +137,20 @@ enum Entry {
 
 /// How far a channel that is followed has come.
 #[derive(Clone, Debug)]
-struct Following {
-    relation: ConsensusRelation,
+pub(crate) struct Following {
+    pub(crate) relation: ConsensusRelation,
     /// The number of the join block: onboarding ends with it.
-    join_number: u64,
-    ledger: Arc<Ledger>,
-    progress: Arc<Progress>,
+    pub(crate) join_number: u64,
+    pub(crate) ledger: Arc<Ledger>,
+    pub(crate) progress: Arc<Progress>,
     /// The consenter that this node is meant to be, if there is one.
-    seat: Arc<ArcSwapOption<Seat>>,
+    pub(crate) seat: Arc<ArcSwapOption<Seat>>,
     /// The ledger's last group, if the data folder is that of a member and this node's keys are none's.
-    deserted: Option<Arc<OrderingGroup>>,
+    pub(crate) deserted: Option<Arc<OrderingGroup>>,
     /// Does the newest configuration known name our key? Then this node follows only to catch up.
-    is_member: Arc<AtomicBool>,
+    pub(crate) is_member: Arc<AtomicBool>,
     /// Set if its clients are served here.
-    relayed: Option<Relayed>,
+    pub(crate) relayed: Option<Relayed>,
 }
 
 impl Registrar {
@@ -343,11 +316,11 @@ impl Registrar {
 }
 
 impl Inner {
-    fn entries(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Entry>> {
+    pub(crate) fn entries(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Entry>> {
         self.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn joined(&self) -> Vec<ChannelId> {
+    pub(crate) fn joined(&self) -> Vec<ChannelId> {
         self.entries().keys().cloned().collect()
     }
 }

@@ -8,8 +8,8 @@ use anyhow::Context as _;
 use replica_host::log::output;
 
 use crate::config::{self, Config, Environment, Loaded, Notice, Program};
-use crate::operations::{LogSpec, logging, version};
-use crate::{error_text, exit_status};
+use crate::operations::{LogSpec, version};
+use crate::{error_text, exit_status, logging};
 
 pub(super) fn environment() -> Environment {
     let text = |os: std::ffi::OsString| os.to_string_lossy().into_owned();

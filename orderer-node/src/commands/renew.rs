@@ -20,12 +20,12 @@ use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use frontend_shim::status::order;
 
 use crate::channels::registrar::Registrar;
-use crate::channels::registrar::renewal::InUse;
+use crate::commands::prune::admit_owner;
+use crate::commands::settings::config_in_force;
+use crate::commands::waiting::{Wait, tell, tell_with_details};
 use crate::error_text::describe;
-use crate::operations::prune::admit_owner;
-use crate::operations::settings::config_in_force;
-use crate::operations::socket::Socket;
-use crate::operations::socket::waiting::{Wait, tell, tell_with_details};
+use crate::health::renewal::InUse;
+use crate::status::socket::Socket;
 use crate::tasks::spawn_blocking;
 
 /// The arguments of the command.

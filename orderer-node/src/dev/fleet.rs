@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::data_folder::{FrontendFiles, NodeFiles};
 use super::frontends::FrontendPlan;
 use super::network::NodePlan;
-use crate::operations::status::OrderingReport;
+use crate::status::OrderingReport;
 
 /// All processes of a network. Dropping it kills those that run.
 pub(super) struct Fleet {

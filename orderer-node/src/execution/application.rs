@@ -19,7 +19,7 @@ use replica_host::stages::Stage;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use crate::channels::catch_up::BlockCatchUp;
+use crate::execution::catch_up::BlockCatchUp;
 use crate::execution::cut_times::CutTimes;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
 use crate::execution::observer::{self, Observer};
@@ -123,7 +123,7 @@ impl Application {
     }
 
     /// Notes there when each block was cut.
-    pub(super) fn timing_into(self, cut_times: CutTimes) -> Self {
+    pub(crate) fn timing_into(self, cut_times: CutTimes) -> Self {
         Self { cut_times, ..self }
     }
 

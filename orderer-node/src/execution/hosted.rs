@@ -24,7 +24,7 @@ use crate::keys::NodeKeyring;
 use crate::tasks::spawn_blocking;
 
 /// The application of one group, with the commands that this node orders for it.
-pub(super) struct OrderingService {
+pub(crate) struct OrderingService {
     pub application: Application,
     pub me: ReplicaId,
     pub mesh: MeshHandle,

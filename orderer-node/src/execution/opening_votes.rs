@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 /// The votes cast last, and when to check again.
 #[derive(Debug)]
-pub(super) struct OpeningVotes {
+pub(crate) struct OpeningVotes {
     asked: Vec<Command>,
     due: Instant,
     repeat_at: Instant,
@@ -20,25 +20,25 @@ pub(super) struct OpeningVotes {
 }
 
 impl OpeningVotes {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let now = Instant::now();
         Self { asked: Vec::new(), due: now, repeat_at: now, pause: CHECK_INTERVAL, is_repeating: false }
     }
 
-    pub(super) const fn due(&self) -> Instant {
+    pub(crate) const fn due(&self) -> Instant {
         self.due
     }
 
-    pub(super) fn check_now(&mut self) {
+    pub(crate) fn check_now(&mut self) {
         self.due = Instant::now();
     }
 
-    pub(super) fn is_new(&self, vote: &Command) -> bool {
+    pub(crate) fn is_new(&self, vote: &Command) -> bool {
         !self.asked.contains(vote)
     }
 
     /// The `wanted` votes that are due now.
-    pub(super) fn take_due(&mut self, wanted: impl FnOnce() -> Vec<Command>) -> Vec<Command> {
+    pub(crate) fn take_due(&mut self, wanted: impl FnOnce() -> Vec<Command>) -> Vec<Command> {
         let now = Instant::now();
         if now < self.due {
             return Vec::new();

@@ -65,7 +65,7 @@ impl BlockSigner {
     }
 
     /// Puts these readings into the signatures of the blocks that come as jobs.
-    pub(super) fn timed_by(self, cut_times: CutTimes) -> Self {
+    pub(crate) fn timed_by(self, cut_times: CutTimes) -> Self {
         Self { cut_times: Some(cut_times), ..self }
     }
 

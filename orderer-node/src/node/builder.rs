@@ -8,10 +8,11 @@ use replica_host::net::descriptors;
 use tokio_util::sync::CancellationToken;
 
 use super::Node;
-use crate::channels::registrar::{Registrar, empty_removed};
+use crate::channels::registrar::Registrar;
 use crate::config::Config;
+use crate::disk_space::Disks;
 use crate::fault::{Faults, is_of_later_release};
-use crate::operations::disk_space::Disks;
+use crate::ledgers::empty_removed;
 use crate::operations::{FixedLogSpec, LogSpec};
 use crate::runtime::{begin_start_step, watch_start};
 use crate::stop_signals::{StopSignals, Terminal, ignore_other_signals};

@@ -23,8 +23,8 @@ use tokio_util::sync::CancellationToken;
 use crate::channels::registrar::Registrar;
 use crate::config::Config;
 use crate::error_text::describe;
-use crate::operations::socket::{ShortPath, default_socket, socket_note};
 use crate::sessions::{self, Caller, Greeting, SessionEnd, priority};
+use crate::status::socket::{ShortPath, default_socket, socket_note};
 use crate::tasks::spawn;
 
 /// Serves the connections of applications and peers.

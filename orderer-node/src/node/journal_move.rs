@@ -12,8 +12,8 @@ use anyhow::{Context as _, ensure};
 use replica_host::disk::{DirDisk, Disk as _, presence, private};
 use replica_host::journal::exists_in;
 
-use super::journal_folder;
 use crate::config::{JournalMove, group_folders, is_same_folder, two_places};
+use crate::data_folder::journal_folder;
 
 /// The caller holds the lock of the data folder.
 ///
@@ -137,7 +137,7 @@ mod tests {
 
     use super::*;
     use crate::config::{Environment, holds_journals, load};
-    use crate::node::folders;
+    use crate::data_folder::folders;
 
     const FILES: [&str; 3] = ["journal-000001.log", "journal-000002.log", "start"];
 

@@ -4,9 +4,9 @@ use std::path::Path;
 
 use replica_host::disk::{presence, private};
 
-use super::journal_folder;
-use super::owned::is_owned;
 use crate::config::{FabricFolders, holds_fabrics_log, holds_fabrics_snapshots, is_group_name};
+use crate::data_folder::journal_folder;
+use crate::data_folder::owned::is_owned;
 
 /// For the data folder of a node or a frontend. Names that an operator has added keep their modes.
 pub(crate) fn tighten_data(data_dir: &Path) {

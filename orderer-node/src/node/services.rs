@@ -18,13 +18,13 @@ use tokio_util::sync::CancellationToken;
 use crate::channels::administration::Administration;
 use crate::channels::participation::{self, ParticipationSettings};
 use crate::channels::registrar::Registrar;
-use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::config::{Config, GrpcLimits, HttpListener, MetricsProvider};
-use crate::operations::http_server::HttpTls;
-use crate::operations::status::NodeStatus;
+use crate::health::renewal::{Audience, Credential};
+use crate::http_server::HttpTls;
 use crate::operations::{
     self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, certificate_expiry, version,
 };
+use crate::status::NodeStatus;
 use crate::tasks::spawn;
 
 /// Warns of settings that cannot be honoured.

@@ -36,7 +36,7 @@ pub fn health(snapshot: &Snapshot) -> Vec<FailedCheck> {
 }
 
 /// The first digits of a group's id, which tell the groups of one node apart.
-pub(super) fn short(group: &str) -> &str {
+pub(crate) fn short(group: &str) -> &str {
     group.get(..GROUP_DIGITS).unwrap_or(group)
 }
 

@@ -7,8 +7,8 @@ use replica_host::histogram::Distribution;
 use replica_host::replica::disk_thread::DiskFigures;
 use replica_host::replica::observation::ProtocolFigures;
 
-use crate::channels::registrar::HostedGroup;
-use crate::operations::status::NodeStatus;
+use crate::groups::hosting::HostedGroup;
+use crate::status::NodeStatus;
 
 /// All of them, at one moment.
 #[derive(Clone, Debug, Default)]

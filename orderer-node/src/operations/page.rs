@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::readiness::Question;
 use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};
-use super::{Component, DiskSpace, FailedCheck, Snapshot, health};
+use super::{Component, FailedCheck, Snapshot, health};
+use crate::disk_space::DiskSpace;
 
 /// The page: it asks for `status.json` every other second.
 pub(super) const PAGE: &str = include_str!("page.html");

@@ -11,11 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use super::Snapshot;
 use super::health::short;
-use super::status::{
+use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
+use crate::status::{
     BACKLOGS, FLAWED_JOURNAL, GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS,
     REJOINING, SOLE_ENDPOINTS, ServiceReport,
 };
-use crate::channels::participation::{ChannelStatus, ConsensusRelation};
 
 /// The readiness of one part of the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -14,7 +14,7 @@ use tokio::net::UnixListener;
 
 use super::readiness::Question;
 use super::{NodeObserver, Observed as _, Snapshot, readiness};
-use crate::channels::participation::{ChannelStatus, ConsensusRelation};
+use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
 
 /// What a channel is to the node.
 #[derive(Serialize)]
@@ -37,7 +37,7 @@ pub struct CertificateEnd {
 
 impl Snapshot {
     /// The node's report, with the sections `readiness`, `participation`, `certificates` and `disk` besides those of
-    /// [`crate::operations::status::NodeReport`].
+    /// [`crate::status::NodeReport`].
     #[must_use]
     pub fn into_status_report(self) -> StatusReport {
         let added = [

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 use super::readiness::{Question, needs};
 use super::report::rfc3339;
 use super::{Component, FailedCheck, Operations, Snapshot, health, metrics, page};
-use crate::operations::http_server::{read_body, require_certificate};
+use crate::http_server::{read_body, require_certificate};
 
 /// The endpoint as a router.
 pub fn router(operations: Operations) -> Router {
@@ -41,7 +41,7 @@ pub fn router(operations: Operations) -> Router {
 type Snapshots = Extension<Reporter<Snapshot>>;
 
 /// The endpoint of a process that waits for something which no restart brings.
-pub(super) fn while_waiting(component: &'static str, reason: watch::Receiver<String>) -> Router {
+pub(crate) fn while_waiting(component: &'static str, reason: watch::Receiver<String>) -> Router {
     let time = || rfc3339(SystemTime::now());
     let healthy =
         move || async move { uncached(Json(Health { status: "OK", time: time(), failed_checks: Vec::new() })) };

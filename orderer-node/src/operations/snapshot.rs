@@ -1,7 +1,5 @@
 //! A snapshot of the node, from which the operations endpoint answers.
 
-pub(super) mod capacity;
-
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -14,11 +12,12 @@ use nix::sys::resource::{Resource, getrlimit};
 use replica_host::disk::presence;
 use serde::Serialize;
 
-pub use self::capacity::{DiskSpace, Inodes};
-use crate::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation, Registrar};
-use crate::operations::logging::LogCounts;
+use crate::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::channels::participation::Registrar;
+use crate::disk_space::DiskSpace;
+use crate::logging::LogCounts;
 use crate::operations::measurements::Measurements;
-use crate::operations::status::{FrontendHistory, HUNG_DISK, NodeReport, NodeStatus};
+use crate::status::{FrontendHistory, HUNG_DISK, NodeReport, NodeStatus};
 
 /// A node at one moment.
 #[derive(Clone, Debug)]

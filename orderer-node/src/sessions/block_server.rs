@@ -244,7 +244,7 @@ mod tests {
     use futures::FutureExt as _;
 
     use super::*;
-    use crate::channels::catch_up::tests::world::World;
+    use crate::execution::catch_up::tests::world::World;
 
     const DEADLINE: Duration = Duration::from_secs(60);
 

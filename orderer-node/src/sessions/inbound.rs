@@ -330,7 +330,7 @@ const TIPS_INTERVAL: Duration = Duration::from_secs(1);
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::execution::catch_up::tests::world::{World, channel};
 
     #[tokio::test]
     async fn frontends_hear_no_tip_of_a_ledger_that_is_still_being_fetched() {

@@ -16,7 +16,7 @@ use tokio::net::TcpSocket;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::time::timeout;
 
-use crate::channels::catch_up::tests::world::World;
+use crate::execution::catch_up::tests::world::World;
 use crate::sessions::tests::{IN_MEMORY, hello, proven, serve_over};
 use crate::sessions::{Caller, SessionHost};
 use crate::tasks::spawn;

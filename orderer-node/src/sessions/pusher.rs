@@ -322,7 +322,7 @@ mod tests {
     use tokio::time::timeout;
 
     use super::*;
-    use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::execution::catch_up::tests::world::{World, channel};
     use crate::execution::signer::BlockSigner;
     use crate::keys::test_token::{failing_once, in_file};
     use crate::sessions::Caller;

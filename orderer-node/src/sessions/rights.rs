@@ -378,7 +378,7 @@ impl SessionHost {
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
-    use crate::channels::catch_up::tests::world::{World, channel};
+    use crate::execution::catch_up::tests::world::{World, channel};
 
     #[tokio::test]
     async fn a_session_keeps_no_configuration_alive() {

@@ -29,7 +29,7 @@ use tokio::time::timeout;
 use tokio_rustls::client::TlsStream;
 
 use super::{Caller, Greeting, SessionEnd, SessionHost, serve, serve_among};
-use crate::channels::catch_up::tests::world::{World, channel, entry};
+use crate::execution::catch_up::tests::world::{World, channel, entry};
 
 /// The binding of a stream that has no TLS.
 pub(super) const IN_MEMORY: ConnectionBinding = ConnectionBinding([7; 32]);

@@ -16,7 +16,7 @@ use frontend_shim::channels::Channels;
 use tokio::time::timeout;
 
 use super::setup::Setup;
-use crate::channels::registrar::relays::Relays;
+use crate::groups::relays::Relays;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 

@@ -14,8 +14,8 @@ use prost::Message as _;
 use replica_host::tls::identity::TlsIdentity;
 
 use super::listeners::PlannedListener;
-use crate::channels::registrar::renewal::{Audience, Credential};
 use crate::config::{Config, ListenOn};
+use crate::health::renewal::{Audience, Credential};
 use crate::operations::WatchedCertificate;
 
 /// The settings of a standalone frontend, with the content of the files that they name.

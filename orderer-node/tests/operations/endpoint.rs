@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
 use frontend_shim::status::TokenReport;
-use orderer_node::operations::http_server::HttpTls;
+use orderer_node::http_server::HttpTls;
 use orderer_node::operations::{Observed, Operations, Snapshot};
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -208,7 +208,7 @@ async fn with_tls_probes_need_no_certificate_and_all_else_does() {
 
 #[test]
 fn the_status_command_is_told_what_the_page_is() {
-    let shown = orderer_node::operations::status::text(&super::node::well().into_status_report());
+    let shown = orderer_node::status::text(&super::node::well().into_status_report());
     for expected in [
         "CERTIFICATE server_tls of consenter 3 in mychannel HAS ENDED",
         "CERTIFICATE tls ends in 20 days",

@@ -2,8 +2,8 @@
 
 use frontend_shim::channels::traffic::BroadcastSnapshot;
 use mod_smart::Regency;
-use orderer_node::operations::status::OrderingReport;
 use orderer_node::operations::{Snapshot, render};
+use orderer_node::status::OrderingReport;
 
 use super::exposition::Exposition;
 use super::node::{took, well};

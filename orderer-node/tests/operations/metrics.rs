@@ -1,8 +1,9 @@
 //! The metrics that a node exports.
 
 use frontend_shim::links::counters::NodeCounters;
-use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use orderer_node::operations::{render, status};
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::operations::render;
+use orderer_node::status;
 
 use super::exposition::Exposition;
 use super::node::{channel, well};
@@ -158,7 +159,7 @@ fn panics_have_a_counter_of_their_own_and_leave_the_other_metrics_as_they_are() 
     let sections = &mut snapshot.node.client_side.sections;
     sections.insert("panics".to_owned(), serde_json::json!({ "count": 3, "first_place": "a.rs:1" }));
     sections.insert("warning_details".to_owned(), serde_json::json!([{ "subject": "bug", "text": "at a.rs:1" }]));
-    assert!(orderer_node::operations::status::text(&snapshot.node.client_side).contains("WARNING: at a.rs:1"));
+    assert!(orderer_node::status::text(&snapshot.node.client_side).contains("WARNING: at a.rs:1"));
     let mut samples = Exposition::parse(&render(&snapshot)).samples;
     assert_eq!(samples.remove("ordering_panics"), Some(3.0));
     // So a program that does not count them does not claim to have had none.

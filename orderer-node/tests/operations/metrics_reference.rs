@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use frontend_shim::channels::traffic::BroadcastSnapshot;
-use orderer_node::channels::catch_up::ChannelReport;
+use orderer_node::execution::catch_up::ChannelReport;
 use orderer_node::operations::{Snapshot, render};
 use replica_host::stages::{OTHER, Stage};
 use serde_json::json;

@@ -9,17 +9,18 @@ use frontend_shim::channels::traffic::{CallSnapshot, Method, ProductionSnapshot}
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 use frontend_shim::status::{ChannelReport, CountersReport, StatusReport};
 use mod_smart::Epoch;
-use orderer_node::channels::catch_up::CatchUpReport;
-use orderer_node::channels::participation::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::disk_space::DiskSpace;
 use orderer_node::execution::application::ApplicationCounts;
+use orderer_node::execution::catch_up::CatchUpReport;
+use orderer_node::http_server::HttpTls;
 use orderer_node::operations;
-use orderer_node::operations::http_server::HttpTls;
-use orderer_node::operations::status::{
-    GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
-};
 use orderer_node::operations::{
-    ChannelMeasurements, ConsenterCertificate, DiskSpace, GroupMeasurements, LogSpec, Measurements, Observed,
-    Operations, ProcessFigures, Snapshot, Version, WatchedCertificate,
+    ChannelMeasurements, ConsenterCertificate, GroupMeasurements, LogSpec, Measurements, Observed, Operations,
+    ProcessFigures, Snapshot, Version, WatchedCertificate,
+};
+use orderer_node::status::{
+    GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
 };
 use replica_host::histogram::{Distribution, Histogram};
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
@@ -114,10 +115,10 @@ pub fn well() -> Snapshot {
         disk: Some(DiskSpace {
             free_bytes: 50 << 30,
             total_bytes: 100 << 30,
-            inodes: Some(operations::Inodes { free: 900_000, total: 1_000_000 }),
+            inodes: Some(orderer_node::disk_space::Inodes { free: 900_000, total: 1_000_000 }),
         }),
         journal_disk: Some(DiskSpace { free_bytes: 5 << 30, total_bytes: 8 << 30, inodes: None }),
-        log: orderer_node::operations::logging::LogCounts::default(),
+        log: orderer_node::logging::LogCounts::default(),
         process: Some(ProcessFigures {
             resident_bytes: 300 << 20,
             open_files: 64,

@@ -1,7 +1,7 @@
 //! `/readyz` fails for exactly the reasons for which a part of the node is of no use.
 
-use orderer_node::channels::catch_up::{CatchUpReport, ChannelReport};
-use orderer_node::channels::participation::{ChannelStatus, ConsensusRelation};
+use orderer_node::channel_table::info::{ChannelStatus, ConsensusRelation};
+use orderer_node::execution::catch_up::{CatchUpReport, ChannelReport};
 use orderer_node::operations::{Snapshot, readiness};
 use serde_json::json;
 

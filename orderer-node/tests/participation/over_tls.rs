@@ -2,7 +2,7 @@
 
 use orderer_node::channels::participation;
 use orderer_node::channels::participation::ParticipationSettings;
-use orderer_node::operations::http_server::HttpTls;
+use orderer_node::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
 use super::registrar::FakeRegistrar;

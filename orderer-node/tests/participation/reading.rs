@@ -1,8 +1,7 @@
 //! The GET requests of the participation API.
 
-use orderer_node::channels::participation::{
-    ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, ParticipationSettings,
-};
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::channels::participation::{FetchError, ParticipationSettings};
 
 use super::registrar::{block, info, serve, serve_with};
 use crate::http::{ask, get};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use fabric_proto::common::HeaderType;
 use orderer_node::channels::participation;
 use orderer_node::channels::participation::ParticipationSettings;
-use orderer_node::operations::http_server::HttpTls;
+use orderer_node::http_server::HttpTls;
 use skips::deadline::InTime as _;
 use tokio_util::sync::CancellationToken;
 

@@ -12,10 +12,10 @@ use fabric_proto::common::{
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::channels::participation;
 use orderer_node::channels::participation::{
-    BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation, FetchError, JoinBlock, JoinError,
-    ParticipationSettings, Registrar, RemoveError, UpdateError,
+    BlockChoice, FetchError, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError, UpdateError,
 };
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;

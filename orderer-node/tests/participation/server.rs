@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::routing::get as route_get;
-use orderer_node::operations::http_server::{HttpHandle, HttpLimits, HttpServer};
+use orderer_node::http_server::{HttpHandle, HttpLimits, HttpServer};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use mod_smart::codec::Writer;
 use orderer_node::keys::NodeKeyring;
-use orderer_node::sessions::credential_store::CredentialStore;
+use orderer_node::keys::credential_store::CredentialStore;
 use replica_host::disk::MemDisk;
 
 use super::mesh::{credential, keyring};

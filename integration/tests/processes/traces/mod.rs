@@ -18,7 +18,7 @@ use integration::site::{PATIENCE, wait_until};
 use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{DeliverClient, Endpoint, Seek};
-use orderer_node::operations::status::text;
+use orderer_node::status::text;
 use prost::Message as _;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::codegen::Service as _;

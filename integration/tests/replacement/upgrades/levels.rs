@@ -173,7 +173,7 @@ fn administrator_with_a_teletex_unit(orderers: &Orderers) -> Person {
 pub(super) async fn wait_for_line(orderers: &Orderers, id: u16, wanted: &str) {
     let is_shown = async || {
         let report = serde_json::from_value(get(orderers.operations(id), "/status.json").await.json())?;
-        Ok(orderer_node::operations::status::text(&report).lines().any(|line| line.trim() == wanted))
+        Ok(orderer_node::status::text(&report).lines().any(|line| line.trim() == wanted))
     };
     wait_until(wanted, is_shown).await.unwrap();
 }

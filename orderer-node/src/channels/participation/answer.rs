@@ -7,7 +7,7 @@ use bytes::Bytes;
 use replica_host::log::printable::in_json;
 use serde::Serialize;
 
-use super::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
 
 /// Where the channels are.
 pub(super) const CHANNELS: &str = "/participation/v1/channels";

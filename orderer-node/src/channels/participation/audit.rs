@@ -15,7 +15,7 @@ use frontend_shim::audit::{Answer, AuditLog, Caller, Entry, Scrutiny, Standing, 
 use frontend_shim::channels::Channels;
 
 use super::answer::CHANNELS;
-use crate::operations::http_server::{ClientCertificate, HttpServer, Visitor};
+use crate::http_server::{ClientCertificate, HttpServer, Visitor};
 use crate::tasks::spawn_blocking;
 
 /// The audit log, with the channels under whose configurations the signatures of updates are verified.

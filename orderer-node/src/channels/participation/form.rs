@@ -10,7 +10,7 @@ use axum::http::header::CONTENT_TYPE;
 use bytes::Bytes;
 use futures::stream;
 
-use crate::operations::http_server::{BodyError, read_body};
+use crate::http_server::{BodyError, read_body};
 
 /// Why a form is not read. All are the client's fault.
 #[derive(Debug, thiserror::Error)]

@@ -17,11 +17,11 @@ use fabric_proto::common::{Block, Envelope};
 use fabric_proto::{ChannelId, ChannelIdError};
 use prost::Message as _;
 
-use super::channel_info::ChannelStatus;
 use super::{
     BlockChoice, FetchError, JOIN_LATER, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError,
     UpdateError, answer, audit, form, update_envelope,
 };
+use crate::channel_table::info::ChannelStatus;
 
 /// The API as a router: every path, and 404 for all others.
 pub fn router(registrar: Arc<dyn Registrar>, settings: ParticipationSettings) -> Router {

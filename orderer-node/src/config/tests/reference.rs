@@ -9,7 +9,7 @@ use skips::reference::{check, module_section, quoted, table};
 
 use crate::config::keys;
 use crate::config::keys::{KEY_STORE, KEY_STORE_PATH, Place, Reason};
-use crate::operations::logging::names::{LOGGERS, logger_of};
+use crate::logging::names::{LOGGERS, logger_of};
 
 #[test]
 fn the_reference_of_settings_is_current() {
@@ -125,7 +125,7 @@ fn first_column(section: &str) -> BTreeSet<&str> {
 }
 
 fn logging() -> String {
-    let section = module_section(include_str!("../../operations/logging/names.rs"), "Logging");
+    let section = module_section(include_str!("../../logging/names.rs"), "Logging");
     // This one has no entry of its own in the table of loggers.
     let refusals = logger_of("frontend_shim::api::refusals");
     for logger in first_column(&section) {

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
-use crate::channels::participation::{ChannelStatus, ConsensusRelation};
-use crate::operations::status::{OrderingReport, ServiceReport};
+use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
 use crate::operations::{ChannelMeasurements, Snapshot};
+use crate::status::{OrderingReport, ServiceReport};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let joined = || snapshot.channels.iter();

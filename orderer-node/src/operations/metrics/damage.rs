@@ -7,7 +7,7 @@ use serde::Deserialize as _;
 use super::families::{Families, Sample};
 use crate::operations::Snapshot;
 use crate::operations::health::short;
-use crate::operations::status::DiskDamage;
+use crate::status::DiskDamage;
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let report = &snapshot.node.client_side;

@@ -5,7 +5,7 @@ use frontend_shim::channels::traffic::BroadcastSnapshot;
 
 use super::families::{DEFAULT_BUCKETS, Families};
 use super::ordered::{Ordered, distributions, samples};
-use crate::operations::status::OrderingReport;
+use crate::status::OrderingReport;
 
 pub(super) fn render(families: &mut Families, ordered: &[Ordered<'_>]) {
     let channels: Vec<_> = ordered.iter().copied().filter(|it| it.channel.is_etcdraft).collect();

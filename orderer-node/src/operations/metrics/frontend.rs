@@ -6,7 +6,7 @@ use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
 use crate::operations::health::short;
-use crate::operations::status::{FrontendHistory, GroupReport, NodeReport, REFUSED_CONNECTIONS};
+use crate::status::{FrontendHistory, GroupReport, NodeReport, REFUSED_CONNECTIONS};
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);

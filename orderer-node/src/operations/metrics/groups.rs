@@ -2,7 +2,7 @@
 
 use super::families::{Families, Sample};
 use crate::operations::health::short;
-use crate::operations::status::{GroupReport, JournalReport, OrderingReport};
+use crate::status::{GroupReport, JournalReport, OrderingReport};
 
 pub(super) fn render(families: &mut Families, groups: &[GroupReport]) {
     replica_status(families, groups);

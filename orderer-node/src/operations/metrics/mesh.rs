@@ -4,7 +4,7 @@ use replica_host::mesh::PeerCounters;
 
 use super::families::{Families, Sample};
 use super::groups::{node, of_group};
-use crate::operations::status::NodeReport;
+use crate::status::NodeReport;
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     let links = || report.groups.iter().flat_map(|group| &group.mesh);

@@ -3,10 +3,11 @@
 use std::time::UNIX_EPOCH;
 
 use super::families::{Families, Sample};
+use crate::disk_space::DiskSpace;
 use crate::operations::readiness::full_readiness;
-use crate::operations::status::subject::Subject;
-use crate::operations::status::warnings;
-use crate::operations::{DiskSpace, Snapshot, health};
+use crate::operations::{Snapshot, health};
+use crate::status::warnings;
+use crate::warning::Subject;
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let version = &snapshot.node.client_side.version;

@@ -28,7 +28,7 @@ use tokio::io::{AsyncWriteExt as _, DuplexStream, ReadHalf, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use crate::channels::catch_up::tests::world::{World, channel};
+use crate::execution::catch_up::tests::world::{World, channel};
 use crate::execution::observer::Observer;
 use crate::execution::resubmission::{SPOOLED_BYTES_MAX, Spool, resubmissions};
 use crate::execution::validator::{BodyValidator, InForce};

@@ -1,0 +1,168 @@
+//! Runs a channel's follower until it is promoted to a consenter, is misled or fails, and serves its clients meanwhile.
+
+use std::sync::Arc;
+
+use block_store::consenter_history::settings_named_in;
+use block_store::ledger::Ledger;
+use channel_life::life::{Event, Why};
+use channel_life::notes::Mark;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use fabric_proto::common::Block;
+use fabric_proto::metadata::is_ordered_by_group;
+use frontend_shim::channels::Channels;
+use frontend_shim::channels::settings::FileSettings;
+use prost::Message as _;
+use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Performer, Reporter, failure};
+use crate::channel_table::info::ConsensusRelation;
+use crate::channels::follower::{Certificates, Follower, Outcome, Progress};
+use crate::channels::registrar::{Entry, Following};
+use crate::data_folder::join_block::group_of;
+use crate::groups::relays::Relayed;
+use crate::health::fitness;
+use crate::tasks::{spawn, spawn_blocking};
+
+impl Performer<'_> {
+    /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
+    pub(super) fn relay(&self, id: &ChannelId, at: usize) -> anyhow::Result<(Relayed, u64)> {
+        let (hosting, material, span) = (&self.inner.hosting, self.material(id)?, self.span(id, at)?);
+        let (group, served) = (span.group(hosting.settings())?, self.inner.serve(&span.config, &material.ledger)?);
+        let file = FileSettings { settings: hosting.settings(), checkpoint_interval: None };
+        served.note_settings(&group, settings_named_in(material.spans.iter().take(at + 1)), file);
+        served.install_config(span.config.clone());
+        tracing::info!("channel {id}: {} nodes order it now, in group {}", group.view().n(), group.id());
+        Ok((hosting.relays.attach(served, group)?, span.config.sequence()))
+    }
+
+    pub(super) fn follow(
+        &self,
+        reporter: Reporter,
+        why: Why,
+        (next, attempt): (u64, usize),
+        relay: Option<(Relayed, u64)>,
+    ) -> anyhow::Result<()> {
+        let (inner, id) = (self.inner, reporter.id.clone());
+        let (material, is_taking_over) = (self.material(&id)?, Mark::is_asking(inner.store.marked(&id)?));
+        let (join, ledger, height) = (material.join.clone(), Arc::clone(&material.ledger), material.ledger.height());
+        match why {
+            Why::Onboarding => {}
+            Why::NoMember => inner.hosting.set_elsewhere(&id),
+            Why::Fenced => tracing::warn!(channel = %id, height,
+                "this node has given up the channel's group in a recovery: it follows the channel until it has the recovery block"),
+            Why::Left => tracing::warn!(channel = %id, height,
+                "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them"),
+        }
+        // Once the join block is stored, a later configuration is what made this node a follower.
+        let is_member =
+            why == Why::Onboarding && group_of(&join.config).is_ok_and(|group| inner.keys.membership(&group).is_some());
+        let progress = Arc::new(Progress::new(&join).fenced(why == Why::Fenced));
+        let following = Following {
+            relation: if is_member { ConsensusRelation::Consenter } else { ConsensusRelation::Follower },
+            join_number: join.number,
+            ledger: Arc::clone(&ledger),
+            progress: Arc::clone(&progress),
+            seat: Arc::default(),
+            deserted: material.spans.last().filter(|_| why == Why::NoMember).and_then(|span| inner.deserted(span)),
+            is_member: Arc::new(is_member.into()),
+            relayed: relay.as_ref().map(|(relayed, _)| relayed.clone()),
+        };
+        tracing::info!(channel = %id, relation = ?following.relation, join_block = join.number, height, "following the channel");
+        let (is_served, certificates) = (relay.is_some(), Certificates::new(inner.hosting.settings().clone()));
+        let mut tasks = Vec::new();
+        if inner.keys.may_vote {
+            tasks.push(spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
+        }
+        if is_taking_over {
+            tasks.push(spawn(wait_until_continued(reporter.clone(), Arc::clone(&ledger))));
+        }
+        if let Some((relayed, sequence)) = relay {
+            tasks.push(spawn(inner.hosting.relays.clone().route(relayed.clone())));
+            tasks.push(spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
+        } else {
+            tasks.push(spawn(keep_trusting(inner.channels.clone(), progress.config.subscribe())));
+            let (asked, puller, ledger) = (Arc::clone(&progress), inner.puller.clone(), Arc::clone(&ledger));
+            tasks.push(spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
+        }
+        let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
+        let (registrar, role) = (reporter.inner.clone(), Default::default());
+        let is_onboarding = why == Why::Onboarding;
+        let follower = Follower {
+            join,
+            ledger,
+            next,
+            registrar,
+            role,
+            keys,
+            puller,
+            progress,
+            attempt,
+            is_onboarding,
+            is_served,
+            certificates,
+        };
+        tasks.push(spawn(follow_to_the_end(reporter, follower)));
+        let tasks = tasks.into_iter().map(AbortOnDropHandle::new).collect();
+        inner.entries().insert(id, Entry::Follower { following, _tasks: tasks });
+        Ok(())
+    }
+}
+
+async fn keep_trusting(channels: Channels, mut configs: watch::Receiver<Arc<ChannelConfig>>) {
+    configs.mark_changed();
+    while configs.changed().await.is_ok() {
+        let config = Arc::clone(&configs.borrow_and_update());
+        channels.trust_unserved(config.channel_id(), Some(Arc::clone(&config)));
+    }
+}
+
+/// A follower is not told when the group opens a chain that was taken over. Only the blocks show it.
+async fn wait_until_continued(reporter: Reporter, ledger: Arc<Ledger>) {
+    let mut heights = ledger.watch();
+    heights.mark_changed();
+    while heights.changed().await.is_ok() {
+        let ledger = Arc::clone(&ledger);
+        let reading = spawn_blocking(move || {
+            let newest = ledger.read(ledger.height().checked_sub(1)?).ok().flatten()?;
+            Block::decode(newest.encoded()).ok()
+        });
+        if reading.await.ok().flatten().is_some_and(|newest| is_ordered_by_group(&newest)) {
+            return reporter.report(Event::Continued);
+        }
+    }
+}
+
+/// Two configurations that pass unseen may lead to another group of the same consenters, so that counts as a move too.
+async fn wait_for_move(reporter: Reporter, relayed: Relayed, mut sequence: u64, progress: Arc<Progress>) {
+    let mut sequences = relayed.channel.watch_sequence();
+    loop {
+        sequences.mark_unchanged();
+        let config = relayed.channel.config();
+        progress.config.send_replace(Arc::clone(&config));
+        if !relayed.group.is_of(&config) || config.sequence().saturating_sub(sequence) > 1 {
+            return reporter.report(Event::Moved);
+        }
+        sequence = config.sequence();
+        // The channel owns the sender, so the wait cannot fail.
+        let _ = sequences.changed().await;
+    }
+}
+
+async fn follow_to_the_end(reporter: Reporter, follower: Follower) {
+    let (channel, attempt) = (&reporter.id, follower.attempt);
+    reporter.report(match follower.run().await {
+        Ok(Outcome::IsConsenter) => {
+            tracing::info!(%channel, "this node is a consenter of the channel and has its blocks: it takes part");
+            Event::Promoted
+        }
+        Ok(Outcome::Onboarded) => Event::Onboarded,
+        Ok(Outcome::OtherChain { source, pause }) => {
+            tracing::error!(%channel, source, attempt, "the chain pulled here is not that of the join block; begins again");
+            tokio::time::sleep(pause).await;
+            Event::Misled
+        }
+        Err(error) => Event::Lost(failure(&error)),
+    });
+}

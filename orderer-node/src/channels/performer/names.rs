@@ -1,0 +1,55 @@
+//! Shows a channel that waits for its name, and looks at that name in the state of its group.
+
+use blockcutter::Level;
+use channel_life::life::{Input, NameState};
+use channel_life::name_reuse::{Holders, Occupant};
+use fabric_proto::ChannelId;
+use mod_smart::GroupId;
+
+use super::Performer;
+use crate::channels::registrar::Entry;
+use crate::groups::hosting::HostedGroup;
+
+impl Performer<'_> {
+    /// None while the group does not run.
+    pub(super) fn look_at_name(&self, id: &ChannelId, group: GroupId) -> Option<Input> {
+        let hosted = self.inner.hosting.find(group)?;
+        let rules = hosted.group.sessions.validator.rules();
+        let occupant = rules.stretch(id).map(|stretch| Occupant {
+            opened_at: stretch.opened_at,
+            has_blocks: stretch.tip != stretch.opened_at,
+            is_moved: stretch.is_moved,
+        });
+        let others = hosted.presences().into_iter().filter(|(member, _)| *member != hosted.me);
+        let holders = Holders::among(others.map(|(_, presence)| presence), id);
+        let host = &hosted.group.sessions;
+        let consents = |member| host.keyring.levels().of(member).is_none_or(|it| it.consented() >= Level::GUARDED);
+        let may_close = rules.level() >= Level::GUARDED || host.view.replicas().all(consents);
+        Some(Input::Name(id.clone(), NameState { occupant, base: rules.closings().base(id), holders, may_close }))
+    }
+
+    pub(super) fn hold_back(&self, id: &ChannelId, group: GroupId, readable: Option<usize>) -> anyhow::Result<()> {
+        let ledger = self.inner.opened_ledger(id)?;
+        if let Some(span) = readable {
+            self.inner.serve(&self.span(id, span)?.config, &ledger)?;
+        }
+        self.inner.entries().insert(id.clone(), Entry::HeldBack { group, height: self.inner.next_final(&ledger) });
+        Ok(())
+    }
+}
+
+/// What the closing of a chain waits for.
+pub(crate) fn awaited(hosted: &HostedGroup, id: &ChannelId) -> String {
+    let host = &hosted.group.sessions;
+    let (rules, members) = (host.validator.rules(), host.view.replicas().zip(host.group.consenters()));
+    if rules.level() < Level::GUARDED {
+        return format!("the group is at level {}", rules.level());
+    }
+    let voters = rules.closings().voters(id);
+    let missing = members.filter(|(member, _)| !voters.contains(*member)).map(|(_, it)| format!("node {}", it.id));
+    format!("not agreed yet: {}", missing.collect::<Vec<_>>().join(", "))
+}
+
+pub(super) const REFUSED: &str = "its ordering group has another chain of this name. If other nodes serve the channel, \
+                                  remove it here and join it again. If none does, keep it: this ledger may be needed for \
+                                  a recovery";

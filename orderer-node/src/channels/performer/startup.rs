@@ -1,0 +1,72 @@
+//! Gives the `Life` what the node finds at its start.
+
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use bytes::Bytes;
+use channel_life::life::{Found, Input, Survey};
+use fabric_proto::ChannelId;
+use tokio::sync::Semaphore;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::survey::Material;
+use super::{Performer, ends_start, failure};
+use crate::data_folder::store::StoredJoins;
+use crate::ledgers::empty_removed;
+use crate::life_lock::Work;
+use crate::tasks::{spawn, spawn_blocking};
+
+type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
+
+impl Performer<'_> {
+    /// Finishes removals, takes over what Fabric's orderer has left, and resumes the channels that are joined.
+    pub(crate) async fn start(mut self, mut joins: StoredJoins) -> anyhow::Result<()> {
+        empty_removed(&self.inner.data_dir);
+        for id in &joins.removing {
+            self.run(Input::ResumeRemoval(id.clone())).await?;
+        }
+        let inner = Arc::clone(self.inner);
+        self.life.begin(Work::Node("taking over the chains of the orderer that was here before"));
+        let taking = spawn_blocking(move || inner.take_over(&mut joins).map(|failed| (failed, joins.joined)));
+        let (failed, joined) = taking.await.context("reading the ledgers")??;
+        let surveyed = self.survey_all(joined).await?;
+        let mut all: Vec<_> = failed.into_iter().map(|(id, why)| (id, Found::NotTakenOver(why))).collect();
+        for (id, surveyed) in surveyed {
+            let found = match surveyed {
+                Ok((survey, material)) => {
+                    self.materials.insert(id.clone(), material);
+                    Found::Joined(survey)
+                }
+                Err(error) if ends_start(&error) => return Err(error),
+                Err(error) => Found::Unreadable(failure(&error)),
+            };
+            all.push((id, found));
+        }
+        self.run(Input::Start(all)).await
+    }
+
+    /// Surveys these channels in parallel, and returns them in the same order.
+    async fn survey_all(&mut self, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<Vec<Surveyed>> {
+        let (turns, mut surveys) = (Arc::new(Semaphore::new(SURVEYED_AT_ONCE)), Vec::new());
+        for (id, block) in joined {
+            let (inner, turns, channel) = (Arc::clone(self.inner), Arc::clone(&turns), id.clone());
+            let read = move || {
+                inner.open_joined(&channel, block).and_then(|(join, ledger)| inner.survey_checked(join, ledger))
+            };
+            let survey = spawn(async move {
+                let _turn = turns.acquire().await;
+                spawn_blocking(read).await
+            });
+            surveys.push((id, AbortOnDropHandle::new(survey)));
+        }
+        let mut surveyed = Vec::new();
+        for (id, survey) in surveys {
+            self.life.begin(Work::Channel(id.clone(), "reading its ledger"));
+            surveyed.push((id, survey.await?.context("reading the ledgers")?));
+        }
+        Ok(surveyed)
+    }
+}
+
+/// Much of a survey is waiting for the disk.
+const SURVEYED_AT_ONCE: usize = 16;

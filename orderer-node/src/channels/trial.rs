@@ -1,0 +1,329 @@
+//! This node's part in [trials](channel_life::trial): it tells what it has of a group, and tries it for a move.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::{Duration, SystemTime};
+
+use anyhow::{Context as _, ensure};
+use block_store::consenter_history::consenter_spans;
+use block_store::group::{OrderingGroup, contact_of, enrolment_key_of, ordering_group_after};
+use block_store::ledger::Ledger;
+use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
+use channel_life::guard::Refusal;
+use channel_life::notes::Note;
+use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
+use fabric_channel::{Certificate, ChannelConfig, bounds, config_transaction, consenter_set};
+use fabric_proto::{ChannelId, Envelope};
+use frontend_shim::links::trial::{ANSWER_TIMEOUT, OwnNode, Route, inquire};
+use futures::future::join_all;
+use mod_smart::GroupId;
+use replica_host::net::directory::Directory;
+use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
+use replica_host::tls::Spki;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::{Instant, sleep, timeout_at};
+
+use crate::channels::registrar::{Entry, Inner, Registrar};
+use crate::data_folder::join_block::JoinBlock;
+use crate::error_text::describe;
+use crate::groups::hosting::{HostedGroup, Joining};
+use crate::life_lock::Work;
+use crate::sessions::rights::{self, Right};
+use crate::sessions::{Caller, Greeting, SessionEnd};
+use crate::tasks::{aside, spawn, spawn_blocking};
+
+/// The proposals of one consenter are read and verified one at a time, and so are those of one organisation's
+/// standalone frontends. So a faulty party delays only its own, and the configurations bound the proposals in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Own,
+    Consenter(Option<Spki>),
+    /// By the organisations that have issued the certificate, which can make any number of keys.
+    Frontends(Vec<String>),
+}
+
+impl Lanes {
+    /// None if the caller has no right in this channel.
+    fn of(&self, caller: &Caller, config: &ChannelConfig) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        let lane = match (caller, rights::right_of(caller, config)?) {
+            (Caller::Embedded, _) => Lane::Own,
+            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
+            (Caller::Tls(certificate), _) => {
+                let certificate = Certificate::from_der(certificate).ok();
+                Lane::Frontends(rights::issuers(certificate.as_ref(), config).map(str::to_owned).collect())
+            }
+        };
+        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
+        Some(Arc::clone(lanes.entry(lane).or_default()))
+    }
+}
+
+impl Registrar {
+    /// Serves a connection that has begun with an inquiry.
+    pub(crate) async fn serve_trial<IO>(&self, greeting: Greeting<IO>, caller: &Caller) -> Result<(), SessionEnd>
+    where
+        IO: AsyncRead + AsyncWrite + Send,
+    {
+        let Greeting { first, mut reader, mut writer } = greeting;
+        let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
+        let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
+        self.0.on_inquiry(&inquiry);
+        // A channel that changes its role or its group is held again in a moment. "Not here" would be taken as final.
+        let is_changing = || matches!(self.0.entries().get(&inquiry.channel), Some(Entry::Changing { .. }));
+        let asked = Instant::now();
+        while is_changing() && asked.elapsed() < ANSWER_TIMEOUT {
+            sleep(LOOK_AGAIN_AFTER).await;
+        }
+        let lane = self.0.held(&inquiry.channel).and_then(|(config, _)| self.0.lanes.of(caller, &config));
+        let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
+        let Some(standing) = standing else {
+            // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
+            writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
+            return Ok(writer.flush().await?);
+        };
+        let standing = Standing { holds_channel: lane.is_some(), ..standing };
+        writer.write_frame(encode_frame(Inquiry::KIND, &[&standing.encode()])).await?;
+        writer.flush().await?;
+        let Some(lane) = lane else { return Ok(()) };
+        let deadline = Instant::now() + TRIAL_TIME;
+        let Ok(turn) = timeout_at(deadline, lane.lock_owned()).await else { return Ok(()) };
+        reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
+        let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
+        let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
+        let trying = aside(self.0.try_move(&inquiry, (proposal, turn), deadline));
+        let outcome = Outcome(trying.await.map_err(failure));
+        writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
+        Ok(writer.flush().await?)
+    }
+}
+
+/// A member's part fails for good only where it says so with a [`Refusal`]. Any other failure may pass.
+fn failure(error: anyhow::Error) -> Refusal {
+    error.downcast().unwrap_or_else(|error| Refusal::Undecided(describe(&error)))
+}
+
+fn stops(why: &str) -> Refusal {
+    Refusal::Stops(why.to_owned())
+}
+
+/// The route of this node's frontends to its own part.
+pub(crate) fn own_node(registrar: Weak<Inner>) -> OwnNode {
+    Arc::new(move || {
+        let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
+        if let Some(registrar) = registrar.upgrade().map(Registrar) {
+            spawn(async move { registrar.serve_trial(Greeting::read(ours).await?, &Caller::Embedded).await });
+        }
+        theirs
+    })
+}
+
+impl Inner {
+    /// Asks the other members of a group what they have of it.
+    pub(crate) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
+        let me = self.keys.membership(group).map(|membership| membership.me);
+        let identity = self.hosting.mesh_identity();
+        let identity = Directory::of_group(group).shown(&identity);
+        let ask = async |(member, consenter)| {
+            if me == Some(member) {
+                return self.standing_to_tell(group.id(), group.plain_id()).map_or(Reply::None, Reply::Standing);
+            }
+            let mut contact = contact_of(consenter);
+            contact.address = self.hosting.dialled(contact.address);
+            inquire(Route::Dial(contact, enrolment_key_of(consenter), identity), group, channel).await.0
+        };
+        join_all(group.view().replicas().zip(group.consenters()).map(ask)).await
+    }
+
+    /// Refuses a new channel whose group has begun before, and has lost too many journals.
+    pub(crate) async fn check_first_group(&self, join: &JoinBlock) -> anyhow::Result<()> {
+        // A configuration that names no group is refused later, with its reason.
+        let Ok(group) = ordering_group_after(&join.config, 0, self.hosting.settings()) else { return Ok(()) };
+        let (id, now) = (join.config.channel_id(), SystemTime::now());
+        let is_fenced = self.store.fenced()?.contains(&group.plain_id());
+        let has_left = self.store.left(id)?.has_chain(join.header_hash);
+        if join.number > 0 || !self.keys.may_vote {
+            return Ok(());
+        }
+        let ours = self.standing(group.id(), group.plain_id())?;
+        let first = FirstGroup { ours, is_fenced, has_left };
+        if !first.needs_census(&join.config, now).map_err(anyhow::Error::msg)? {
+            return Ok(());
+        }
+        let census = Census { view: group.view(), replies: &self.census(&group, id).await };
+        Ok(census.check_join(&join.config, ours.votes, now)?)
+    }
+
+    /// Has this node given up the group with this plain id? In doubt it has. Reads files.
+    fn is_fenced(&self, members: GroupId) -> bool {
+        self.store.fenced().map_or(true, |fenced| fenced.contains(&members))
+    }
+
+    fn standing(&self, group: GroupId, members: GroupId) -> anyhow::Result<Standing> {
+        match self.is_fenced(members) {
+            true => Ok(Standing::FENCED),
+            false => self.hosting.standing(group),
+        }
+    }
+
+    /// A node that cannot tell counts as out of reach, so that nobody takes its journal for lost, or for kept.
+    fn standing_to_tell(&self, group: GroupId, members: GroupId) -> Option<Standing> {
+        self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
+    }
+
+    /// The newest configuration known of a channel that is ordered or followed here, and its ledger.
+    pub(crate) fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
+        match self.entries().get(id)? {
+            Entry::Consenter { channel, .. } => Some((channel.served.config(), Arc::clone(&channel.ledger))),
+            Entry::Follower { following, .. } => {
+                Some((Arc::clone(&following.progress.config.borrow()), Arc::clone(&following.ledger)))
+            }
+            _ => None,
+        }
+    }
+
+    async fn try_move(
+        self: &Arc<Self>,
+        inquiry: &Inquiry,
+        proposal: (Proposal, OwnedMutexGuard<()>),
+        deadline: Instant,
+    ) -> anyhow::Result<()> {
+        let id = &inquiry.channel;
+        let checking = timeout_at(deadline, self.check_proposal(id, proposal));
+        let joining = checking.await.ok().context("it has not caught up with the channel")??;
+        self.check_sources(id).await?;
+        let next = joining.config.clone();
+        let group = joining.group.id();
+        ensure!(
+            group == inquiry.group,
+            stops("it has other shared settings in its configuration than the node that asks")
+        );
+        let is_fenced = self.store.fenced()?.contains(&joining.group.plain_id());
+        ensure!(!is_fenced, stops("it has given the group up in a recovery"));
+        let hosted = {
+            let _change = self.life.hold(Work::Channel(id.clone(), "starting its next group for a trial")).await;
+            self.hosting.attach(joining).await?;
+            self.hosting.find(group).context("the group has ended")?
+        };
+        let _trial = hosted.trials.begin(next);
+        let mut status = hosted.group.replica.status.clone();
+        let voting = async { status.wait_for(|status| !status.is_silent).await.is_ok() };
+        ensure!(timeout_at(deadline, voting).await == Ok(true), "it has not been admitted to the group");
+        let deciding = timeout_at(deadline, hosted.own_requests.see_decision());
+        deciding.await.ok().context("the group has decided nothing in time")?;
+        let freeing = timeout_at(deadline, free_name(&hosted, id));
+        let base = freeing.await.ok();
+        let base = base.context("the group has an earlier chain of this name, which only all its members can close")?;
+        self.store.note([Note::Base(group, id.clone(), base)])?;
+        // A slow disk makes the pause longer, which is no reason to refuse the update.
+        timeout_at(deadline, self.read_ahead(&hosted, id)).await.unwrap_or(Ok(()))
+    }
+
+    /// A follower will have to pull the block of the move, and until then nothing shows that it cannot.
+    async fn check_sources(&self, id: &ChannelId) -> anyhow::Result<()> {
+        let progress = match self.entries().get(id) {
+            Some(Entry::Follower { following, .. }) if following.relayed.is_none() => Arc::clone(&following.progress),
+            _ => return Ok(()),
+        };
+        if let Some(lack) = self.channels.room().lack() {
+            anyhow::bail!("it may not be able to store the block of the move: {}", lack.reason);
+        }
+        let config = Arc::clone(&progress.config.borrow());
+        let sources = progress.find_sources(&self.puller, &config).await;
+        ensure!(
+            !sources.is_empty(),
+            "no orderer gives it blocks: let it reach the channel's endpoints, or set BFT.Ordering.ServeFollowed there"
+        );
+        Ok(())
+    }
+
+    /// Reads most of what the vote to open the channel in this group needs.
+    async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
+        let ledger = {
+            let _change = self.life.hold(Work::Channel(id.clone(), "waiting for its ledger")).await;
+            (self.held(id).context("it does not have the channel")?.1, self.folders.of(id).read_owned().await)
+        };
+        let reading = hosted.read_ahead.read(id, ledger, hosted.group.sessions.view.n());
+        reading.await.context("it cannot read the channel's last blocks")
+    }
+
+    /// Verifies the update under the configuration that it names, once the ledger has that.
+    async fn check_proposal(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        mut proposal: (Proposal, OwnedMutexGuard<()>),
+    ) -> anyhow::Result<Joining> {
+        loop {
+            let (config, ledger) = self.held(id).context("it does not have the channel")?;
+            ensure!(config.sequence() <= proposal.0.sequence, "another update has come first");
+            if config.sequence() == proposal.0.sequence {
+                // The thread goes on after a timeout, so it has the turn.
+                let inner = Arc::clone(self);
+                let checking = move || (inner.coming_group(&config, &ledger, &proposal.0), proposal);
+                let (joining, given_back) = spawn_blocking(checking).await?;
+                match joining? {
+                    Some(joining) => return Ok(joining),
+                    None => proposal = given_back,
+                }
+            }
+            sleep(LOOK_AGAIN_AFTER).await;
+        }
+    }
+
+    /// None while the ledger lacks this configuration. Reads every config block.
+    fn coming_group(
+        &self,
+        current: &ChannelConfig,
+        ledger: &Ledger,
+        proposal: &Proposal,
+    ) -> anyhow::Result<Option<Joining>> {
+        let envelope = Envelope::decode(proposal.envelope.clone())?;
+        bounds::check_transaction(current.bundle(), &envelope).map_err(|excess| stops(&excess.to_string()))?;
+        let next = config_transaction::verify(current, &envelope).map_err(|error| stops(&describe(&error.into())))?;
+        ensure!(!consenter_set::is_same(current, &next), "the update does not move the channel");
+        let span = consenter_spans(ledger).ok().and_then(|mut spans| spans.pop());
+        let Some(span) = span.filter(|span| span.config.sequence() == current.sequence()) else { return Ok(None) };
+        let group = ordering_group_after(&next, span.moves + 1, self.hosting.settings())?;
+        let membership =
+            self.keys.membership(&group).ok_or_else(|| stops("it does not have the key that the update names"))?;
+        let founders = proposal.may_be_new.then(|| trial::founders(current, &next));
+        Ok(Some(Joining { founders, ..Joining::without_channels(ChannelConfig::clone(&next), group, membership) }))
+    }
+}
+
+/// Waits until the group has no chain of this name but the one that has moved to it meanwhile. Returns the base of
+/// the name.
+async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
+    let host = &hosted.group.sessions;
+    // In this order: a chain opens only after a quorum has taken it in.
+    while host.validator.rules().stretch(id).is_some() && host.channels.get(id).is_none() {
+        hosted.vote_on_closing(id, true);
+        sleep(LOOK_AGAIN_AFTER).await;
+    }
+    host.validator.rules().closings().base(id)
+}
+
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::execution::catch_up::tests::world::World;
+
+    #[tokio::test]
+    async fn a_frontend_holds_up_only_the_proposals_of_its_own_organisation() {
+        let (world, lanes) = (World::of_two_organizations(&[]), Lanes::default());
+        let turn_of_new_key = |organisation| {
+            let caller = Caller::Tls(world.tls_of(organisation).certificate().clone());
+            lanes.of(&caller, &world.config).unwrap().try_lock_owned()
+        };
+        let _silent = turn_of_new_key(0).unwrap();
+        assert!(turn_of_new_key(1).is_ok());
+        assert!(turn_of_new_key(0).is_err(), "more keys take no more memory");
+    }
+}

@@ -1,0 +1,263 @@
+//! The steps by which a node gives up its old group: `sign` and `apply`.
+
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::certificate::CertificateVerifier;
+use block_store::consenter_history::consenter_spans;
+use block_store::group::OrderingGroup;
+use block_store::ledger::{Ledger, LedgerOptions, Tip};
+use block_store::verified_chain::good_signatures;
+use blockcutter::Level;
+use bytes::Bytes;
+use channel_life::notes::Note;
+use channel_life::recovery::{Fence, may_be_alive};
+use fabric_channel::BlockVerifier;
+use fabric_channel::recovery::{Memory, Proposal, Proposed};
+use fabric_proto::ChannelId;
+use fabric_proto::common::{Block, Metadata, MetadataSignature};
+use fabric_proto::metadata::{parse_signatures_slot, signatures_slot};
+use mod_smart::GroupId;
+use prost::Message as _;
+use replica_host::disk::OverlayDisk;
+
+use super::StoppedNode;
+use super::chain::{Chain, tip_of};
+use super::copying::{Fork, check_anchor};
+use crate::commands::stopped::{check_not_running, running, say};
+use crate::commands::waiting::tell;
+use crate::config::group_folders;
+use crate::data_folder::join_block::signature_style;
+use crate::execution::signer::BlockSigner;
+
+impl StoppedNode {
+    /// Looks for every reason not to sign.
+    pub(super) async fn prepare_signing(&self, chain: &Chain) -> anyhow::Result<()> {
+        if self.read_all(chain).await?.is_some() {
+            return Ok(());
+        }
+        let proposal = chain.proposal()?;
+        let groups = chain.groups(&proposal)?;
+        let [.., old, new] = &groups[..] else { bail!("no proposal") };
+        self.check_stopped(old).await?;
+        self.check_memory(chain, &proposal)?;
+        let is_member = groups.iter().rev().skip(1).any(|group| self.keys.membership(group).is_some());
+        ensure!(is_member, "this node is no consenter, so its signature counts for nothing: go on with `apply`");
+        let is_fenced = self.store.fenced()?.contains(&new.plain_id());
+        ensure!(
+            !is_fenced,
+            "the update leads to a group that was given up too (docs/disaster-recovery.md#when-something-goes-wrong)"
+        );
+        self.attend(chain)?;
+        self.check_effect(chain, &proposal).map(drop)
+    }
+
+    pub(super) fn sign(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        if let Some(tip) = chain.recovered()? {
+            return Ok(tip);
+        }
+        // Read again, so checked again: the folder may be on a disk that others write to.
+        let proposal = chain.proposal()?;
+        self.check_confirmed(&proposal)?;
+        self.check_memory(chain, &proposal)?;
+        let groups = chain.groups(&proposal)?;
+        self.fence(chain, &proposal)?;
+        self.store.note_signed(proposal.links()).context("cannot note what this node signs")?;
+        let (signer, mut signatures, mut id) = (BlockSigner::new(Arc::clone(&self.identity)), Vec::new(), 0);
+        for (Proposed { header, block, config }, group) in proposal.blocks().iter().zip(&groups) {
+            let Some(me) = self.keys.membership(group).map(|membership| membership.me) else {
+                signatures.push(MetadataSignature::default());
+                continue;
+            };
+            id = group.consenter(me).map_or(id, |consenter| consenter.id);
+            signatures.push(signer.sign(signature_style(config, group, me), &slot0(block)?.value, &header.der())?);
+        }
+        chain.exchange.write_signatures(&proposal, id, &signatures)?;
+        let tip = tip_of(proposal.end());
+        let hash = hex::encode(tip.header_hash);
+        chain.say(format!("consenter {id} has left its old group, and signed recovery block {} ({hash})", tip.number));
+        Ok(tip)
+    }
+
+    pub(super) async fn apply(&self, chain: &Chain) -> anyhow::Result<Tip> {
+        self.read_named(chain).await?;
+        check_anchor(chain)?;
+        let proposal = chain.proposal()?;
+        self.check_confirmed(&proposal)?;
+        let (groups, certified) = (chain.groups(&proposal)?, certify_all(chain, &proposal)?);
+        self.fence(chain, &proposal)?;
+        groups.last().map_or(Ok(()), |new| self.carry_level(chain, new))?;
+        for (number, block, slot0) in certified {
+            chain.ledger.append(number, block)?;
+            chain.ledger.certify(number, slot0)?;
+        }
+        chain.ledger.sync()?;
+        // Standalone frontends that cannot pull get the recovered chain from there.
+        self.share(chain).await?;
+        let tip = tip_of(proposal.end());
+        let advice = if self.request.step.is_some() { ": start the node" } else { "" };
+        chain.say(format!("stored recovery block {} ({}){advice}", tip.number, hex::encode(tip.header_hash)));
+        Ok(tip)
+    }
+
+    /// Members announce the level of a channel that moves. Here too few of them may remember it.
+    fn carry_level(&self, chain: &Chain, new: &OrderingGroup) -> anyhow::Result<()> {
+        let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else { return Ok(()) };
+        self.store.note([Note::Level(new.id(), level)]).context("cannot note the channel's level")
+    }
+
+    fn check_confirmed(&self, proposal: &Proposal) -> anyhow::Result<()> {
+        let is_confirmed = self.confirmed.as_ref().is_none_or(|hashes| hashes.contains(&proposal.end().previous_hash));
+        ensure!(
+            is_confirmed,
+            "somebody has replaced the proposal that you confirmed (docs/disaster-recovery.md#when-something-goes-wrong)"
+        );
+        Ok(())
+    }
+
+    fn check_memory(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
+        // The hash of the newest certified block covers those before it.
+        let certified = tip_of(&chain.end_before(chain.ledger.certified_height())?);
+        let mut held = self.tail(chain)?.held;
+        held.insert(0, (certified.number, certified.header_hash));
+        let fence = fence_of(chain, proposal)?;
+        let has_seen_move = fence.has_seen_move(&self.store.left(chain.id())?, &self.store.fenced()?);
+        let consent = proposal.consent(&Memory { held, signed: self.store.signed()?, has_seen_move });
+        consent.context("this node does not sign (docs/disaster-recovery.md#a-node-does-not-sign)")
+    }
+
+    async fn check_stopped(&self, group: &OrderingGroup) -> anyhow::Result<()> {
+        let me = self.keys.membership(group).map(|membership| membership.me);
+        let there = running(group, &self.config, &self.client_tls).await;
+        check_not_running(group, me, there)?;
+        let running: Vec<String> = there.iter().filter_map(|member| Some(group.consenter(member)?.address())).collect();
+        ensure!(
+            !may_be_alive(group.view(), there, me),
+            "its group may be alive: the consenters at {} run, and are a quorum with this node. If they cannot order, \
+             stop them first",
+            running.join(", ")
+        );
+        Ok(())
+    }
+
+    /// Names the joined channels that are not recovered, and that the fence stops all the same.
+    pub(super) fn warn_of_fence(&self, chains: &[Chain]) {
+        // The other consenters are stopped, so they cannot be asked.
+        if group_folders(&self.config.data_dir.join("groups")).unwrap_or_default().is_empty() {
+            tell(
+                "WARNING: this node has no ordering group on its disk. If it has lost that disk, it cannot know whether a \
+                 channel is left out, which signing would stop too. See what this command says at a node with an intact \
+                 disk, the folder `joined` of the newest backup, and `peer channel list` in each organisation",
+            );
+        }
+        let left_out: Vec<_> = self.joined.iter().filter(|id| chains.iter().all(|it| it.id() != *id)).collect();
+        if left_out.is_empty() {
+            return;
+        }
+        let given_up: Vec<_> = chains.iter().flat_map(|chain| self.groups_to_fence(chain)).collect();
+        for id in left_out {
+            let cause = match self.group_of_left_out(id) {
+                Some(group) if given_up.contains(&group) => "signing stops it here, because its group is given up",
+                Some(_) => continue,
+                None => "its ledger does not show its group, so signing may stop it here",
+            };
+            say(id, format!("WARNING: {cause}. To recover it too, gather it: name it with --channel"));
+        }
+    }
+
+    /// Plain ids. Until there is a proposal, the newest group in the ledger is the best guess.
+    fn groups_to_fence(&self, chain: &Chain) -> Vec<GroupId> {
+        match chain.proposal().and_then(|proposal| fence_of(chain, &proposal)) {
+            Ok(fence) => fence.members().collect(),
+            Err(_) => self.newest_group(&chain.ledger).into_iter().collect(),
+        }
+    }
+
+    /// Changes nothing in the ledger, which is no part of this recovery.
+    fn group_of_left_out(&self, id: &ChannelId) -> Option<GroupId> {
+        let dir = self.config.data_dir.join("ledger").join(id.as_str());
+        let disk = Arc::new(OverlayDisk::open(&dir).ok()?);
+        self.newest_group(&Ledger::open_mending_on(disk, &dir, LedgerOptions::default()).ok()?)
+    }
+
+    fn newest_group(&self, ledger: &Ledger) -> Option<GroupId> {
+        Some(consenter_spans(ledger).ok()?.last()?.group(&self.config.group_settings).ok()?.plain_id())
+    }
+
+    /// Durably gives up the groups that the proposal ends.
+    fn fence(&self, chain: &Chain, proposal: &Proposal) -> anyhow::Result<()> {
+        let fence = fence_of(chain, proposal)?;
+        chain.ledger.sync()?;
+        self.store.note_fenced(fence.members()).context("cannot fence this node")?;
+        let mut left = self.store.left(chain.id())?;
+        fence.add_to(&mut left);
+        self.store.note_left(chain.id(), &left).context("cannot fence this node")
+    }
+}
+
+/// Belongs before the signing, while an operator who has a journal can still gather.
+pub(super) fn warn_of_level(chain: &Chain) -> anyhow::Result<()> {
+    if chain.exchange.level()?.is_none() {
+        chain.say(
+            "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
+             BFT.Ordering.Level (docs/versions.md#levels)",
+        );
+    }
+    Ok(())
+}
+
+/// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order
+/// others.
+fn fence_of(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Fence> {
+    let tail = proposal.blocks().split_last().map_or(&[][..], |(_, tail)| tail);
+    let settled = tail.iter().take_while(|block| block.header.number < chain.ledger.certified_height()).count();
+    let groups = chain.groups(proposal)?.split_off(settled);
+    let genesis = chain.ledger.read(0)?.context("the ledger has no first block")?.header.hash();
+    Ok(Fence::new(genesis, groups.iter().map(|group| (group.id(), group.plain_id()))))
+}
+
+/// The number of a block, the block as it is stored, and its certificate.
+type Certified = (u64, Bytes, Bytes);
+
+/// The proposed blocks that this node has no certificate for, with the signatures in the folder.
+pub(super) fn certify_all(chain: &Chain, proposal: &Proposal) -> anyhow::Result<Vec<Certified>> {
+    let (groups, signatures) = (chain.groups(proposal)?, chain.exchange.signatures(proposal)?);
+    let mut certified = Vec::new();
+    for (at, (proposed, group)) in proposal.blocks().iter().zip(&groups).enumerate() {
+        let Proposed { header, .. } = proposed;
+        match chain.ledger.read(header.number)? {
+            Some(own) if own.header != *header => {
+                let (ours, theirs) = (own.header.hash().to_vec(), header.hash().to_vec());
+                bail!(Fork { number: header.number, ours, theirs })
+            }
+            Some(own) if own.certified => {}
+            _ => certified.push(certify(proposed, group, signatures.iter().filter_map(|list| list.get(at)))?),
+        }
+    }
+    Ok(certified)
+}
+
+fn certify<'a>(
+    Proposed { header, block, config }: &Proposed,
+    group: &OrderingGroup,
+    signatures: impl Iterator<Item = &'a MetadataSignature>,
+) -> anyhow::Result<Certified> {
+    let offered = Metadata { value: slot0(block)?.value, signatures: signatures.cloned().collect() };
+    let good = good_signatures(&BlockVerifier::new(config), header, offered);
+    ensure!(
+        CertificateVerifier::new(config, Arc::new(group.clone())).is_of_quorum(header, &good),
+        "block {} has valid signatures of {} of {} consenters, which is too few: more operators have to run `sign`",
+        header.number,
+        good.signatures.len(),
+        group.view().n()
+    );
+    let certificate = signatures_slot(good.value, good.signatures);
+    let mut stored = block.clone();
+    let slot = stored.metadata.as_mut().and_then(|metadata| metadata.metadata.first_mut());
+    *slot.context("a block without metadata")? = certificate.clone();
+    Ok((header.number, stored.encode_to_vec().into(), certificate))
+}
+
+fn slot0(block: &Block) -> anyhow::Result<Metadata> {
+    Ok(parse_signatures_slot(block.metadata.as_ref().context("a block without metadata")?)?)
+}

@@ -1,0 +1,200 @@
+//! Notices that Fabric's files have blocks which the node's `joined`, or its ledger, knows nothing of.
+//!
+//! Either Fabric's orderer has run again since the takeover, or `joined` is older than the export that it lies in. In an
+//! export Fabric's blocks may follow ours, so there any later block counts.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail, ensure};
+use block_store::fabric_ledger::{FabricChainWriter, chains};
+use block_store::ledger::{Ledger, LedgerOptions};
+use channel_life::notes::Mark;
+use fabric_proto::ChannelId;
+use fabric_proto::common::BlockHeader;
+use replica_host::disk::{OverlayDisk, presence};
+
+use super::export_mark::is_export;
+use crate::channels::registrar::JOINED;
+use crate::commands::migration::is_ours;
+use crate::data_folder::stock;
+use crate::data_folder::stock::Found;
+use crate::data_folder::store::JoinStore;
+
+/// Commands read only our ledgers, which lack those blocks.
+pub(crate) fn check_for_command(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
+    check(data_dir, store, |_| true)
+}
+
+/// A start copies them while the channel has not opened, but on an export only after a rehearsal.
+pub(crate) fn check_for_start(data_dir: &Path, store: &JoinStore) -> anyhow::Result<()> {
+    check(data_dir, store, |mark| !Mark::is_asking(mark) || is_export(data_dir))
+}
+
+fn check(data_dir: &Path, store: &JoinStore, counts: impl Fn(Option<Mark>) -> bool) -> anyhow::Result<()> {
+    for (id, found) in stock::channels(data_dir)? {
+        let (Found::Chain(dir), mark) = (found, store.marked(&id)?) else { continue };
+        if !counts(mark) || (mark.is_none() && !JoinStore::has(&data_dir.join(JOINED), &id)) {
+            continue;
+        }
+        let Some(last) = overtaken_after(data_dir, &id, &dir, mark)? else { continue };
+        if is_export(data_dir) {
+            bail!(
+                "channel {id}: Fabric's orderer has gone on after block {last}, or `joined` is a backup from before the \
+                 return, so this node would fork the chain. If you have copied `joined` and `ledger` here, move them out \
+                 again. If not: only if this service has ordered the channel since Fabric's orderers stopped, move {} \
+                 away and keep it. Otherwise do step 2 of docs/migrate-from-fabric.md#roll-back, and start Fabric's \
+                 program or migrate again (docs/return-to-fabric.md#migrate-again)",
+                dir.display()
+            );
+        }
+        bail!(
+            "channel {id}: Fabric's orderer has gone on after block {last} since the takeover, so this node would fork the \
+             chain. If you have rolled back, do step 2 of docs/migrate-from-fabric.md#roll-back and run `orderer rehearse` \
+             before this node starts again. If no peer has those blocks, move {} away and keep it",
+            dir.display()
+        );
+    }
+    Ok(())
+}
+
+/// For a command that lets a chain go on where our ledger ends, with no quorum to correct it. It goes by no mark, because
+/// one from a backup says nothing of this export.
+pub(crate) fn check_ledgers(data_dir: &Path, is_wanted: impl Fn(&ChannelId) -> bool) -> anyhow::Result<()> {
+    if !is_export(data_dir) {
+        return Ok(());
+    }
+    for (id, dir) in chains(data_dir)?.into_iter().filter(|(id, _)| is_wanted(id)) {
+        let way_out = format!(
+            "only if this service has ordered the channel since Fabric's orderers stopped, or it was removed for good, move \
+             {} away and keep it (docs/return-to-fabric.md#migrate-again)",
+            dir.display()
+        );
+        let unknown =
+            || format!("channel {id}: cannot compare the ledger with Fabric's chain. Correct that, or, {way_out}");
+        let newest = FabricChainWriter::newest_in(&dir).with_context(unknown)?;
+        let Some(newest) = newest.and_then(|block| block.header) else { continue };
+        let ledger = read_ledger(&data_dir.join("ledger").join(id.as_str())).with_context(unknown)?;
+        ensure!(
+            ledger.is_some_and(|ledger| has_reached(&ledger, &newest)),
+            "channel {id}: Fabric's orderer has gone on to a block {} that this node's ledger lacks, so this command could \
+             fork the chain. If you have copied a backup from before the return here, move `joined` and `ledger` out \
+             again. If not: {way_out}",
+            newest.number
+        );
+    }
+    Ok(())
+}
+
+/// The hash of a block covers all before it. One that is pruned or damaged here cannot be compared.
+fn has_reached(ledger: &Ledger, header: &BlockHeader) -> bool {
+    match ledger.read(header.number) {
+        Ok(Some(stored)) => stored.header == *header,
+        Ok(None) | Err(_) => header.number < ledger.height(),
+    }
+}
+
+/// For channels that are restored beside a quorum of this service, which has Fabric's blocks. Call it before the backup is
+/// copied, so that an outdated mark never lies in the data folder.
+pub(crate) fn spend_outdated_marks(
+    data_dir: &Path,
+    store: &JoinStore,
+    backup: Option<&Path>,
+    restored: &[&ChannelId],
+) -> anyhow::Result<()> {
+    for (id, found) in stock::channels(data_dir)? {
+        let Found::Chain(dir) = found else { continue };
+        if !restored.contains(&&id) || store.marked(&id)?.is_some() {
+            continue;
+        }
+        let mark = backup.map(|backup| JoinStore::marked_in(&backup.join(JOINED), &id)).transpose()?.flatten();
+        // A chain that cannot be read must not stop a node that needs nothing of it.
+        if !matches!(overtaken_after(data_dir, &id, &dir, mark), Ok(None)) {
+            store.mark(&id, Mark::Spent)?;
+        }
+    }
+    Ok(())
+}
+
+/// For a channel that was joined instead of taken over. Without a mark, a start on an export would take it for one from an
+/// old backup. Call it once the join has succeeded: after a refused one, the next start must try the takeover again.
+pub(crate) fn spend_mark_of_joined(data_dir: &Path, store: &JoinStore, id: &ChannelId) -> anyhow::Result<()> {
+    if is_export(data_dir) && store.marked(id)?.is_none() && stock::channels(data_dir)?.contains_key(id) {
+        store.mark(id, Mark::Spent)?;
+    }
+    Ok(())
+}
+
+/// The last block that a joined channel with this mark accounts for, if the chain in `dir` goes on after it.
+fn overtaken_after(data_dir: &Path, id: &ChannelId, dir: &Path, mark: Option<Mark>) -> anyhow::Result<Option<u64>> {
+    let last = match mark {
+        Some(Mark::Asking(last) | Mark::Open(last)) => last,
+        // The channel began with this service, or its mark is lost.
+        None if is_export(data_dir) => {
+            let ledger = read_ledger(&data_dir.join("ledger").join(id.as_str())).ok().flatten();
+            ledger.map_or(0, |ledger| ledger.height().saturating_sub(1))
+        }
+        None | Some(Mark::Spent) => return Ok(None),
+    };
+    let next = stock::block_after(dir, last).with_context(|| format!("channel {id}"))?;
+    Ok(next.is_some_and(|block| is_export(data_dir) || !is_ours(&block)).then_some(last))
+}
+
+/// Opens a ledger, if there is one, without changing its files.
+pub(crate) fn read_ledger(dir: &Path) -> anyhow::Result<Option<Ledger>> {
+    if !presence::is_dir(dir)? {
+        return Ok(None);
+    }
+    Ok(Some(Ledger::open_mending_on(Arc::new(OverlayDisk::open(dir)?), dir, LedgerOptions::default())?))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use fabric_proto::common::Block;
+    use prost::Message as _;
+
+    use super::*;
+    use crate::data_folder::export_mark::MADE_BY_EXPORT;
+    use crate::execution::catch_up::tests::world::{World, entry};
+
+    #[test]
+    fn a_ledger_in_an_export_must_have_reached_the_newest_block_of_fabric() {
+        let world = World::new();
+        let fabrics = world.ledger();
+        world.grow(&fabrics, 3, 3);
+        let encoded = |number| fabrics.read(number).unwrap().unwrap().encoded();
+        let passes = |fill: &dyn Fn(&Ledger)| {
+            let folder = tempfile::tempdir().unwrap();
+            let export = folder.path();
+            let mut chain = FabricChainWriter::open(&export.join("chains/ch1")).unwrap();
+            for number in 0..3 {
+                chain.append(&Block::decode(encoded(number)).unwrap()).unwrap();
+            }
+            chain.finish().unwrap();
+            check_ledgers(export, |_| true).expect("it is no export");
+            std::fs::write(export.join(MADE_BY_EXPORT), "").unwrap();
+            check_ledgers(export, |_| true).expect_err("there is no ledger");
+            check_ledgers(export, |_| false).expect("the command leaves the channel alone");
+
+            let ledger = Ledger::open(&export.join("ledger/ch1")).unwrap();
+            ledger.append(0, encoded(0)).unwrap();
+            fill(&ledger);
+            ledger.sync().unwrap();
+            drop(ledger);
+            check_ledgers(export, |_| true).is_ok()
+        };
+        for (height, is_enough) in [(2, false), (3, true), (4, true)] {
+            assert_eq!(passes(&|ledger| world.grow(ledger, height, height)), is_enough, "at height {height}");
+        }
+        assert!(passes(&|ledger| {
+            world.grow(ledger, 5, 5);
+            ledger.prune(4, b"{}").unwrap();
+        }));
+        // The export has abandoned a block without a certificate, and Fabric's orderers have made another.
+        assert!(!passes(&|ledger| {
+            world.grow(ledger, 2, 2);
+            world.append(ledger, 0, vec![entry(2, 1)]);
+        }));
+    }
+}

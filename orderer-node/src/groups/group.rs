@@ -1,0 +1,259 @@
+//! Starts one ordering group at this node: the ordering service on a replica of `replica-host`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use arc_swap::ArcSwap;
+use block_store::group::OrderingGroup;
+use blockcutter::{Level, Ordering, Verification};
+use bytes::Bytes;
+use channel_life::life::Departures;
+use frontend_shim::admission::authentication::{Authentication, Timing};
+use frontend_shim::identity::signing::SigningIdentity;
+use mod_smart::replica::Founding;
+use mod_smart::{Limits, ReplicaId};
+use replica_host::StartError;
+use replica_host::disk::DirDisk;
+use replica_host::journal::{Durability, Format};
+use replica_host::keys::VoteKey;
+use replica_host::log::pace::LogPace;
+use replica_host::mesh::{MeshEvent, MeshHandle};
+use replica_host::net::directory::Directory;
+use replica_host::replica::clock::Clock;
+use replica_host::replica::{ReplicaBuilder, ReplicaHandle, ReplicaSetup};
+use replica_host::work_pool::WorkPool;
+use tokio::sync::{Semaphore, mpsc, watch};
+
+use crate::execution::application::{Application, ApplicationCounts};
+use crate::execution::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
+use crate::execution::cut_times::CutTimes;
+use crate::execution::hosted::{Control, OrderingService};
+use crate::execution::joined::JoinedChannels;
+use crate::execution::observer::Observer;
+use crate::execution::opening_votes::OpeningVotes;
+use crate::execution::own_requests::{OwnRequests, own_requests};
+use crate::execution::resubmission::{Resubmissions, SpoolIndex};
+use crate::execution::signer;
+use crate::execution::signer::{BLOCKS_SIGNING_MAX, BlockSigner};
+use crate::execution::validator::BodyValidator;
+use crate::fault::Faults;
+use crate::keys::NodeKeyring;
+use crate::keys::credential_store::CredentialStore;
+use crate::sessions::{PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
+use crate::tasks::spawn;
+
+/// What hosting a group needs.
+#[derive(Debug)]
+pub struct GroupSetup {
+    /// Our place in it.
+    pub me: ReplicaId,
+    /// The group's members and settings.
+    pub group: Arc<OrderingGroup>,
+    /// The limits of the protocol.
+    pub limits: Limits,
+    /// Checkpoints and the frontends' credentials live below this folder.
+    pub dir: PathBuf,
+    /// The folder of the journal.
+    pub journal_dir: PathBuf,
+    /// Whether the journal waits for the disk.
+    pub durability: Durability,
+    /// The channels joined here. Those that are in it already are what recovery needs; later ones come through
+    /// [`ReplicaHandle::control`].
+    pub channels: JoinedChannels,
+    /// The keys of members and frontends.
+    pub keyring: Arc<NodeKeyring>,
+    /// By which TLS keys the members are known.
+    pub members: Arc<Directory>,
+    /// Signs our votes.
+    pub vote_key: Arc<VoteKey>,
+    /// Signs our blocks.
+    pub identity: Arc<SigningIdentity>,
+    /// Carries messages, and what happens on it.
+    pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
+    /// The nodes to fetch missing blocks from.
+    pub sources: Vec<BlockSource>,
+    /// Verifies clients' requests.
+    pub verify: WorkPool,
+    /// Verifies the other members' messages. It has its own threads, which mostly sleep and so run at once however many
+    /// requests wait. A proposal queued behind requests would slow the group down as load grows.
+    pub hear: WorkPool,
+    /// Signs blocks.
+    pub sign: WorkPool,
+    /// How far frontends are relied on.
+    pub verification: Verification,
+    /// Whether frontends with expired certificates may read.
+    pub authentication: Authentication,
+    /// Takes the envelopes of moved channels for resubmission.
+    pub left_overs: Resubmissions,
+    /// Where faults go.
+    pub faults: Faults,
+}
+
+/// A running group.
+#[derive(Debug)]
+pub struct GroupHandle {
+    /// Its replica. Channels are added and removed through its `control`.
+    pub replica: ReplicaHandle<Control>,
+    /// What frontend sessions need.
+    pub sessions: Arc<SessionHost>,
+    /// What its application has done.
+    pub counts: watch::Receiver<ApplicationCounts>,
+    /// Blocks that are missing and being fetched.
+    pub catch_up: BlockCatchUp,
+}
+
+/// Recovers the state of a group and starts its tasks. They end, one after the other, once its mesh is closed.
+///
+/// # Errors
+/// See [`ReplicaBuilder::start`].
+pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
+    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default(), SpoolIndex::default()).await?.0)
+}
+
+/// The same for a group that reports its requests and decisions, and takes requests of the registrar.
+pub(crate) async fn start_in_node(
+    setup: GroupSetup,
+    observer: Observer,
+    founding: Founding,
+    departures: Arc<ArcSwap<Departures>>,
+    spooled: SpoolIndex,
+) -> anyhow::Result<(GroupHandle, OwnRequests)> {
+    let (own_requests, witness, bodies) = own_requests();
+    let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
+    let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
+    let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
+    let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
+    spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
+
+    let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
+    let damage = CredentialStore::set_damage_aside(&disk, view.group())?;
+    let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
+    let catch_up = BlockCatchUp::new(CatchUpSetup {
+        group: Arc::clone(&group),
+        sources: setup.sources,
+        signer: signer.clone(),
+        // Each fetched block is signed too, and waiting for a token must not hold up the requests of clients.
+        verify: if signer.is_in_token() { sign.clone() } else { verify.clone() },
+        faults: faults.clone(),
+        limits: CatchUpLimits::default(),
+    });
+    let (in_force, validator) = BodyValidator::new(setup.verification);
+    let validator = validator.among(keyring.levels().members().clone()).knowing(&channels);
+    let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
+    let replica_setup = ReplicaSetup {
+        me,
+        view: view.clone(),
+        limits: setup.limits,
+        dir: setup.dir,
+        journal_dir: setup.journal_dir,
+        durability: setup.durability,
+        vote_key: setup.vote_key,
+        mesh: setup.mesh,
+        validator: Arc::new(validator.clone()),
+        clients: table.clone(),
+        client_pool: verify.clone(),
+        member_pool: setup.hear,
+        faults: faults.clone(),
+    };
+    let make = |snapshot: Option<Bytes>| {
+        let empty = empty_state(&group);
+        let ordering = match snapshot {
+            Some(snapshot) => empty.successor(snapshot)?,
+            None => empty,
+        };
+        let (channels, signing, catch_up) = (channels.clone(), signing.clone(), catch_up.clone());
+        // A steady clock: overload of this node must not delay a cut by timeout.
+        let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
+        let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
+        let application = application.reporting_to(observer.clone()).timing_into(cut_times.clone());
+        if view.n() == 1 {
+            report_short_ledgers(&application);
+        }
+        counts_sender.send_replace(application.counts());
+        let (mesh, keyring, counts) = (mesh.clone(), Arc::clone(&keyring), counts_sender.clone());
+        Ok(OrderingService {
+            application,
+            me,
+            mesh,
+            keyring,
+            opening_votes: OpeningVotes::new(),
+            witness: witness.clone(),
+            counts,
+        })
+    };
+    // Without the consent, the earlier release must still be able to open the journal.
+    let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
+    let format = if is_compact { Format::Packed } else { Format::Plain };
+    let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
+    let builder = builder.enlarging_batches_once(in_force.has_large_batches());
+    let starting = builder.founding(founding).submitting(bodies).start(make);
+    let replica = starting.await.map_err(StartError::into_cause)?;
+    if let Some(damage) = damage {
+        replica.damage.count(&damage);
+    }
+
+    let sessions = Arc::new(SessionHost {
+        me,
+        view,
+        parameters: group.handshake_parameters(),
+        group,
+        members: setup.members,
+        configured: watch::Sender::new(0),
+        keyring,
+        timing: Timing { authentication: setup.authentication, ..Timing::default() },
+        credentials,
+        faults,
+        channels,
+        departures,
+        spooled,
+        signer,
+        sign,
+        sign_turns: Arc::new(Semaphore::new(PUSH_SIGNATURES_MAX)),
+        verify,
+        validator,
+        inbox: replica.inbox.clone(),
+        status: replica.status.clone(),
+        protocol: Arc::clone(&replica.protocol),
+        table,
+        observer,
+        pruned_pace: LogPace::default(),
+        no_right_pace: LogPace::default(),
+    });
+    let following = Arc::clone(&sessions);
+    spawn(async move { following.follow_configurations().await });
+    Ok((GroupHandle { replica, sessions, counts, catch_up }, own_requests))
+}
+
+/// The state of a group that has decided nothing.
+pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
+    let view = group.view().clone();
+    match (group.bars_earlier_releases(), group.has_marks()) {
+        (true, _) => Ordering::without_earlier_releases(view),
+        (false, true) => Ordering::new(view),
+        (false, false) => Ordering::without_marks(view),
+    }
+}
+
+/// Reports each ledger that ends before the state, in a group with no other member. Its channel stays in the group,
+/// so that the blocks in the journal reach its backlog, and is stuck unless an endpoint gives the missing ones.
+fn report_short_ledgers(application: &Application) {
+    for (channel, height) in application.ledgers() {
+        let (id, held) = (channel.served.id(), channel.ledger.height());
+        if held < height {
+            let why = format!(
+                "its ledger holds {held} blocks, this node has ordered {height}, and there is no other consenter; \
+                 unless an endpoint of the channel gives them, {LOST_END_REMEDY}"
+            );
+            tracing::error!(channel = %id, "the channel cannot go on: {why}");
+            channel.ledger.note_shortfall(why);
+        }
+    }
+}
+
+/// What to do when the only consenter of a channel has lost its newest blocks.
+pub(crate) const LOST_END_REMEDY: &str = "restore the ledger from a backup that has them, or recover the channel from a \
+                                          peer (docs/disaster-recovery.md)";
+
+/// The folder of the frontends' credentials, within that of a group.
+pub(crate) const FRONTENDS: &str = "frontends";

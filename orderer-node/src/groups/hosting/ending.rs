@@ -1,0 +1,253 @@
+//! Suspends one group of a running node until it is needed again.
+//! The node's `Life` decides when.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use block_store::group::OrderingGroup;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use mod_smart::{GroupId, InstanceId};
+use replica_host::disk::{DirDisk, presence};
+use replica_host::mesh::MeshHandle;
+use replica_host::net::directory::Directory;
+use replica_host::replica::CHECKPOINTS;
+use replica_host::replica::task::ReplicaStatus;
+use tokio::time::Instant;
+
+use super::{HostedGroup, Hosting, Joining, Membership, Running, SPOOL_FOLDER, Trials};
+use crate::error_text::describe;
+use crate::execution::joined::JoinedChannels;
+use crate::groups::group::FRONTENDS;
+use crate::tasks::aside;
+
+/// What a group is started with, besides its folder.
+#[derive(Clone, Debug)]
+pub(super) struct GroupStart {
+    /// The configuration of one of its channels.
+    pub(super) config: ChannelConfig,
+    pub(super) group: OrderingGroup,
+    pub(super) membership: Membership,
+    pub(super) channels: JoinedChannels,
+    /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
+    pub(super) directory: Arc<Directory>,
+    pub(super) trials: Trials,
+    /// The envelopes up to this instance have been resubmitted.
+    pub(super) settled: InstanceId,
+}
+
+/// A group that has ended and restarts on demand.
+#[derive(Debug)]
+pub(super) struct OnCall {
+    pub(super) origin: GroupStart,
+    /// It is closed, and still knows the members when they dial.
+    mesh: MeshHandle,
+    since: Instant,
+    /// Was the delay before a restart over at the last look? Otherwise a knock may be from within it.
+    is_listening: bool,
+}
+
+/// What the start of a group has begun so far.
+#[derive(Debug)]
+pub(super) struct Traces {
+    pub(super) mesh: Option<MeshHandle>,
+    /// The folders that did not exist before, as long as the replica cannot have voted.
+    pub(super) new_folders: Vec<PathBuf>,
+}
+
+impl Traces {
+    /// Before the start of the group with this folder and this journal.
+    pub(super) fn before((dir, journal): (PathBuf, PathBuf)) -> Self {
+        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
+        let mut new_folders = vec![journal, dir];
+        new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
+        Self { mesh: None, new_folders }
+    }
+}
+
+/// Deletes each for good, and none after one that stays.
+fn delete_in_order(group: GroupId, folders: &[PathBuf]) {
+    for folder in folders.iter().filter(|folder| presence::may_exist(folder)) {
+        let sync = |parent: &Path| std::fs::File::open(parent)?.sync_all();
+        if let Err(error) = std::fs::remove_dir_all(folder).and_then(|()| folder.parent().map_or(Ok(()), sync)) {
+            tracing::warn!(%group, %error, "cannot delete {} after a failed start", folder.display());
+            break;
+        }
+    }
+}
+
+impl Hosting {
+    /// The groups that have ended since the node started, in the order of their ids.
+    #[must_use]
+    pub fn list_ended(&self) -> Vec<GroupId> {
+        self.ended().keys().copied().collect()
+    }
+
+    /// A frontend or a reader of blocks asks for this group, or for its members under any settings.
+    pub(crate) fn ask_for(&self, group: GroupId) {
+        let is_meant =
+            |on_call: &&OnCall| [on_call.origin.group.id(), on_call.origin.group.plain_id()].contains(&group);
+        self.ended().values().flatten().filter(is_meant).for_each(|on_call| on_call.mesh.knock());
+    }
+
+    /// Does this group have envelopes to resubmit? Those of a channel that is not joined only lie on the disk.
+    pub(crate) fn has_resubmissions(&self, hosted: &HostedGroup, is_joined: impl Fn(&ChannelId) -> bool) -> bool {
+        self.is_resubmitting(hosted) || hosted.spool.waiting().keys().any(is_joined)
+    }
+
+    /// May some of them be of this channel?
+    pub(crate) fn passes_on(&self, hosted: &HostedGroup, id: &ChannelId) -> bool {
+        self.is_resubmitting(hosted) || hosted.spool.waiting().contains_key(id)
+    }
+
+    /// Drops what this group has still to pass on of a chain that is closed. Does file I/O.
+    pub(crate) fn drop_backlog(&self, group: GroupId, id: &ChannelId) -> anyhow::Result<()> {
+        let found = self.groups().get(&group).map(|running| (running.resubmissions.clone(), running.hosted.clone()));
+        let Some((resubmissions, hosted)) = found else { return Ok(()) };
+        Ok(resubmissions.discard(id, &hosted.spool)?)
+    }
+
+    fn is_resubmitting(&self, hosted: &HostedGroup) -> bool {
+        self.groups().get(&hosted.id()).is_some_and(|running| running.resubmissions.is_in_progress())
+    }
+
+    /// Stops the tasks, threads and links of a group, and waits until they have let go of its files. It has nothing
+    /// left to do for the instances up to `settled`.
+    pub(crate) async fn end(&self, group: GroupId, settled: InstanceId, is_on_call: bool) {
+        let Some(Running { hosted, origin, resubmissions, .. }) = self.groups().remove(&group) else { return };
+        let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
+        origin.channels.list().values().for_each(|channel| channel.opening.store(None));
+        let on_call = is_on_call.then(|| OnCall {
+            origin,
+            mesh: hosted.mesh.clone(),
+            since: Instant::now(),
+            is_listening: false,
+        });
+        self.ended().insert(group, on_call);
+        if !is_on_call {
+            self.site.mesh_door.close(group);
+        }
+        if let Some(frontend) = &hosted.frontend {
+            frontend.stop().await;
+        }
+        hosted.mesh.close();
+        drop((hosted, resubmissions));
+        match tokio::time::timeout(END_TIMEOUT, self.unlocked(group)).await {
+            Ok(()) => tracing::info!(%group, "an ordering group without channels has ended; its folder stays"),
+            Err(_) => tracing::error!(%group, "an ordering group that has ended still holds its files"),
+        }
+        // Something may have come at the last moment.
+        let last = *replica_status.borrow();
+        if holds_requests(&last) || last.delivered > settled {
+            self.start_again(group).await;
+        }
+    }
+
+    /// Restarts the groups that were requested since the last call, unless they ended less than `restart_delay` ago.
+    pub(crate) async fn start_wanted(&self, restart_delay: Duration) {
+        let wanted = |on_call: &mut OnCall| {
+            let was_listening = std::mem::replace(&mut on_call.is_listening, on_call.since.elapsed() >= restart_delay);
+            (on_call.mesh.take_wake_request() && was_listening).then(|| {
+                (on_call.since, on_call.is_listening) = (Instant::now(), false);
+                on_call.mesh.group()
+            })
+        };
+        let wanted: Vec<GroupId> = self.ended().values_mut().flatten().filter_map(wanted).collect();
+        for group in wanted {
+            aside(self.start_again(group)).await;
+        }
+    }
+
+    /// What a group that has ended would be started with.
+    pub(super) fn on_call(&self, group: GroupId) -> Option<GroupStart> {
+        // Without its folder it would start from an empty state.
+        let origin = self.ended().get(&group)?.as_ref()?.origin.clone();
+        self.has_worked(group).then_some(origin)
+    }
+
+    /// Ends what a start that failed has begun. A group that was on call stays so.
+    pub(super) async fn undo_start(&self, group: GroupId, Traces { mesh, new_folders }: Traces) {
+        if let Some(mesh) = mesh {
+            mesh.close();
+            match self.ended().get(&group) {
+                Some(Some(on_call)) => self.site.mesh_door.open(&on_call.mesh),
+                _ => self.site.mesh_door.close(group),
+            }
+            drop(mesh);
+            // The lock may also be another process's, which is why the start failed.
+            if tokio::time::timeout(UNDO_TIMEOUT, self.unlocked(group)).await.is_err() {
+                return;
+            }
+        }
+        delete_in_order(group, &new_folders);
+    }
+
+    pub(super) async fn start_again(&self, group: GroupId) {
+        let Some(origin) = self.on_call(group) else { return };
+        tracing::info!(%group, "somebody asks for an ordering group that has ended: it starts again");
+        let joining = Joining {
+            left_by: origin.channels.list().keys().cloned().collect(),
+            ..Joining::without_channels(origin.config.clone(), origin.group.clone(), origin.membership.clone())
+        };
+        match self.start(origin, None).await {
+            // The channels of an earlier failure still have to be taken in.
+            Ok(_) => self.unstarted().retain(|id, it| *id != group || !it.joining.former.is_empty()),
+            Err(error) => self.note_failed_wake(joining, describe(&error)),
+        }
+    }
+
+    async fn unlocked(&self, group: GroupId) {
+        let is_locked = |folder: &PathBuf| {
+            presence::exists(folder).unwrap_or(false)
+                && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
+        };
+        let (dir, journal) = self.folders(group);
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {
+            while is_locked(&folder) {
+                tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            }
+        }
+    }
+}
+
+/// The empty requests of a member that waits for its readmission in vain do not count.
+pub(crate) fn holds_requests(status: &ReplicaStatus) -> bool {
+    !status.is_silent && mod_smart::request::have_content(status.pending_requests, status.pending_bytes)
+}
+
+/// Longer than a request waits for its configuration, or a resubmission for its new group.
+const END_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The tasks of a group that never ran have nothing to finish.
+const UNDO_TIMEOUT: Duration = Duration::from_secs(3);
+
+const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(10);
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[test]
+    fn a_failed_start_keeps_the_folder_of_its_group_while_the_journal_stays() {
+        let (machine, group) = (tempfile::tempdir().unwrap(), GroupId([1; 32]));
+        let [dir, journal] = ["group", "journal"].map(|name| machine.path().join(name));
+        let traces = Traces::before((dir.clone(), journal.clone()));
+        fs::create_dir(&dir).unwrap();
+        // Not even root can delete a file as a folder.
+        fs::write(&journal, "").unwrap();
+        delete_in_order(group, &traces.new_folders);
+        assert!(dir.exists());
+
+        fs::remove_file(&journal).unwrap();
+        fs::create_dir(&journal).unwrap();
+        delete_in_order(group, &Traces::before((dir.clone(), journal.clone())).new_folders);
+        assert!(dir.exists() && journal.exists(), "they are older than that start");
+        delete_in_order(group, &traces.new_folders);
+        assert!(!dir.exists() && !journal.exists());
+    }
+}

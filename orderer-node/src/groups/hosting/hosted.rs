@@ -1,0 +1,151 @@
+//! One group that runs at this node.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use blockcutter::Level;
+use blockcutter::closing::ClosingVote;
+use channel_life::serving::Presence;
+use fabric_channel::ChannelConfig;
+use fabric_proto::ChannelId;
+use mod_smart::quorum::Voters;
+use mod_smart::{GroupId, ReplicaId};
+use replica_host::mesh::MeshHandle;
+use tokio::sync::oneshot;
+
+use crate::execution::hosted::Control;
+use crate::execution::joined::JoinedChannel;
+use crate::execution::own_requests::OwnRequests;
+use crate::execution::resubmission;
+use crate::fault::Fault;
+use crate::groups::embedded;
+use crate::groups::embedded::EmbeddedFrontend;
+use crate::groups::group::GroupHandle;
+use crate::groups::opening::read_ahead::ReadAhead;
+
+/// One running group.
+#[derive(Debug)]
+pub struct HostedGroup {
+    /// Our place in it.
+    pub me: ReplicaId,
+    /// Its links to the other members.
+    pub mesh: MeshHandle,
+    /// Its tasks.
+    pub group: GroupHandle,
+    /// The frontend of our own clients.
+    pub frontend: Option<EmbeddedFrontend>,
+    /// Envelopes of moved channels that their new groups do not accept yet.
+    pub(crate) spool: Arc<resubmission::Spool>,
+    pub(crate) own_requests: OwnRequests,
+    /// Did the node know of no decision of it when it started?
+    pub(super) may_be_new: bool,
+    pub(crate) trials: Trials,
+    pub(crate) read_ahead: ReadAhead,
+    /// The channels that its executor has been given, and has not been told to leave.
+    pub(super) given: Mutex<BTreeSet<ChannelId>>,
+    /// The channels that have left it without this node, and whose other members have shown that they go on alone.
+    pub(crate) released: Mutex<BTreeSet<ChannelId>>,
+}
+
+/// The configurations that a group is being tried for. Its members are reached as these say too. Clones share them.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Trials(Arc<Mutex<Vec<Weak<Trial>>>>);
+
+/// Whoever only reads its configuration does not prolong it.
+#[derive(Debug)]
+pub(crate) struct Trial(Arc<ChannelConfig>);
+
+impl Trials {
+    /// The trial lasts until the result is dropped.
+    pub(crate) fn begin(&self, next: ChannelConfig) -> Arc<Trial> {
+        let trial = Arc::new(Trial(Arc::new(next)));
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::downgrade(&trial));
+        trial
+    }
+
+    pub(crate) fn configs(&self) -> Vec<Arc<ChannelConfig>> {
+        let mut trials = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        trials.retain(|trial| trial.strong_count() > 0);
+        trials.iter().filter_map(|trial| Some(Arc::clone(&trial.upgrade()?.0))).collect()
+    }
+}
+
+impl HostedGroup {
+    /// Its id.
+    #[must_use]
+    pub fn id(&self) -> GroupId {
+        self.group.sessions.view.group()
+    }
+
+    /// Does it order no channel of this node, because all have moved or were removed?
+    #[must_use]
+    pub fn is_resting(&self) -> bool {
+        self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())
+    }
+
+    /// This member and those that are linked with it in both directions.
+    #[must_use]
+    pub fn reached(&self) -> Voters {
+        embedded::linked(self.me, &self.mesh)
+    }
+
+    /// Are they a quorum?
+    #[must_use]
+    pub fn has_quorum(&self) -> bool {
+        self.group.sessions.view.is_quorum(self.reached())
+    }
+
+    /// What is heard of each member.
+    pub(crate) fn presences(&self) -> Vec<(ReplicaId, Presence)> {
+        let (host, links) = (&self.group.sessions, self.mesh.counters());
+        let reports = host.keyring.reports();
+        let presence = |member: ReplicaId| match links.iter().find(|link| link.replica == member.0) {
+            _ if member == self.me => Presence::Reporting(reports.own()),
+            Some(link) if link.is_linked() => reports.presence(member),
+            link => Presence::Away(link.and_then(|link| link.refused.clone())),
+        };
+        host.view.replicas().map(|member| (member, presence(member))).collect()
+    }
+
+    /// Sees to it that this node's vote to close the chain of this name stands, or does not.
+    pub(crate) fn vote_on_closing(&self, id: &ChannelId, closes: bool) {
+        let rules = self.group.sessions.validator.rules();
+        if rules.level() >= Level::GUARDED && rules.closings().voters(id).contains(self.me) != closes {
+            self.own_requests.cast(&ClosingVote { channel: id.clone(), base: rules.closings().base(id), closes });
+        }
+    }
+
+    /// Lets a quiescent group stop warning of members that are gone, such as one that has a new key now.
+    pub(crate) fn update_quiescence(&self) {
+        let is_quiescent = self.is_resting();
+        self.mesh.set_quiescent(is_quiescent);
+        if let Some(frontend) = &self.frontend {
+            frontend.set_quiescent(is_quiescent);
+        }
+    }
+
+    pub(super) async fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
+        self.given().insert(id.clone());
+        let (done, joined) = oneshot::channel();
+        let join = Control::Join { id: id.clone(), channel: Arc::clone(channel), done };
+        self.group.replica.control.send(join).await.map_err(|_| Fault::Ended("effects"))?;
+        joined.await.unwrap_or(Err(Fault::Ended("effects")))
+    }
+
+    /// A group whose tasks have ended touches nothing any more. One that never had the channel is not asked, because its
+    /// executor may be waiting for a token or a disk.
+    pub(super) async fn leave(&self, id: &ChannelId) {
+        if !self.given().contains(id) {
+            return;
+        }
+        let (done, left) = oneshot::channel();
+        if self.group.replica.control.send(Control::Leave { id: id.clone(), done }).await.is_ok() {
+            drop(left.await);
+        }
+        self.given().remove(id);
+    }
+
+    fn given(&self) -> MutexGuard<'_, BTreeSet<ChannelId>> {
+        self.given.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,277 @@
+//! Finds out why this node cannot do its work for a channel.
+
+mod identity;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+
+use block_store::consenter_history::ConsenterSpan;
+use block_store::group::OrderingGroup;
+use channel_life::serving::Sources;
+use channel_life::trial::Inquiry;
+use fabric_channel::{ChannelConfig, Consenter};
+use fabric_proto::ChannelId;
+use frontend_shim::channels::Outage;
+use frontend_shim::identity::signing::SigningIdentity;
+
+use self::identity::{Duty, Rejection, rejection};
+use crate::channel_table::intended_consenter::{Seat, TlsKeys};
+use crate::channels::registrar::{Entry, Following, Inner};
+use crate::data_folder::join_block::{JoinBlock, OurKeys, group_of};
+use crate::data_folder::stored_settings;
+use crate::execution::joined::JoinedChannel;
+use crate::life_lock::Work;
+
+/// What is wrong with this node on one channel.
+#[derive(Debug, Default)]
+struct Findings {
+    /// Why it cannot do its work. These make it unready.
+    failures: Vec<String>,
+    /// What its operator should correct, although it does its work.
+    warnings: Vec<String>,
+}
+
+impl Findings {
+    fn add(&mut self, spoils_work: bool, what: impl ToString) {
+        let list = if spoils_work { &mut self.failures } else { &mut self.warnings };
+        list.push(what.to_string());
+    }
+}
+
+impl OurKeys {
+    /// What would keep this node from its work for a channel, and what its operator should correct all the same.
+    pub(crate) fn findings(&self, config: &ChannelConfig, is_member: bool) -> (Vec<String>, Vec<String>) {
+        let (duty, mut findings) = (if is_member { Duty::Order } else { Duty::Follow }, Findings::default());
+        if let Some(rejection) = self.rejection(config, duty) {
+            findings.add(is_member && rejection.bars_join(duty), rejection);
+        }
+        (findings.failures, findings.warnings)
+    }
+
+    fn rejection(&self, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
+        rejection(&self.identity.current(), config, duty)
+    }
+
+    /// Refuses a renewed identity that a channel accepts less than the old one.
+    pub(crate) fn check_renewal(
+        &self,
+        (old, new): (&SigningIdentity, &SigningIdentity),
+        config: &ChannelConfig,
+        is_member: bool,
+    ) -> Result<(), String> {
+        let duties: &[Duty] = match (is_member, self.may_vote) {
+            (true, _) => &[Duty::Order],
+            (false, true) => &[Duty::Follow],
+            (false, false) => &[Duty::Follow, Duty::Update],
+        };
+        let worse = duties.iter().find_map(|&duty| {
+            let is_worse = |new: &Rejection| {
+                rejection(old, config, duty).is_none_or(|old| new.bars_join(duty) && !old.bars_join(duty))
+            };
+            rejection(new, config, duty).filter(is_worse)
+        });
+        worse.map_or(Ok(()), |it| Err(format!("with it, {it}")))
+    }
+}
+
+impl Inner {
+    /// Refuses a join with an identity that the channel does not accept.
+    pub(crate) fn check_join(&self, join: &JoinBlock) -> Result<(), String> {
+        let duty = if self.is_member(&join.config) { Duty::Order } else { Duty::Follow };
+        match self.keys.rejection(&join.config, duty) {
+            Some(rejection) if rejection.bars_join(duty) => {
+                Err(format!("{rejection}; if a later configuration accepts it, join with the newest config block"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// What its operator should correct, although this node does its work for the channel. May read files.
+    pub(crate) fn warnings(&self, id: &ChannelId) -> Vec<String> {
+        let entries = self.entries();
+        match entries.get(id) {
+            Some(Entry::Consenter { channel, .. }) => {
+                let channel = Arc::clone(channel);
+                drop(entries);
+                self.consenter_warnings(&channel)
+            }
+            Some(Entry::Follower { following, .. }) => {
+                let following = following.clone();
+                drop(entries);
+                self.follower_findings(&following).warnings
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    fn consenter_warnings(&self, channel: &JoinedChannel) -> Vec<String> {
+        let rejection = self.keys.rejection(&channel.served.config(), Duty::Order).filter(|it| !it.spoils_blocks);
+        rejection.iter().map(ToString::to_string).collect()
+    }
+
+    /// Why the block signatures of this node do not count, where that has been found.
+    pub(crate) fn identity_fault(&self, config: &ChannelConfig) -> String {
+        let rejection = self.keys.rejection(config, Duty::Order);
+        rejection
+            .map_or_else(|| "the channel does not accept the identity of this node".to_owned(), |it| it.to_string())
+    }
+
+    /// Why the others refuse the links of this node, if it is for its TLS keys.
+    pub(crate) fn link_fault(&self, us: &Consenter) -> Option<String> {
+        self.tls_keys.load().mismatch(us)
+    }
+
+    /// The channels that this node follows while their consenters may count on it, or give it no more blocks, with the
+    /// remedy.
+    pub(crate) fn omissions_as_follower(&self) -> Vec<(ChannelId, String)> {
+        let omission = |(id, entry): (&ChannelId, &Entry)| {
+            let Entry::Follower { following, .. } = entry else { return None };
+            let seat = following.seat.load_full().filter(|seat| is_omission(seat, following));
+            let why = match following.progress.sources() {
+                Sources::Refuse if following.relayed.is_none() => Some(LOCKED_OUT),
+                Sources::Silent => Some(CUT_OFF),
+                _ => None,
+            };
+            let expired =
+                || following.relayed.as_ref().and_then(|_| self.distrust_of_nodes(&following.progress.config.borrow()));
+            Some((id.clone(), seat.map(|seat| seat.to_string()).or_else(expired).or_else(|| why.map(str::to_owned))?))
+        };
+        self.entries().iter().filter_map(omission).collect()
+    }
+
+    /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
+    pub(crate) fn on_inquiry(&self, inquiry: &Inquiry) {
+        if let Some(Entry::Follower { following, .. }) = self.entries().get(&inquiry.channel) {
+            following.seat.load().iter().for_each(|seat| seat.on_inquiry(inquiry));
+        }
+    }
+
+    /// The group of this span, if it has worked with this data folder under keys that this node lacks. Reads files.
+    pub(crate) fn deserted(&self, span: &ConsenterSpan) -> Option<Arc<OrderingGroup>> {
+        let group = self.hosting.former_group(span).ok().filter(|group| self.keys.membership(group).is_none())?;
+        stored_settings::has_decided(self.hosting.dir(), group.id()).ok()?.then(|| Arc::new(group))
+    }
+
+    /// What is wrong with the identity or keys of a follower, if that spoils its work.
+    pub(crate) fn follower_fault(&self, following: &Following) -> Option<String> {
+        let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed)
+            || following.seat.load().is_some()
+            || following.deserted.is_some();
+        let failures = is_suspect.then(|| self.follower_findings(following).failures)?;
+        (!failures.is_empty()).then(|| failures.join("; "))
+    }
+
+    /// A follower's identity is a failure only if the orderers have refused it since the join. A node that was removed
+    /// from one channel later may still order others.
+    fn follower_findings(&self, following: &Following) -> Findings {
+        let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
+        // Were it ready as a follower, a rolling deployment would go on and take the other consenters out too.
+        if let Some(group) = following.deserted.as_ref().filter(|group| group.is_of(&config)) {
+            findings.add(following.relayed.is_none(), desertion(group));
+        }
+        let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
+        let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
+        // Its blocks are pushed, so no refusal shows a bad identity until it is needed, and its verdict never does.
+        let is_frontend = !self.keys.may_vote && following.relayed.is_some();
+        let of_updates = || is_frontend.then(|| self.keys.rejection(&config, Duty::Update)).flatten();
+        match self.keys.rejection(&config, Duty::Follow).or_else(of_updates) {
+            Some(rejection) if is_frontend => findings.add(false, rejection),
+            Some(rejection) if is_forbidden || !rejection.is_stranger() => findings.add(never_worked, rejection),
+            // The configuration that took the right away is not sent to this node.
+            None if is_forbidden => findings.add(false, LOCKED_OUT),
+            _ => {}
+        }
+        if let Some(seat) = following.seat.load().as_ref().filter(|seat| !is_omission(seat, following)) {
+            findings.add(seat.is_certain(), seat);
+        }
+        findings
+    }
+
+    fn is_member(&self, config: &ChannelConfig) -> bool {
+        group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
+    }
+}
+
+const LOCKED_OUT: &str = "the channel's orderers refuse to send it blocks (FORBIDDEN): its identity must satisfy \
+                          /Channel/Readers of the newest configuration, and must not have expired. If it has left for \
+                          good, remove the channel here";
+
+const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blocks may be missing here. If this node's \
+                       organisation was removed from the channel, they may refuse its TLS certificate: then remove the \
+                       channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
+                       machine";
+
+/// A node that was removed while it was down, and that the orderers refuse, never learns of it.
+fn desertion(group: &OrderingGroup) -> String {
+    format!(
+        "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
+         follows. If it is still meant to be one, do not remove the channel: give it its own MSP folder, TLS keys and \
+         data folder, or name its new key in a config update. If an update has removed it from the consenters, and it \
+         cannot pull that block, remove the channel here",
+        group.id()
+    )
+}
+
+/// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
+fn is_omission(seat: &Seat, following: &Following) -> bool {
+    seat.may_be_vacant() && (!seat.is_certain() || following.relayed.is_some())
+}
+
+/// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
+pub(crate) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) {
+    let (mut sequences, mut logged) = (channel.served.watch_sequence(), None);
+    let mut renewals = keys.identity.watch_renewals();
+    loop {
+        sequences.mark_unchanged();
+        let rejection = keys.rejection(&channel.newest_config(), Duty::Order);
+        channel.served.set_outage(Outage::RejectedIdentity, rejection.as_ref().is_some_and(|it| it.spoils_blocks));
+        match rejection.as_ref().filter(|_| rejection != logged) {
+            Some(new) if new.spoils_blocks => tracing::error!(channel = %channel.served.id(), "{new}"),
+            Some(new) => tracing::warn!(channel = %channel.served.id(), "{new}"),
+            None => {}
+        }
+        logged = rejection;
+        tokio::select! {
+            changed = sequences.changed() => if changed.is_err() { return },
+            // `keys` keeps the sender alive.
+            _ = renewals.changed() => {}
+        }
+    }
+}
+
+/// Looks for the seat of a follower under each configuration.
+pub(crate) async fn watch_follower(registrar: Weak<Inner>, following: Following) {
+    let mut configs = following.progress.config.subscribe();
+    loop {
+        let config = Arc::clone(&configs.borrow_and_update());
+        let Some(inner) = registrar.upgrade() else { return };
+        let is_member = inner.is_member(&config);
+        following.is_member.store(is_member, Ordering::Relaxed);
+        let others = if is_member { &[] } else { config.consenters() };
+        let others: Vec<_> = others.iter().map(|other| (other, inner.hosting.dialled(other.address()))).collect();
+        if let Some(rejection) = inner.keys.rejection(&config, Duty::Follow).filter(|it| !it.is_stranger()) {
+            tracing::warn!(channel = %config.channel_id(), "{rejection}");
+        }
+        let keys = inner.tls_keys.load_full();
+        drop(inner);
+        let looking = async {
+            following.seat.store(None);
+            if let Some(seat) = keys.find_seat(others).await.map(Arc::new) {
+                tracing::warn!(channel = %config.channel_id(), "{seat}");
+                following.seat.store(Some(Arc::clone(&seat)));
+                let found = registrar.upgrade().map(|it| (it.hosting.dialled(seat.address()), Arc::clone(&it.life)));
+                if let Some((address, life)) = found {
+                    // Until the step that has begun this task ends, this node would not know its own probe.
+                    drop(life.hold(Work::Node("looking for its seat")).await);
+                    keys.find_holder(&seat, &address, config.channel_id()).await;
+                }
+            }
+            std::future::pending().await
+        };
+        tokio::select! {
+            () = looking => {}
+            // `following` keeps the sender alive.
+            _ = configs.changed() => {}
+        }
+    }
+}

@@ -1,0 +1,340 @@
+//! Takes renewed certificates and TLS keys from their files while the process runs
+//! (docs/consenters.md#renew-a-certificate).
+//!
+//! Nobody chooses the moment, so what could cut this process off from a channel is held back, with a warning.
+
+mod authorities;
+mod refusals;
+mod vetting;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
+use std::time::{Duration, Instant, SystemTime};
+
+use anyhow::{Context as _, ensure};
+use fabric_channel::Certificate;
+use fabric_proto::ChannelId;
+use frontend_shim::channels::Channel;
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::SigningKey;
+use replica_host::tls::identity::{TlsIdentity, load_certificates};
+use serde::{Deserialize, Serialize};
+
+use crate::channels::registrar::{Inner, Registrar};
+use crate::data_folder::join_block::group_of;
+use crate::error_text::describe;
+use crate::operations::WatchedCertificate;
+use crate::tasks::spawn_blocking;
+
+/// What a certificate is for.
+#[derive(Clone, Debug)]
+pub(crate) enum Credential {
+    /// Signs blocks and requests.
+    Enrolment(LocalMsp),
+    /// Is shown in handshakes.
+    Tls(Audience, TlsIdentity),
+}
+
+/// Who sees a TLS certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Audience {
+    /// Callers of the HTTP listener of this name.
+    Http(&'static str),
+    /// Applications and peers, on a listener of their own.
+    Clients,
+    /// Those, and other nodes on the same listener.
+    Everybody,
+    /// Nodes that connect to this one. Its key stands for this node on channels of type etcdraft.
+    Members,
+    /// Nodes that this one connects to.
+    Dialled,
+}
+
+/// The certificates of a process that may be renewed.
+#[derive(Debug, Default)]
+pub(crate) struct Renewals {
+    /// Locked while files are read.
+    watched: Mutex<Vec<Watched>>,
+    found: Mutex<Found>,
+    /// That of the first listener for peers, with its audience.
+    shown_to_peers: OnceLock<(Audience, TlsIdentity)>,
+    /// Those of a standalone frontend's TCP listeners. Peers may use any one of them.
+    shown_on_tcp: OnceLock<Vec<TlsIdentity>>,
+}
+
+/// What the last look has found.
+#[derive(Clone, Debug, Default)]
+struct Found {
+    in_use: Vec<WatchedCertificate>,
+    /// When the first channel ceases to vouch for the certificate that peers see.
+    authority_end: Option<i64>,
+    held_back: Vec<String>,
+}
+
+#[derive(Debug)]
+struct Watched {
+    credential: Credential,
+    /// Of its files when they were last read.
+    stamps: Vec<Option<Stamp>>,
+    read_at: Instant,
+    /// What they held, unless it is in use.
+    waiting: Option<Result<Renewed, String>>,
+}
+
+/// Inode, length and time of the last change.
+type Stamp = (u64, u64, i64, i64);
+
+#[derive(Debug)]
+struct Renewed {
+    certificate: Certificate,
+    /// With its key as one that signs for a member, if it is that of [`Audience::Members`].
+    tls: Option<(TlsIdentity, Option<Arc<SigningKey>>)>,
+}
+
+/// What a node answers when it is told to read its certificates.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct InUse {
+    /// Why files are not in use, or no channel should name what is.
+    pub(crate) held_back: Vec<String>,
+    /// The three certificates that a channel names for a consenter, in PEM.
+    pub(crate) identity: String,
+    pub(crate) client_tls: String,
+    pub(crate) server_tls: String,
+    /// The channels that it has joined, each with its consenter id there unless it is not known to have one.
+    pub(crate) channels: Vec<(String, Option<u32>)>,
+    /// Those that may count on it as a consenter.
+    #[serde(default)]
+    pub(crate) expected: Vec<String>,
+}
+
+impl Registrar {
+    /// Renews this from its files from now on.
+    pub(crate) fn keep_current(&self, credential: Credential) {
+        if let Credential::Tls(audience @ (Audience::Clients | Audience::Everybody), identity) = &credential {
+            self.0.renewals.shown_to_peers.get_or_init(|| (*audience, identity.clone()));
+        }
+        lock(&self.0.renewals.watched).push(Watched {
+            credential,
+            stamps: Vec::new(),
+            read_at: Instant::now(),
+            waiting: None,
+        });
+    }
+
+    /// Notes what the listeners of a standalone frontend show, if all have TLS on TCP. Otherwise peers may use another.
+    pub(crate) fn note_listeners(&self, shown: Vec<TlsIdentity>) {
+        self.0.renewals.shown_on_tcp.get_or_init(|| shown);
+    }
+
+    /// These certificates as they are after their renewals, and the authority on which peers accept this process.
+    pub(crate) fn renewed(&self, certificates: &[WatchedCertificate]) -> Vec<WatchedCertificate> {
+        let found = lock(&self.0.renewals.found);
+        let now = |first: &WatchedCertificate| {
+            let named = found.in_use.iter().filter(|it| it.name == first.name);
+            named.min_by_key(|it| it.not_after_unix_s).unwrap_or(first).clone()
+        };
+        let authority = |not_after_unix_s| WatchedCertificate { name: "tls_authority".to_owned(), not_after_unix_s };
+        certificates.iter().map(now).chain(found.authority_end.map(authority)).collect()
+    }
+
+    /// Reads all certificates at once. Blocks the thread.
+    pub(crate) fn renew_now(&self) -> anyhow::Result<InUse> {
+        let inner = &self.0;
+        lock(&inner.renewals.watched).iter_mut().for_each(|watched| watched.stamps.clear());
+        inner.renew();
+        let watched = lock(&inner.renewals.watched);
+        let pem = |audience| {
+            let found = watched.iter().find(|it| it.credential.audience() == audience);
+            anyhow::Ok(found.context("this process is no node")?.credential.certificate()?.to_pem())
+        };
+        let consenter_id = |id: &ChannelId| {
+            let group = group_of(&inner.ordered(id)?.newest_config()).ok()?;
+            Some(group.consenter(inner.keys.membership(&group)?.me)?.id)
+        };
+        let expected =
+            inner.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
+        // No channel should come to name a certificate that peers refuse.
+        let distrust = |id: &ChannelId| {
+            let (config, us) = (inner.ordered(id)?.newest_config(), consenter_id(id)?);
+            let why = inner.distrust_of_peers(&config, config.consenters().iter().find(|it| it.id == us)?)?;
+            Some(format!("channel {id}: {why}"))
+        };
+        let mut held_back = inner.held_back();
+        let is_named_by_channels = inner.has_one_listener();
+        let refusal = inner.distrust_of_clients().filter(|_| is_named_by_channels);
+        held_back.extend(refusal.or_else(|| inner.joined().iter().find_map(distrust)));
+        Ok(InUse {
+            expected,
+            held_back,
+            identity: pem(None)?,
+            client_tls: pem(Some(Audience::Dialled))?,
+            server_tls: pem(Some(Audience::Members))?,
+            channels: inner.joined().iter().map(|id| (id.to_string(), consenter_id(id))).collect(),
+        })
+    }
+}
+
+impl Inner {
+    /// Why certificates in the files are not in use.
+    pub(crate) fn held_back(&self) -> Vec<String> {
+        lock(&self.renewals.found).held_back.clone()
+    }
+
+    /// Reads files.
+    fn renew(&self) {
+        let (mut all, mut found) = (lock(&self.renewals.watched), Found::default());
+        for Watched { credential, stamps, read_at, waiting } in all.iter_mut() {
+            let now: Vec<_> = credential.files().iter().map(|file| stamp(file)).collect();
+            // A failure to read may pass while the files stay as they are.
+            if *stamps != now || matches!(waiting, Some(Err(_))) && read_at.elapsed() >= READ_AGAIN_AFTER {
+                *read_at = Instant::now();
+                (*stamps, *waiting) = (now, credential.read().map_err(|error| describe(&error)).transpose());
+            }
+            // Channels change and clocks advance, so what waits is judged each time.
+            let taken = waiting.as_ref().map(|read| self.take(credential, read.as_ref().map_err(Clone::clone)?));
+            match taken {
+                Some(Err(why)) => {
+                    let warning = format!("the new {} is not in use: {why}", credential.description());
+                    found.held_back.extend((!found.held_back.contains(&warning)).then_some(warning));
+                }
+                _ => *waiting = None,
+            }
+            let in_use = credential.name().zip(credential.certificate().ok());
+            found.in_use.extend(in_use.map(|(name, certificate)| WatchedCertificate {
+                name: name.to_owned(),
+                not_after_unix_s: certificate.not_after_unix_s(),
+            }));
+        }
+        let shown = self.chain_for_peers();
+        let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
+        found.authority_end = self.channels.list().iter().filter_map(end_in).min();
+        let before = std::mem::replace(&mut *lock(&self.renewals.found), found.clone());
+        found.held_back.iter().filter(|it| !before.held_back.contains(it)).for_each(|it| tracing::warn!("{it}"));
+    }
+
+    fn take(&self, credential: &Credential, Renewed { certificate, tls }: &Renewed) -> Result<(), String> {
+        let old = credential.certificate().map_err(|error| error.to_string())?;
+        let new_file = tls.as_ref().map(|(next, _)| file_of(next)).unwrap_or_default();
+        self.vet(credential, (&old, certificate), &new_file, SystemTime::now())?;
+        match (credential, tls) {
+            (Credential::Enrolment(msp), _) => msp.identity().renew(certificate.clone()),
+            (Credential::Tls(_, identity), Some((next, key))) => {
+                identity.renew(next);
+                if let Some(key) = key {
+                    self.keys.tls.store(Some(Arc::clone(key)));
+                }
+                self.tls_keys.rcu(|keys| keys.renewed(key.as_deref()));
+            }
+            (Credential::Tls(..), None) => {}
+        }
+        let until = prost_types::Timestamp { seconds: certificate.not_after_unix_s(), nanos: 0 };
+        tracing::info!(%until, serial = hex::encode(certificate.serial()), "the new {} is in use", credential.description());
+        Ok(())
+    }
+}
+
+impl Credential {
+    const fn audience(&self) -> Option<Audience> {
+        match self {
+            Self::Enrolment(_) => None,
+            Self::Tls(audience, _) => Some(*audience),
+        }
+    }
+
+    /// That of its [`WatchedCertificate`].
+    const fn name(&self) -> Option<&'static str> {
+        match self.audience() {
+            None => Some("signing"),
+            Some(Audience::Http(name)) => Some(name),
+            Some(Audience::Clients | Audience::Everybody) => Some("tls"),
+            Some(Audience::Dialled) => Some("cluster"),
+            Some(Audience::Members) => None,
+        }
+    }
+
+    fn description(&self) -> String {
+        match self {
+            Self::Enrolment(_) => "enrolment certificate".to_owned(),
+            Self::Tls(..) => format!("TLS certificate {}", self.files().first().cloned().unwrap_or_default().display()),
+        }
+    }
+
+    fn files(&self) -> Vec<PathBuf> {
+        match self {
+            Self::Enrolment(msp) => msp.certificate_files(),
+            Self::Tls(_, identity) => {
+                identity.files().into_iter().flat_map(|(it, key)| [it.into(), key.into()]).collect()
+            }
+        }
+    }
+
+    /// The one in use.
+    fn certificate(&self) -> anyhow::Result<Certificate> {
+        Ok(match self {
+            Self::Enrolment(msp) => msp.identity().current().certificate().clone(),
+            Self::Tls(_, identity) => Certificate::from_der(identity.current().certificate())?,
+        })
+    }
+
+    /// None if the files hold what is in use.
+    fn read(&self) -> anyhow::Result<Option<Renewed>> {
+        match self {
+            Self::Enrolment(msp) => {
+                // Its text has the cause already.
+                let certificate = msp.read_certificate().map_err(|error| anyhow::anyhow!("{error}"))?;
+                check_newest(&certificate, &self.files())?;
+                Ok((certificate.der() != self.certificate()?.der()).then_some(Renewed { certificate, tls: None }))
+            }
+            Self::Tls(audience, identity) => {
+                let Some((file, key_file)) = identity.files() else { return Ok(None) };
+                let next = TlsIdentity::load(file, key_file)?;
+                if next.chain() == identity.current().chain() {
+                    return Ok(None);
+                }
+                let certificate = Certificate::from_der(next.certificate())?;
+                let key = (*audience == Audience::Members)
+                    .then(|| SigningKey::load_matching(key_file, certificate.spki_der()));
+                Ok(Some(Renewed { certificate, tls: Some((next, key.transpose()?.map(Arc::new))) }))
+            }
+        }
+    }
+}
+
+/// Of the files in `signcerts`, only the first by name counts.
+fn check_newest(counted: &Certificate, files: &[PathBuf]) -> anyhow::Result<()> {
+    for file in files.iter().filter(|file| file.parent().is_some_and(|folder| folder.ends_with("signcerts"))) {
+        let mut found =
+            load_certificates(file).unwrap_or_default().into_iter().filter_map(|der| Certificate::from_der(&der).ok());
+        let is_newer = found.any(|it| !it.is_ca() && it.not_before_unix_s() > counted.not_before_unix_s());
+        ensure!(!is_newer, "an older one comes before {} by its name: take that out of the folder", file.display());
+    }
+    Ok(())
+}
+
+/// Looks at the files for as long as there is the registrar. Polling also sees the links that Kubernetes swaps.
+pub(crate) async fn watch(registrar: Weak<Inner>) {
+    loop {
+        tokio::time::sleep(LOOK_INTERVAL).await;
+        let Some(inner) = registrar.upgrade() else { return };
+        drop(spawn_blocking(move || inner.renew()).await);
+    }
+}
+
+/// The certificate, and what follows it in its file.
+fn file_of(identity: &TlsIdentity) -> Vec<Certificate> {
+    identity.current().chain().iter().map_while(|der| Certificate::from_der(der).ok()).collect()
+}
+
+fn stamp(file: &Path) -> Option<Stamp> {
+    std::fs::metadata(file).ok().map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+const LOOK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// Each reading may log what it passes over.
+const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);

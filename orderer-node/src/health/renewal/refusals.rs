@@ -1,0 +1,144 @@
+//! Why clients, peers and nodes refuse a TLS certificate that is in use.
+//!
+//! A renewal holds such a certificate back, but a start takes it. Other nodes do not notice, because they pin its key.
+
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use fabric_channel::{Certificate, ChannelConfig, Consenter};
+use fabric_proto::ChannelId;
+use frontend_shim::channels::Channel;
+use frontend_shim::status::Counters;
+
+use super::vetting::{date_fault, is_valid_for, time, unix_s};
+use super::{Audience, authorities, file_of};
+use crate::channels::registrar::Inner;
+
+impl Inner {
+    /// The certificate, and what follows it in its file.
+    pub(super) fn chain_for_peers(&self) -> Vec<Certificate> {
+        self.renewals.shown_to_peers.get().map(|(_, shown)| file_of(shown)).unwrap_or_default()
+    }
+
+    /// The channels whose peers refuse it because its authority has expired.
+    pub(crate) fn expired_authorities(&self) -> Vec<(ChannelId, String)> {
+        let (shown, now) = (self.chain_for_peers(), unix_s(SystemTime::now()));
+        let expired = |channel: &Arc<Channel>| {
+            let end = authorities::refused_from(&channel.config(), &shown).filter(|end| *end < now)?;
+            let why = format!(
+                "the authority of this node's TLS certificate has expired at {}, so peers refuse it: replace that \
+                 (docs/consenters.md#revoke-a-certificate-or-replace-an-authority)",
+                time(end)
+            );
+            Some((channel.id().clone(), why))
+        };
+        self.channels.list().iter().filter(|_| self.hosting.collects()).filter_map(expired).collect()
+    }
+
+    /// For a process that relays to these consenters. Its sessions last, so their next restart would cut it off.
+    pub(crate) fn distrust_of_nodes(&self, config: &ChannelConfig) -> Option<String> {
+        let shown = Certificate::from_der(self.hosting.mesh_identity().certificate()).ok()?;
+        let is_members = config.consenters().iter().any(|it| it.client_tls_cert.spki_der() == shown.spki_der());
+        let end = Some(shown.not_after_unix_s()).filter(|end| *end < unix_s(SystemTime::now()) && !is_members)?;
+        Some(format!(
+            "its TLS client certificate has expired at {}, so nodes refuse its next sessions: renew it, and restart",
+            time(end)
+        ))
+    }
+
+    /// What makes every client refuse it, whatever address and authorities that goes by.
+    pub(crate) fn distrust_of_clients(&self) -> Option<String> {
+        let shown = self.chain_for_peers().into_iter().next().filter(|_| self.hosting.collects())?;
+        let (fault, remedy) = match date_fault(&shown, SystemTime::now()) {
+            Some(fault) => (fault, "renew it, or correct the clock"),
+            None if shown.may_authenticate_servers() => return None,
+            None => ("lacks the usage serverAuth".to_owned(), "renew it"),
+        };
+        Some(format!("this node's TLS certificate {fault}, so peers refuse it: {remedy}"))
+    }
+
+    /// Why peers refuse every listener of a standalone frontend, whatever authorities they have.
+    pub(crate) fn lack_of_server_usage(&self) -> Option<String> {
+        let is_unfit = |file: &[Certificate]| file.first().is_some_and(|it| !it.may_authenticate_servers());
+        self.are_all_listeners(is_unfit).then(|| NO_SERVER_USAGE.to_owned())
+    }
+
+    /// The same for the peers of this channel, until one has come in: a proxy may show them another certificate.
+    pub(crate) fn distrust_of_listeners(&self, config: &ChannelConfig, counters: &Counters) -> Option<String> {
+        let is_foreign = |file: &[Certificate]| !file.is_empty() && !has_authority(config, file);
+        self.lack_of_server_usage().or_else(|| {
+            let remedy = "correct General.TLS.Certificate or BFT.Listeners, or add that authority to the channel";
+            (!counters.has_admitted_peer() && self.are_all_listeners(is_foreign))
+                .then(|| format!("{NO_AUTHORITY}: {remedy}"))
+        })
+    }
+
+    /// False at a node, and at a frontend with a Unix socket or a plain port for clients.
+    fn are_all_listeners(&self, is_so: impl Fn(&[Certificate]) -> bool) -> bool {
+        let shown = self.renewals.shown_on_tcp.get().filter(|shown| !shown.is_empty());
+        shown.is_some_and(|shown| shown.iter().all(|identity| is_so(&file_of(identity))))
+    }
+
+    /// Beside a cluster port, a proxy may show peers another certificate than this node's.
+    pub(crate) fn has_one_listener(&self) -> bool {
+        matches!(self.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)))
+    }
+
+    /// For a certificate that the channel does not name.
+    pub(crate) fn distrust_of_peers(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
+        let (file, address) = (self.chain_at_endpoint(config, us)?, us.address());
+        let shown = file.first().filter(|shown| shown.der()[..] != us.server_tls_cert.der()[..])?;
+        if !has_authority(config, &file) {
+            return Some(format!("{NO_AUTHORITY}: {CORRECT}, or add that authority to the channel"));
+        }
+        // Where the named one lacks the address too, peers know this node by another name.
+        let has_lost_name =
+            self.has_one_listener() && is_valid_for(&us.server_tls_cert, &address) && !is_valid_for(shown, &address);
+        has_lost_name
+            .then(|| format!("this node's TLS certificate is not valid for {address}, so peers refuse it: {CORRECT}"))
+    }
+
+    /// Also for the certificate that the channel names. An update can take its authority from several nodes at once,
+    /// and the next update must still reach them, so this takes no node from its clients.
+    pub(crate) fn lost_authority(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
+        let file = self.chain_at_endpoint(config, us).filter(|_| self.has_one_listener() && self.hosting.collects())?;
+        (!has_authority(config, &file)).then(|| {
+            format!("{NO_AUTHORITY}: add that authority to the channel, or get a certificate of one that it has")
+        })
+    }
+
+    /// The part of [`Self::distrust_of_peers`] that this node's files are to blame for. Where the certificate that the
+    /// channel names has no authority either, an update has taken that, or peers have one of their own.
+    pub(crate) fn distrust_of_files(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
+        let why = self.distrust_of_peers(config, us)?;
+        let named = std::slice::from_ref(&us.server_tls_cert);
+        (has_authority(config, named) || has_authority(config, &self.chain_for_peers())).then_some(why)
+    }
+
+    /// What peers see, if they dial this consenter's address, or beside a cluster port an endpoint on its host.
+    fn chain_at_endpoint(&self, config: &ChannelConfig, us: &Consenter) -> Option<Vec<Certificate>> {
+        let address = us.address();
+        let is_ours = |endpoint: &str| match self.has_one_listener() {
+            true => endpoint == address,
+            false => self.hosting.collects() && host_of(endpoint) == host_of(&address),
+        };
+        config.endpoints().any(is_ours).then(|| self.chain_for_peers()).filter(|file| !file.is_empty())
+    }
+}
+
+fn has_authority(config: &ChannelConfig, file: &[Certificate]) -> bool {
+    let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
+    authorities::path_in(file).any(|certificate| organisations().any(|msp| msp.has_issued_tls(certificate)))
+}
+
+fn host_of(address: &str) -> Option<String> {
+    Some(address.rsplit_once(':')?.0.to_ascii_lowercase())
+}
+
+const NO_AUTHORITY: &str =
+    "no orderer organisation has the authority of this node's TLS certificate, so peers refuse it";
+
+const NO_SERVER_USAGE: &str = "this frontend's TLS certificate lacks the usage serverAuth, so peers refuse it: correct \
+                               General.TLS.Certificate, which may be swapped with General.Cluster.ClientCertificate";
+
+const CORRECT: &str = "correct General.TLS.Certificate";

@@ -1,0 +1,248 @@
+//! Manages the ledger folders of this node's channels.
+
+mod archive;
+mod certificates;
+mod channel_locks;
+pub(crate) mod fast_forward;
+mod growing_timeout;
+mod join_copy;
+pub(crate) mod kept_blocks;
+mod pruning;
+mod pull;
+pub(crate) mod repair;
+mod set_aside;
+pub(crate) mod sources;
+pub(crate) mod statement;
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, PoisonError};
+
+use anyhow::Context as _;
+use block_store::ledger::{Ledger, LedgerError};
+use blockcutter::Level;
+use bytes::Bytes;
+use fabric_proto::ChannelId;
+use replica_host::disk::{presence, private};
+
+pub(crate) use self::channel_locks::ChannelLocks;
+pub use self::pruning::Disposal;
+pub(crate) use self::repair::OpenLedgers;
+use self::repair::REMEDY;
+use super::life_lock::Work;
+use crate::channels::registrar::{Entry, Inner};
+use crate::config::group_folders;
+use crate::data_folder::join_block::JoinBlock;
+use crate::data_folder::store::JoinStore;
+use crate::tasks::spawn_blocking;
+
+/// What a change of a ledger's files affects.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Change {
+    /// Only blocks that no join or move reads, or that a catch-up might store as well. Joins and moves go on meanwhile.
+    OldBlocks,
+    /// The blocks that decide this node's role in the channel.
+    NewestBlocks,
+}
+
+impl Entry {
+    /// The ledger of a channel that is ordered or followed.
+    fn ledger(&self) -> Option<&Arc<Ledger>> {
+        match self {
+            Self::Consenter { channel, .. } => Some(&channel.ledger),
+            Self::Follower { following, .. } => Some(&following.ledger),
+            Self::HeldBack { .. } | Self::Changing { .. } | Self::Failed { .. } | Self::Removing => None,
+        }
+    }
+}
+
+impl Inner {
+    pub(crate) fn ledger_dir(&self, id: &ChannelId) -> PathBuf {
+        self.ledgers_dir.join(id.as_str())
+    }
+
+    /// The ledgers of the channels that are ordered or followed.
+    pub(crate) fn ledgers(&self) -> Vec<(ChannelId, Arc<Ledger>)> {
+        self.entries().iter().filter_map(|(id, entry)| Some((id.clone(), Arc::clone(entry.ledger()?)))).collect()
+    }
+
+    /// Changes the files of a channel's ledger on a blocking thread. The channel cannot be removed meanwhile, which
+    /// would give its folder to another ledger.
+    async fn change_ledger(
+        &self,
+        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        kind: Change,
+        change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
+    ) -> anyhow::Result<()> {
+        // No blocking thread waits for the `Life`, which needs such threads itself.
+        let turn = self.life.hold(Work::Channel(id.clone(), "rewriting its ledger")).await;
+        anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
+        let in_use = self.folders.of(id).read_owned().await;
+        let (locks, ledger) = ((in_use, (kind == Change::NewestBlocks).then_some(turn)), Arc::clone(ledger));
+        let changing = spawn_blocking(move || {
+            let _locks = locks;
+            change(&ledger)
+        });
+        changing.await?
+    }
+
+    /// Is this still the ledger in the folder of a joined channel?
+    fn is_open(&self, id: &ChannelId, ledger: &Arc<Ledger>) -> bool {
+        let is_joined = self.entries().get(id).is_some_and(|entry| !matches!(entry, Entry::Removing));
+        is_joined && self.open_ledgers.all().get(id).is_some_and(|open| Arc::ptr_eq(open, ledger))
+    }
+
+    /// Opens the ledger of a channel with every block that is intact. The others are repaired in the background.
+    pub(crate) fn open_ledger(&self, id: &ChannelId) -> anyhow::Result<Arc<Ledger>> {
+        self.close_ledger(id);
+        let opened = Ledger::open_mending(&self.ledger_dir(id));
+        if opened.as_ref().is_err_and(LedgerError::is_damage) {
+            self.open_ledgers.too_damaged().insert(id.clone());
+        } else {
+            self.open_ledgers.too_damaged().remove(id);
+        }
+        let ledger = opened.map_err(|error| match error {
+            error if !error.is_damage() => anyhow::Error::new(error),
+            // An error of the system must stay among the causes, or the opening is not tried again.
+            error @ LedgerError::Io { .. } => {
+                anyhow::Error::new(error).context(format!("its ledger cannot be read ({REMEDY})"))
+            }
+            error => anyhow::anyhow!("{error}; {REMEDY}"),
+        })?;
+        let ledger = Arc::new(if self.hosting.level() >= Level::COMPACT { ledger.with_packing() } else { ledger });
+        self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
+        Ok(ledger)
+    }
+
+    /// Lets go of a ledger. It closes with its last reader.
+    pub(crate) fn close_ledger(&self, id: &ChannelId) {
+        let ledger = self.open_ledgers.all().remove(id);
+        drop(ledger);
+    }
+
+    /// The ledger that is open for a channel.
+    pub(crate) fn opened_ledger(&self, id: &ChannelId) -> anyhow::Result<Arc<Ledger>> {
+        self.open_ledgers.all().get(id).cloned().context("its ledger is not open")
+    }
+
+    /// Opens the ledger of a channel that was joined before this start, and reads its join block.
+    pub(crate) fn open_joined(&self, id: &ChannelId, block: Bytes) -> anyhow::Result<(JoinBlock, Arc<Ledger>)> {
+        let ledger = self.open_ledger(id)?;
+        let block = match join_copy::replacement(&block, &ledger) {
+            None => block,
+            Some(whole) => {
+                // Closed, so that the next attempt comes here again.
+                let kept = self.store.keep(id, &whole).inspect_err(|_| self.close_ledger(id));
+                kept.context("cannot replace the damaged join block")?;
+                tracing::warn!(channel = %id, "the join block was damaged, and is replaced from the ledger; check the disk");
+                ledger.note_repair();
+                whole
+            }
+        };
+        let join = JoinBlock::decode(block).map_err(anyhow::Error::msg);
+        let join = join.context("the join block that was kept cannot be read")?;
+        // Closed, so that the next attempt comes here again.
+        JoinStore::check_name(id.as_str(), join.config.channel_id()).inspect_err(|_| self.close_ledger(id))?;
+        // A node that is restored from join blocks alone has no groups either.
+        if join.number == 0 && group_folders(&self.data_dir.join("groups")).is_ok_and(|all| !all.is_empty()) {
+            ledger.note_former_height(1);
+        }
+        Ok((join, ledger))
+    }
+
+    /// Deletes the blocks of a channel. They are moved aside first, so that the place is free for a channel of the same
+    /// name even while a reader still has a file open.
+    pub(crate) fn throw_away_ledger(&self, id: &ChannelId) -> anyhow::Result<()> {
+        self.retire_ledger(id);
+        if !presence::exists(&self.ledger_dir(id))? {
+            return Ok(());
+        }
+        delete_later(vec![self.move_ledger(&self.ledger_dir(id), id, REMOVED)?]);
+        Ok(())
+    }
+
+    /// Refuses to give up a ledger for another chain while all its blocks were there before its join block was
+    /// configured. A wrong file looks like a channel that was made anew, and naming the right one must undo it.
+    pub(crate) fn check_replaceable(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<()> {
+        let own_height = self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).get(id).copied();
+        anyhow::ensure!(
+            own_height != Some(ledger.height()),
+            "the block in BFT.Channels is not of the chain in {}. Name the right block and restart; if the channel was \
+             made anew or recovered without these blocks, stop, move that folder away and start again",
+            self.ledger_dir(id).display()
+        );
+        Ok(())
+    }
+
+    /// Frees the place of a channel's blocks, and keeps them for the operator.
+    pub(crate) fn set_ledger_aside(&self, id: &ChannelId) -> anyhow::Result<()> {
+        self.retire_ledger(id);
+        if !presence::exists(&self.ledger_dir(id))? {
+            return Ok(());
+        }
+        let to = self.move_ledger(&self.ledger_dir(id), id, SET_ASIDE)?;
+        tracing::warn!(channel = %id,
+            "the blocks that were here are now in {}. They may be the only copy, and stay until the command `discard` deletes them",
+            to.display());
+        Ok(())
+    }
+
+    /// Lets go of a ledger whose folder is about to go. Blocks may still be on their way to it.
+    fn retire_ledger(&self, id: &ChannelId) {
+        self.own_heights.lock().unwrap_or_else(PoisonError::into_inner).remove(id);
+        self.open_ledgers.too_damaged().remove(id);
+        let ledger = self.open_ledgers.all().remove(id);
+        if let Some(ledger) = ledger {
+            ledger.retire();
+        }
+    }
+
+    fn move_ledger(&self, from: &Path, id: &ChannelId, folder: &str) -> anyhow::Result<PathBuf> {
+        let folder = self.data_dir.join(folder);
+        private::create_folder(&folder).with_context(|| format!("cannot create {}", folder.display()))?;
+        let to = unused_name(&folder, id);
+        std::fs::rename(from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
+        // After a loss of power the ledger must be in its new place, and only there: it would block its name.
+        folder.ancestors().take(2).chain(from.parent()).try_for_each(crate::commands::migration::sync_dir)?;
+        Ok(to)
+    }
+}
+
+/// Begins to delete what a stop has left of ledgers that were thrown away.
+pub(crate) fn empty_removed(data_dir: &Path) {
+    let folder = data_dir.join(REMOVED);
+    match std::fs::read_dir(&folder).and_then(|left| left.map(|entry| Ok(entry?.path())).collect()) {
+        Ok(left) => delete_later(left),
+        Err(error) if error.kind() == ErrorKind::NotFound => {}
+        Err(error) => tracing::warn!(%error, "cannot empty {}, which is no longer needed", folder.display()),
+    }
+}
+
+/// A large ledger takes minutes, for which neither other channels nor a stop shall wait.
+fn delete_later(folders: Vec<PathBuf>) {
+    let delete = |folder: PathBuf| match std::fs::remove_dir_all(&folder) {
+        Err(error) if error.kind() != ErrorKind::NotFound => {
+            tracing::warn!(%error, "cannot delete {}, which is no longer needed", folder.display());
+        }
+        _ => {}
+    };
+    if let Err(error) =
+        std::thread::Builder::new().name("delete".to_owned()).spawn(move || folders.into_iter().for_each(delete))
+    {
+        tracing::warn!(%error, "the blocks of a removed channel stay until the next start");
+    }
+}
+
+/// A name below `dir` that nothing has yet.
+fn unused_name(dir: &Path, id: &ChannelId) -> PathBuf {
+    let free = (0_u64..)
+        .map(|number| dir.join(format!("{id}.{number}")))
+        .find(|path| !presence::exists(path).unwrap_or(false));
+    free.unwrap_or_else(|| dir.join(id.as_str()))
+}
+
+/// Where ledgers are moved before they are deleted.
+const REMOVED: &str = "removed";
+
+/// Where they stay.
+const SET_ASIDE: &str = "set-aside";

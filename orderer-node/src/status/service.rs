@@ -1,0 +1,85 @@
+//! The section of the status report that says what the node does for each channel.
+
+use channel_life::serving::{Need, Reason, Verdict};
+use frontend_shim::status::StatusReport;
+use serde::{Deserialize, Serialize};
+
+use crate::health::serving::Service;
+
+/// The verdict on one channel (docs/monitoring.md#serving).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ServiceReport {
+    pub(crate) channel: String,
+    /// `serving`, `moving`, `following`, `waiting` or `stuck`.
+    pub(crate) state: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reason: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cause: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    remedy: Option<String>,
+    /// Is the node still on its way back into the channel after its start?
+    pub(crate) is_returning: bool,
+    /// Why the node should not be stopped.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) need: Option<String>,
+    /// Would the channel go on without the node, if only the other consenters were well?
+    pub(crate) lacks_others: bool,
+    /// Would it pause even then?
+    pub(crate) is_always_needed: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) peer_ahead: Option<PeerAheadReport>,
+}
+
+/// That a peer claims blocks which the consenters lack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct PeerAheadReport {
+    pub(crate) warning: String,
+    /// See [`channel_life::serving::PeerAhead::is_grave`].
+    pub(crate) is_grave: bool,
+}
+
+impl ServiceReport {
+    pub(crate) const SECTION: &str = "service";
+
+    pub(super) fn of(Service { info, verdict, is_returning, need, peer_ahead, .. }: &Service) -> Self {
+        Self {
+            channel: info.id.to_string(),
+            state: verdict.state().to_owned(),
+            reason: verdict.reason().map(|reason| reason.label().to_owned()),
+            cause: verdict.cause().map(str::to_owned),
+            remedy: verdict.remedy().map(str::to_owned),
+            is_returning: *is_returning,
+            need: need.as_ref().map(ToString::to_string),
+            lacks_others: matches!(need, Some(Need::Without(_))),
+            is_always_needed: *need == Some(Need::Always),
+            peer_ahead: peer_ahead
+                .as_ref()
+                .map(|it| PeerAheadReport { warning: it.to_string(), is_grave: it.is_grave() }),
+        }
+    }
+
+    /// In the order of the channels' names. None if the report is not that of a running node.
+    pub(crate) fn all_in(report: &StatusReport) -> Option<Vec<Self>> {
+        Vec::deserialize(report.sections.get(Self::SECTION)?).ok()
+    }
+
+    /// The cause with its remedy, unless the node does its work.
+    pub(crate) fn explanation(&self) -> Option<String> {
+        Some(format!("{}. {}", self.cause.as_ref()?, self.remedy.as_ref()?))
+    }
+
+    pub(crate) fn is_serving(&self) -> bool {
+        self.state == Verdict::Serving.state()
+    }
+
+    pub(crate) fn takes_envelopes(&self) -> bool {
+        self.is_serving() || self.state == Verdict::Moving(Reason::Moving.into()).state()
+    }
+
+    /// Do clients miss nothing here, because the node only follows the channel?
+    pub(crate) fn is_of_plain_follower(&self) -> bool {
+        self.state == Verdict::Following.state() || self.reason.as_deref() == Some(Reason::NoSource.label())
+    }
+}
