@@ -6,6 +6,7 @@ mod server;
 mod token;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -75,17 +76,29 @@ impl StatusReport {
     pub fn traces(&self) -> Option<TraceReport> {
         TraceReport::deserialize(self.sections.get(TraceReport::SECTION)?).ok()
     }
+}
 
-    /// A report of the channels and counters, with the sections that a node and a standalone frontend share.
+/// The typed part of the status that a node and a standalone frontend share: what their clients see and do.
+#[derive(Clone, Debug, Default)]
+pub struct ClientSideReport {
+    /// Version of this program.
+    pub version: String,
+    /// Every channel, by name.
+    pub channels: Vec<ChannelReport>,
+    pub counters: CountersReport,
+    /// Empty if the process has no audit log.
+    pub audit: Vec<AuditReport>,
+    pub settings: Vec<ChannelSettings>,
+    /// None if the process exports no traces.
+    pub traces: Option<TraceReport>,
+}
+
+impl ClientSideReport {
     #[must_use]
     pub fn of(channels: &Channels, counters: &Counters) -> Self {
         let Recorders { audit, tracer } = channels.recorders();
-        let audit = audit.as_ref().map(|log| serde_json::to_value(log.report()).unwrap_or_default());
-        let settings: Vec<_> = channels.list().iter().filter_map(|channel| channel.settings()).collect();
-        let settings = serde_json::to_value(&settings).ok().filter(|_| !settings.is_empty());
-        let traces = tracer.as_ref().map(|tracer| serde_json::to_value(tracer.report()).unwrap_or_default());
-        let sections =
-            [(AuditReport::SECTION, audit), (ChannelSettings::SECTION, settings), (TraceReport::SECTION, traces)];
+        let settings =
+            channels.list().iter().filter_map(|channel| channel.settings()).map(Arc::unwrap_or_clone).collect();
         let channels = channels.list().into_iter().map(|channel| {
             let heights = *channel.ledger().watch().borrow();
             ChannelReport {
@@ -100,10 +113,23 @@ impl StatusReport {
         });
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            complaints: Vec::new(),
             channels: channels.collect(),
             counters: counters.report(),
-            sections: sections.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
+            audit: audit.iter().flat_map(|log| log.report()).collect(),
+            settings,
+            traces: tracer.as_ref().map(|tracer| tracer.report()),
         }
+    }
+}
+
+impl From<ClientSideReport> for StatusReport {
+    fn from(ClientSideReport { version, channels, counters, audit, settings, traces }: ClientSideReport) -> Self {
+        let sections = [
+            (AuditReport::SECTION, (!audit.is_empty()).then(|| serde_json::json!(audit))),
+            (ChannelSettings::SECTION, (!settings.is_empty()).then(|| serde_json::json!(settings))),
+            (TraceReport::SECTION, traces.map(|traces| serde_json::json!(traces))),
+        ];
+        let sections = sections.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect();
+        Self { version, complaints: Vec::new(), channels, counters, sections }
     }
 }

@@ -1,12 +1,21 @@
 //! The life cycle of a node's channels, from joining to removal.
+//!
+//! The [`Registrar`](registrar::Registrar) owns the channel table. [`Life`](channel_life::life::Life) decides what
+//! becomes of each channel, and the module `performer` carries the steps out on the ledgers and the groups. Changes are
+//! serialised; reads do not wait for them.
 
 pub mod administration;
-pub(crate) mod follower;
-pub(crate) mod move_detection;
+mod changes;
+mod follower;
+mod missing_blocks;
+mod move_detection;
 pub mod participation;
-pub(crate) mod performer;
+mod performer;
+mod pruning;
 pub mod registrar;
-mod start;
-pub(crate) mod takeover;
+mod reporter;
+pub(crate) mod start;
+mod takeover;
 mod trial;
+mod trial_lanes;
 mod upkeep;

@@ -22,7 +22,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::status::{fetch, order};
 use replica_host::log::printable::{in_json, in_lines};
 
-use crate::ledgers::Disposal;
+use crate::ledgers::pruning::Disposal;
 use crate::status;
 pub use crate::status::socket::status_socket;
 use crate::status::socket::{ShortPath, Socket};

@@ -1,13 +1,13 @@
-//! Puts a node together from its configuration. Programs start one with [`NodeBuilder`].
+//! Puts a node together from its configuration. Programs start one with [`builder::NodeBuilder`].
 
-mod builder;
+pub mod builder;
 pub(crate) mod connections;
 mod journal_move;
 pub(crate) mod permissions;
 pub(crate) mod services;
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use anyhow::Context as _;
 use blockcutter::Verification;
@@ -27,26 +27,28 @@ use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::net::descriptors;
 use replica_host::net::listener::{Acceptors, Listener, ListenerLimits, MESH_CONNECTIONS_MAX, Security, acceptor};
+use replica_host::tls;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::trusted_clients::TrustedClients;
-use replica_host::tls::{self, ClientAuth, Spki};
+use replica_host::tls::{ClientAuth, Spki};
 use replica_host::work_pool::WorkPool;
 use tokio_util::sync::CancellationToken;
 
-pub use self::builder::NodeBuilder;
 use self::connections::{bind_status, bind_unix, frontend_acceptor, serve_clients, serve_frontends};
 use crate::channels::participation::JoinError;
-use crate::channels::registrar::{Registrar, RegistrarSetup};
+use crate::channels::registrar::Registrar;
+use crate::channels::start::RegistrarSetup;
 use crate::commands::{hand_over, level, prune, renew};
 use crate::config::{CertificateFiles, Config, FabricFolders};
-use crate::data_folder::{folders, journal_folder};
+use crate::data_folder::store::JoinStore;
+use crate::data_folder::{export_mark, folders, journal_folder};
 use crate::disk_space::Disks;
 use crate::execution::signer::BlockSigner;
 use crate::fault::{Fault, Faults};
 use crate::groups::hosting::HostingSetup;
-use crate::health::renewal::{Audience, Credential};
+use crate::health::renewal::{Audience, Credential, WatchedCertificate};
 use crate::keys::VoteSecret;
-use crate::operations::{LogSpec, WatchedCertificate};
+use crate::operations::LogSpec;
 use crate::runtime::begin_start_step;
 use crate::status::NodeStatus;
 use crate::tasks::{spawn, spawn_blocking};
@@ -85,7 +87,7 @@ impl Node {
         let tls_key = SigningKey::load_matching(&files.key, mesh_identity.spki()?.der())
             .map(Arc::new)
             .with_context(|| files.key.display().to_string())?;
-        Registrar::check_not_left_to_fabric(&config.data_dir)?;
+        export_mark::check_not_left_to_fabric(&config.data_dir)?;
         // That makes the name of a new folder durable.
         DirDisk::open_shared(&config.data_dir)
             .map_err(|error| error.source)
@@ -93,7 +95,7 @@ impl Node {
         permissions::tighten_data(&config.data_dir);
         permissions::tighten_consensus(config.journal_dir.as_deref(), &config.fabric_folders);
         // A second process with other settings must not change what the running node has recorded.
-        let alone = Registrar::lock_if_used(&config.data_dir)?;
+        let alone = JoinStore::lock_if_used(&config.data_dir)?;
         let FabricFolders { wal: fabrics_wal, journal_move, .. } = config.fabric_folders.clone();
         let journals_now = journal_move.as_ref().map(|plan| &plan.from).or(config.journal_dir.as_ref());
         folders::check(&config.data_dir, journals_now.map(PathBuf::as_path), fabrics_wal.as_deref())?;
@@ -131,7 +133,7 @@ impl Node {
         log: Arc<dyn LogSpec>,
         faults: Faults,
         shutdown: CancellationToken,
-    ) -> anyhow::Result<Registrar> {
+    ) -> anyhow::Result<Arc<Registrar>> {
         let closing = ClosesToken(Arc::clone(self.msp.identity().key()));
         log_verification_mode(config.verification);
         services::warn_of_ignored_settings(config);
@@ -146,10 +148,12 @@ impl Node {
             None => None,
         };
         let (mesh_acceptor, router) = (MeshAcceptor::new(), Arc::new(Router::new()));
-        let registrar = self.registrar(config, (&mesh_acceptor, &router), faults.clone()).await?;
+        let registrar = self.registrar(config, &mesh_acceptor, &router, faults.clone()).await?;
 
         begin_start_step("opening the endpoints");
-        self.credentials(config).into_iter().for_each(|credential| registrar.keep_current(credential));
+        self.credentials(config)
+            .into_iter()
+            .for_each(|credential| registrar.health().renewals.keep_current(credential));
 
         let counters = Arc::new(Counters::default());
         let limits = ServiceLimits::for_connections(config.connections_max);
@@ -186,18 +190,20 @@ impl Node {
         let status = NodeStatus {
             channels: self.channels.clone(),
             counters,
-            registrar: registrar.clone(),
+            health: Arc::clone(registrar.health()),
+            ledgers: Arc::clone(registrar.ledgers()),
             mesh_door: mesh_acceptor,
             listeners,
+            frontend_history: Mutex::default(),
         };
-        let observer = services::start(config, status, service, watched, log, &shutdown).await?;
+        let observer = services::start(config, &registrar, status, service, watched, log, &shutdown).await?;
         if let Some((socket, short_path)) = bind_status(config)? {
-            let others = hand_over::routes(registrar.clone(), self.channels.clone());
+            let others = hand_over::routes(Arc::clone(registrar.hosting()), self.channels.clone());
             let others = others.merge(prune::routes(registrar.clone())).merge(level::routes(registrar.clone()));
             let others = others.merge(crate::commands::settings::routes(self.channels.clone()));
-            let others = others.merge(renew::routes(registrar.clone()));
+            let others = others.merge(renew::routes(Arc::clone(&registrar.health().renewals)));
             let others = audit::http::commands(others, self.audit.clone());
-            let others = others.merge(crate::commands::recovery::routes(registrar.clone()));
+            let others = others.merge(crate::commands::recovery::routes(Arc::clone(registrar.health())));
             let observer = Arc::clone(&observer);
             spawn(shutdown.clone().run_until_cancelled_owned(async move {
                 socket.serve(move |listener| Arc::clone(&observer).serve_status(listener, others.clone())).await;
@@ -207,11 +213,11 @@ impl Node {
         spawn(report_unsynced(self.channels.clone(), faults));
         let (disks, room, stopped) = (Disks::of(config), self.room.clone(), shutdown.clone());
         spawn(async move { stopped.run_until_cancelled(disks.watch(room)).await });
-        // Listeners, frontends and recorders live as long as the node.
-        let recorders = self.recorders_guard;
+        // The listeners, the channels and the recorders live as long as the node.
+        let (recorders, kept_registrar) = (self.recorders_guard, Arc::clone(&registrar));
         spawn(async move {
             shutdown.cancelled().await;
-            drop((observer, closing, recorders));
+            drop((observer, kept_registrar, closing, recorders));
         });
         tracing::info!(%address, "Beginning to serve requests");
         Ok(registrar)
@@ -221,9 +227,10 @@ impl Node {
     async fn registrar(
         &mut self,
         config: &Config,
-        (mesh_acceptor, router): (&MeshAcceptor, &Arc<Router>),
+        mesh_acceptor: &MeshAcceptor,
+        router: &Arc<Router>,
         faults: Faults,
-    ) -> anyhow::Result<Registrar> {
+    ) -> anyhow::Result<Arc<Registrar>> {
         let identity = Arc::new(self.msp.identity().clone());
         let hosting = HostingSetup {
             identity: Arc::clone(&identity),

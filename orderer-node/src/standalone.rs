@@ -7,7 +7,7 @@ mod setup;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::audit;
@@ -27,9 +27,11 @@ use tokio_util::task::TaskTracker;
 
 use self::listeners::Socket;
 use self::setup::Setup;
-use crate::channels::registrar::{FrontendSetup, Registrar};
+use crate::channels::registrar::Registrar;
+use crate::channels::start::FrontendSetup;
 use crate::commands::prune;
 use crate::config::Config;
+use crate::data_folder::store::{JOINED, JoinStore};
 use crate::disk_space::{Disks, has_ended_full};
 use crate::fault::{Fault, Faults, is_of_later_release};
 use crate::node::connections::bind_status;
@@ -42,7 +44,7 @@ use crate::tasks::spawn_blocking;
 
 /// A running standalone frontend.
 pub struct Standalone {
-    registrar: Registrar,
+    registrar: Arc<Registrar>,
     /// Signs the results of config updates.
     key: Arc<SigningKey>,
     addresses: Vec<SocketAddr>,
@@ -56,7 +58,7 @@ pub struct Standalone {
 impl Standalone {
     /// Opens the ledgers, begins to connect to the nodes, and listens. `log` is served as `/logspec`.
     ///
-    /// The start wraps the panic hook, as a [node's](crate::node::NodeBuilder) does.
+    /// The start wraps the panic hook, as a [node's](crate::node::builder::NodeBuilder) does.
     pub async fn start(config: Config, log: Arc<dyn LogSpec>) -> anyhow::Result<Self> {
         watch_start(Box::pin(Self::open(config, log))).await
     }
@@ -66,7 +68,7 @@ impl Standalone {
         let (disks, (reports, faults)) = (Disks(vec![config.data_dir.clone()]), Faults::channel());
         // A frontend needs no space to serve what it has, unless the lack of space has ended the last process.
         if has_ended_full() {
-            disks.wait_for_room_answering(config.operations.as_ref()).await;
+            services::wait_for_room(&disks, config.operations.as_ref()).await;
         }
         begin_start_step("loading the keys and checking the folders");
         // A token may take long to answer.
@@ -102,7 +104,7 @@ impl Standalone {
     /// The frontends, one for each ordering group.
     #[must_use]
     pub fn frontends(&self) -> Vec<FrontendHandle> {
-        self.registrar.relays()
+        self.registrar.hosting().relays.list()
     }
 
     /// Waits for a fault that only a restart cures. After a full disk the process replaces itself instead.
@@ -133,9 +135,9 @@ impl Standalone {
         log: Arc<dyn LogSpec>,
     ) -> anyhow::Result<()> {
         let (counters, certificates) = (Arc::new(Counters::default()), setup.watched_certificates());
-        setup.credentials().into_iter().for_each(|it| self.registrar.keep_current(it));
+        setup.credentials().into_iter().for_each(|it| self.registrar.health().renewals.keep_current(it));
         if let Some(shown) = setup.shown_on_tcp().map(Option::<&_>::cloned).collect() {
-            self.registrar.note_listeners(shown);
+            self.registrar.health().renewals.note_listeners(shown);
         }
         let Setup { config, msp, listeners, .. } = setup;
         let limits = ServiceLimits::for_connections(config.connections_max);
@@ -150,9 +152,17 @@ impl Standalone {
         }
         self.spawn(self.disks.clone().watch(channels.room().clone()));
         let commands = audit::http::commands(prune::routes(self.registrar.clone()), channels.audit().cloned());
-        let (registrar, mesh_door) = (self.registrar.clone(), MeshAcceptor::new());
-        let status = NodeStatus { channels, counters, registrar, mesh_door, listeners: Vec::new() };
-        let observer = services::start(&config, status, service, certificates, log, &self.stop).await?;
+        let registrar = Arc::clone(&self.registrar);
+        let status = NodeStatus {
+            channels,
+            counters,
+            health: Arc::clone(registrar.health()),
+            ledgers: Arc::clone(registrar.ledgers()),
+            mesh_door: MeshAcceptor::new(),
+            listeners: Vec::new(),
+            frontend_history: Mutex::default(),
+        };
+        let observer = services::start(&config, &registrar, status, service, certificates, log, &self.stop).await?;
         if let Some((socket, short_path)) = bind_status(&config)? {
             let observer = Arc::clone(&observer);
             self.spawn(async move {
@@ -163,7 +173,7 @@ impl Standalone {
         }
         // A frontend whose handle is dropped goes on.
         self.spawn(async move {
-            let _observer = observer;
+            let _kept = (observer, registrar);
             std::future::pending().await
         });
         Ok(())
@@ -180,11 +190,11 @@ async fn registrar(
     channels: Channels,
     router: Arc<Router>,
     faults: Faults,
-) -> anyhow::Result<Registrar> {
+) -> anyhow::Result<Arc<Registrar>> {
     let config = &setup.config;
     let (stamp, dir) = (Stamp::read(&config.data_dir)?, configured::own_dir(config));
     let (mut configured, mut own_heights) = (BTreeMap::new(), BTreeMap::new());
-    for (id, block) in setup.join_blocks.iter().filter(|(id, _)| !Registrar::has_stored(&dir, id)) {
+    for (id, block) in setup.join_blocks.iter().filter(|(id, _)| !JoinStore::has(&dir.join(JOINED), id)) {
         begin_start_step(format!("channel {id}: reading its ledger"));
         let (block, own_height) = match configured::prepare(setup, id, block).await {
             Err(error) if is_of_later_release(&error) => return Err(error.context(stamp.advice())),

@@ -5,19 +5,19 @@ use std::fmt;
 use fabric_proto::ChannelId;
 use serde::{Deserialize, Serialize};
 
-/// It is displayed as its line in the status.
+/// Something that the operator should correct. `Display` gives its line in the status.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Warning {
-    pub(crate) subject: Subject,
-    pub(crate) text: String,
+pub struct Warning {
+    pub subject: Subject,
+    pub text: String,
 }
 
 /// What a warning is about.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Subject {
+pub enum Subject {
     Node,
-    /// By the first digits of its id.
+    /// A group, by the first digits of its id.
     Group(String),
     Channel(String),
     /// The BlockValidation policy of this channel.

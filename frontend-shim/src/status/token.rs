@@ -12,18 +12,25 @@ pub struct TokenReport {
     pub label: String,
     /// Why it does not sign.
     pub failure: Option<String>,
+    /// Have calls to the token hung for so long that only a restart helps? The JSON shows this as a complaint.
+    #[serde(skip)]
+    pub hangs: bool,
 }
 
 impl TokenReport {
     /// The complaint of a process whose token only a restart can reach again.
     pub const HANGS: &str = "calls to the PKCS#11 token have not returned for minutes: restart this process";
 
-    /// Adds the section of this token to a report.
-    pub fn add_to(report: &mut StatusReport, token: &TokenKey) {
+    #[must_use]
+    pub fn of(token: &TokenKey) -> Self {
         let failure = token.failure().map(|error| error.cause.to_string());
-        let section = serde_json::to_value(Self { label: token.label().to_owned(), failure });
-        report.sections.insert(SECTION.to_owned(), section.unwrap_or_default());
-        report.complaints.extend(token.hangs().then(|| Self::HANGS.to_owned()));
+        Self { label: token.label().to_owned(), failure, hangs: token.hangs() }
+    }
+
+    /// Adds the section of this token to a report, and the complaint if the token hangs.
+    pub fn add_to(&self, report: &mut StatusReport) {
+        report.sections.insert(SECTION.to_owned(), serde_json::json!(self));
+        report.complaints.extend(self.hangs.then(|| Self::HANGS.to_owned()));
     }
 
     /// The section, if the report has it.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
@@ -20,7 +21,7 @@ use orderer_node::channels::registrar::Registrar;
 use orderer_node::client::{BroadcastClient, Endpoint};
 use orderer_node::config::load_file;
 use orderer_node::fault::Faults;
-use orderer_node::node::NodeBuilder;
+use orderer_node::node::builder::NodeBuilder;
 use prost::Message as _;
 use tempfile::TempDir;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -28,7 +29,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 /// Nodes without channels, at ports in a row.
 pub struct Nodes {
     port: u16,
-    registrars: BTreeMap<u16, Registrar>,
+    registrars: BTreeMap<u16, Arc<Registrar>>,
     genesis: std::sync::Mutex<BTreeMap<String, Bytes>>,
     folder: TempDir,
     _stop: DropGuard,
@@ -56,7 +57,7 @@ impl Nodes {
     }
 
     /// The registrar of a node.
-    pub fn at(&self, id: u16) -> &Registrar {
+    pub fn at(&self, id: u16) -> &Arc<Registrar> {
         &self.registrars[&id]
     }
 

@@ -19,7 +19,7 @@ use integration::standalone::StandaloneFrontend;
 use nix::sys::signal::Signal;
 use orderer_node::client::{Endpoint, EnvelopeFactory};
 use orderer_node::commands::prune;
-use orderer_node::ledgers::Disposal;
+use orderer_node::ledgers::pruning::Disposal;
 use orderer_node::status::text;
 use prost::Message as _;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};

@@ -1,4 +1,4 @@
-//! The data types of the participation API.
+//! A channel's relation, status and height, in the terms of Fabric's participation API.
 
 use std::str::FromStr;
 

@@ -23,15 +23,15 @@ use replica_host::tls::identity::TlsIdentity;
 use replica_host::tls::{ALPN_FRONTEND, Spki, TlsError};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
-/// The place of a consenter that a follower is taken for.
+/// The consenter that a follower is probably meant to be.
 #[derive(Debug)]
-pub(crate) struct Seat {
+pub(crate) struct IntendedConsenter {
     consenter: Consenter,
     /// Does the channel name this node's TLS key for it? Otherwise that key only answers at its address.
     is_key_named: bool,
     /// A group that does not exist, which this node inquires about at the consenter's address.
     probe: GroupId,
-    /// Who has got the probe.
+    /// Which node has received the probe.
     holder: OnceLock<Holder>,
 }
 
@@ -41,7 +41,7 @@ enum Holder {
     Another,
 }
 
-/// What this node shows to other nodes.
+/// The TLS keys that this node shows to other nodes.
 #[derive(Clone, Debug)]
 pub(crate) struct TlsKeys {
     client: TlsIdentity,
@@ -49,7 +49,7 @@ pub(crate) struct TlsKeys {
     server_key: Option<Spki>,
 }
 
-impl Seat {
+impl IntendedConsenter {
     fn of(consenter: &Consenter, is_key_named: bool) -> Option<Self> {
         let mut probe = GroupId([0; 32]);
         aws_lc_rs::rand::fill(&mut probe.0).ok()?;
@@ -62,7 +62,7 @@ impl Seat {
     }
 
     /// Has no other node turned out to be that consenter?
-    pub(crate) fn may_be_vacant(&self) -> bool {
+    pub(crate) fn may_be_this_node(&self) -> bool {
         self.holder.get() != Some(&Holder::Another)
     }
 
@@ -82,13 +82,13 @@ impl TlsKeys {
         Self { client_key: client.spki().ok(), client, server_key: server_key.map(Spki::from_der) }
     }
 
-    /// After a renewal, which may have brought a new server key.
+    /// The keys after a renewal, which may have brought a new server key.
     pub(crate) fn renewed(&self, server_key: Option<&SigningKey>) -> Self {
         let known = || self.server_key.as_ref().map(|key| key.der().clone());
         Self::new(self.client.current(), server_key.map(|key| key.spki_der().to_vec().into()).or_else(known))
     }
 
-    /// Empty if it is not known.
+    /// The TLS client key in DER. Empty if the key is not known.
     pub(crate) fn client_key(&self) -> Bytes {
         self.client_key.as_ref().map(|key| key.der().clone()).unwrap_or_default()
     }
@@ -117,11 +117,14 @@ impl TlsKeys {
     }
 
     /// Looks among these consenters, each with the address to dial. Does not end while one that may be us is silent.
-    pub(crate) async fn find_seat(&self, mut consenters: Vec<(&Consenter, String)>) -> Option<Seat> {
+    pub(crate) async fn find_intended_consenter(
+        &self,
+        mut consenters: Vec<(&Consenter, String)>,
+    ) -> Option<IntendedConsenter> {
         let has_our_key = |consenter: &&Consenter| is_key_of(&self.server_key, &consenter.server_tls_cert);
         match consenters.iter().map(|(consenter, _)| *consenter).filter(has_our_key).collect::<Vec<_>>()[..] {
             [] => {}
-            [only] => return Seat::of(only, true),
+            [only] => return IntendedConsenter::of(only, true),
             // A key that nodes share does not tell them apart.
             _ => return None,
         }
@@ -131,7 +134,7 @@ impl TlsKeys {
             let mut silent = Vec::new();
             for ((consenter, address), answer) in consenters.into_iter().zip(answers) {
                 match answer {
-                    Ok(_) => return Seat::of(consenter, false),
+                    Ok(_) => return IntendedConsenter::of(consenter, false),
                     Err(error) if is_silence(&error) => silent.push((consenter, address)),
                     Err(_) => {}
                 }
@@ -145,21 +148,23 @@ impl TlsKeys {
     }
 
     /// Sends the probe to the address until some node answers.
-    pub(crate) async fn find_holder(&self, seat: &Seat, address: &str, channel: &ChannelId) {
-        let inquiry = Inquiry { group: seat.probe, members: seat.probe, channel: channel.clone() };
+    pub(crate) async fn find_holder(&self, intended: &IntendedConsenter, address: &str, channel: &ChannelId) {
+        let inquiry = Inquiry { group: intended.probe, members: intended.probe, channel: channel.clone() };
         let frame = encode_frame(Inquiry::KIND, &[&inquiry.encode()]);
-        while let Some(key) = self.server_key.as_ref().filter(|_| !seat.is_certain() && seat.holder.get().is_none()) {
-            match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(seat, address, key, &frame)).await {
+        while let Some(key) =
+            self.server_key.as_ref().filter(|_| !intended.is_certain() && intended.holder.get().is_none())
+        {
+            match tokio::time::timeout(PROBE_TIME_MAX, self.is_answered(intended, address, key, &frame)).await {
                 // This node notes the probe before it answers.
-                Ok(true) => _ = seat.holder.set(Holder::Another),
+                Ok(true) => _ = intended.holder.set(Holder::Another),
                 _ => tokio::time::sleep(PROBE_PAUSE).await,
             }
         }
     }
 
     /// Another TLS key counts only if the consenter vouches for it: it may be that of an ingress without a route.
-    async fn is_answered(&self, seat: &Seat, address: &str, key: &Spki, frame: &[u8]) -> bool {
-        let vouching = enrolment_key_of(&seat.consenter);
+    async fn is_answered(&self, intended: &IntendedConsenter, address: &str, key: &Spki, frame: &[u8]) -> bool {
+        let vouching = enrolment_key_of(&intended.consenter);
         let Ok(mut stream) = self.dial(address, key, vouching.as_ref()).await else { return false };
         let is_sent = stream.write_all(frame).await.is_ok() && stream.flush().await.is_ok();
         // An earlier release closes the connection.
@@ -185,7 +190,7 @@ fn is_key_of(key: &Option<Spki>, certificate: &Certificate) -> bool {
     key.as_ref().is_some_and(|key| key.der() == certificate.spki_der())
 }
 
-impl fmt::Display for Seat {
+impl fmt::Display for IntendedConsenter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (id, address) = (self.consenter.id, self.address());
         if self.is_certain() {

@@ -15,10 +15,10 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 use tokio::time::{Instant, timeout};
 
-use crate::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use crate::channels::participation::{BlockChoice, FetchError, JoinBlock, JoinError, RemoveError, UpdateError};
+use crate::channel_table::info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
+use crate::channels::participation::{FetchError, JoinBlock, JoinError, RemoveError, UpdateError};
 use crate::channels::registrar::Registrar;
-use crate::life_lock::Patience;
+use crate::life_lock::deadline::Deadline;
 use crate::runtime::hangs::hung_disk;
 use crate::tasks::spawn_blocking;
 
@@ -26,7 +26,7 @@ use crate::tasks::spawn_blocking;
 #[derive(Clone)]
 pub struct Administration {
     /// Joins and removes channels.
-    pub registrar: Registrar,
+    pub registrar: Arc<Registrar>,
     /// Takes config updates the same way as from clients.
     pub service: Service,
     /// The channels whose blocks are served.
@@ -51,7 +51,7 @@ impl Administration {
         if info.relation == ConsensusRelation::Consenter {
             return Err(FetchError::Unavailable(format!("this node does not serve channel {id} yet: try again")));
         }
-        let (config, ledger) = self.registrar.held(id).ok_or(FetchError::Follower)?;
+        let (config, ledger) = self.registrar.table.config_and_ledger(id).ok_or(FetchError::Follower)?;
         let is_bft = matches!(config.consensus(), ConsensusType::Bft { .. });
         (is_bft && info.status == ChannelStatus::Active).then_some(ledger).ok_or(FetchError::Follower)
     }
@@ -75,11 +75,11 @@ impl crate::channels::participation::Registrar for Administration {
     }
 
     fn join(&self, block: JoinBlock) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
-        Box::pin(self.registrar.join_within(block.bytes, Patience::Since(Instant::now())))
+        Box::pin(self.registrar.join_within(block.bytes, Deadline::AfterRequestAt(Instant::now())))
     }
 
     fn remove(&self, id: ChannelId) -> BoxFuture<'_, Result<(), RemoveError>> {
-        Box::pin(async move { self.registrar.remove_within(&id, Patience::Since(Instant::now())).await })
+        Box::pin(async move { self.registrar.remove_within(&id, Deadline::AfterRequestAt(Instant::now())).await })
     }
 
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>> {

@@ -5,15 +5,15 @@
 //! set that satisfies BlockValidation under the configuration in force. Where one signature does that, it needs
 //! [more](signers). [`Turns`] decides whom it asks, and when it gives up.
 
+mod certificates;
 mod on_demand;
 mod signers;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use block_store::consenter_history::HistoryError;
 use block_store::ledger::{Ledger, LedgerError, Tip};
 use block_store::verified_chain::{VerifiedBlock, VerifiedChain};
@@ -27,16 +27,18 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use replica_host::log::printable::bounded;
-use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-pub(crate) use self::on_demand::Certificates;
-use crate::channels::registrar::Inner;
-use crate::client::{ClientError, Content, Position, Seek};
+pub(crate) use self::certificates::Certificates;
+use crate::channel_table::following::Progress;
+use crate::channels::registrar::Registrar;
+use crate::client::Seek;
 use crate::data_folder::join_block::{JoinBlock, OurKeys, group_of};
 use crate::disk_space::is_full;
-use crate::health::serving::Headers;
-use crate::ledgers::sources::{OpenError, Puller, Source, better_answers, witnesses};
+use crate::health::sampling::Headers;
+use crate::ledgers::pull_end::PullEnd;
+use crate::ledgers::queries::tip_of;
+use crate::ledgers::sources::{Puller, Source, better_answers, witnesses};
 use crate::tasks::spawn_blocking;
 
 /// One channel that is followed.
@@ -46,7 +48,7 @@ pub(crate) struct Follower {
     pub(crate) ledger: Arc<Ledger>,
     /// The first block to pull.
     pub(crate) next: u64,
-    pub(crate) registrar: Weak<Inner>,
+    pub(crate) registrar: Weak<Registrar>,
     /// The config sequence that was surveyed last, and whether this node is a consenter under it.
     pub(crate) role: Mutex<Option<(u64, bool)>>,
     pub(crate) keys: OurKeys,
@@ -54,76 +56,26 @@ pub(crate) struct Follower {
     pub(crate) progress: Arc<Progress>,
     /// Where among the sources to begin, so that each attempt begins with another one.
     pub(crate) attempt: usize,
-    /// Did the ledger lack the join block when it began?
+    /// Did the ledger lack the join block when the follower began?
     pub(crate) is_onboarding: bool,
     /// Is the channel served meanwhile, and so pulled [`on_demand`]?
     pub(crate) is_served: bool,
     pub(crate) certificates: Certificates,
 }
 
-/// What a follower has learnt, for reports about it.
-#[derive(Debug)]
-pub(crate) struct Progress {
-    /// The newest configuration known: that of the join block, or a later one.
-    pub(crate) config: watch::Sender<Arc<ChannelConfig>>,
-    /// Have so many sources answered FORBIDDEN since the last block that one of them is correct?
-    pub(crate) is_forbidden: AtomicBool,
-    /// Has every source been asked for the next block in vain, and one has answered NOT_FOUND?
-    pub(crate) is_starved: AtomicBool,
-    /// Has this node given up the channel's group in a recovery?
-    pub(crate) is_fenced: bool,
-    /// Does the verdict on a channel that is served ask for blocks?
-    pub(crate) is_wanted: watch::Sender<bool>,
-    /// Why the last attempt gave no block. It is cut, because it quotes a source and every judging copies it.
-    pub(crate) fault: ArcSwapOption<String>,
-    /// Why it has paused for lack of space, if it has.
-    pub(crate) space_fault: ArcSwapOption<String>,
-    /// Set while it goes by the consenters, because too few endpoints answer: those may be for clients alone, or one
-    /// load balancer. It holds those that do answer. They may have older blocks, but their failures prove nothing.
-    uncounted_endpoints: ArcSwapOption<BTreeSet<String>>,
-    sources: watch::Sender<Sources>,
-}
-
 impl Progress {
-    pub(crate) fn new(join: &JoinBlock) -> Self {
-        let config = watch::Sender::new(Arc::new(join.config.clone()));
-        let (is_forbidden, is_starved, is_wanted, fault, space_fault, uncounted_endpoints, sources) =
-            Default::default();
-        Self {
-            config,
-            is_forbidden,
-            is_starved,
-            is_fenced: false,
-            is_wanted,
-            fault,
-            space_fault,
-            uncounted_endpoints,
-            sources,
-        }
-    }
-
-    /// The same for a node that has given up the channel's group, or has not.
-    pub(crate) fn fenced(self, is_fenced: bool) -> Self {
-        Self { is_fenced, ..self }
-    }
-
-    /// How far the channel was when this node last asked.
-    pub(crate) fn sources(&self) -> Sources {
-        if self.is_forbidden.load(Ordering::Relaxed) { Sources::Refuse } else { *self.sources.borrow() }
-    }
-
     /// Asks the channel's orderers for their newest block, again and again: an answer may be false, and the
     /// follower may fall behind later.
-    pub(crate) async fn ask_how_far(&self, puller: &Puller, ledger: &Arc<Ledger>) {
-        let (mut pause, mut doubts) = (PAUSE_MIN, 0);
+    pub(crate) async fn poll_tips(&self, puller: &Puller, ledger: &Arc<Ledger>) {
+        let (mut pause, mut contradictions) = (PAUSE_MIN, 0);
         loop {
             let config = Arc::clone(&self.config.borrow());
             let (tips, ledger) = (self.find_sources(puller, &config).await, Arc::clone(ledger));
             let Ok((sources, all_differ)) = spawn_blocking(move || compare(&tips, &ledger, &config)).await else {
                 return;
             };
-            doubts = if all_differ { DOUBTS_MAX.min(doubts + 1) } else { 0 };
-            self.sources.send_replace(if doubts == DOUBTS_MAX { Sources::Contradict } else { sources });
+            contradictions = if all_differ { CONTRADICTIONS_MAX.min(contradictions + 1) } else { 0 };
+            self.sources.send_replace(if contradictions == CONTRADICTIONS_MAX { Sources::Contradict } else { sources });
             tokio::time::sleep(if sources == Sources::Silent { pause } else { ASKED_AGAIN_AFTER }).await;
             pause = (pause * 2).min(PAUSE_MAX);
         }
@@ -164,72 +116,15 @@ impl Progress {
 pub(crate) enum Outcome {
     /// The configuration in force names this node as a consenter, and the join block is stored.
     IsConsenter,
-    /// It has fetched the join block, and this node is no consenter.
+    /// The follower has fetched the join block, and this node is no consenter.
     Onboarded,
     /// What was pulled is another chain than that of the join block. The ledger is worth nothing.
     OtherChain {
         /// The source of its newest block.
         source: String,
-        /// Before the next attempt.
+        /// The pause before the next attempt.
         pause: Duration,
     },
-}
-
-/// Why pulling from a source ended.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum PullEnd {
-    #[error(transparent)]
-    Client(#[from] ClientError),
-    #[error("{0}")]
-    Unreachable(String),
-    #[error("no block for {} s", .0.as_secs())]
-    Silent(Duration),
-    #[error("it ended a range without end")]
-    Ended,
-    #[error("block {number}: {why}")]
-    Refused { number: u64, why: String },
-    #[error("block {0} is signed by the consenters and does not follow the one that is here")]
-    Contradicted(u64),
-    #[error("block {0}: too few consenters have signed it, and too few orderers show the same block")]
-    Unconfirmed(u64),
-    #[error("the ledger: {0}")]
-    Ledger(#[from] LedgerError),
-    #[error("{0}")]
-    NoSpace(String),
-    #[error("the ledger goes on at a later block")]
-    Overtaken,
-    #[error("this node is stopping")]
-    Stopping,
-    #[error("another chain")]
-    OtherChain,
-}
-
-impl PullEnd {
-    /// Has the source said that it does not have what was asked for?
-    pub(crate) fn is_lack(&self) -> bool {
-        matches!(self.kind(), End::Lacks)
-    }
-
-    fn kind(&self) -> End {
-        match self {
-            Self::Client(ClientError::Status { status, .. }) if status == "FORBIDDEN" => End::Forbidden,
-            Self::Client(ClientError::Status { status, .. }) if status == "NOT_FOUND" => End::Lacks,
-            Self::Silent(_) => End::Silent,
-            Self::Refused { .. } => End::Unfit,
-            Self::Contradicted(_) => End::Contradicts,
-            Self::OtherChain => End::OtherJoinBlock,
-            _ => End::Failed,
-        }
-    }
-}
-
-impl From<OpenError> for PullEnd {
-    fn from(error: OpenError) -> Self {
-        match error {
-            OpenError::Silent(waited) => Self::Silent(waited),
-            OpenError::Failed(why) => Self::Unreachable(why),
-        }
-    }
 }
 
 impl Follower {
@@ -268,7 +163,7 @@ impl Follower {
             let Some((source, last)) = turns.source(&sources) else {
                 anyhow::bail!("the configuration of the channel names no orderer that blocks could be had from");
             };
-            let failure = match self.pull((source, *last), &turns, &mut position).await {
+            let failure = match self.pull(source, *last, &turns, &mut position).await {
                 _ if position.next() < self.ledger.first() => continue,
                 // Only a block without a certificate is pulled again.
                 Err(PullEnd::Ledger(LedgerError::Fork { number })) => anyhow::bail!(
@@ -276,7 +171,7 @@ impl Follower {
                      If the channel was recovered without this node, stop it, and see \
                      docs/disaster-recovery.md#a-higher-block-turns-up"
                 ),
-                Err(PullEnd::Ledger(error)) if !self.outlasts(&error) => return Err(error.into()),
+                Err(PullEnd::Ledger(error)) if !self.is_transient(&error) => return Err(error.into()),
                 pulled => pulled.err(),
             };
             let (source, next) = (source.name(), position.next());
@@ -287,8 +182,8 @@ impl Follower {
             let pause = match turns.on_end((source, sources.len()), next, end) {
                 Next::Turn(pause) => pause,
                 Next::Misled { source, pause } => {
-                    if let Some(inner) = self.registrar.upgrade() {
-                        inner.check_replaceable(&channel, &self.ledger)?;
+                    if let Some(registrar) = self.registrar.upgrade() {
+                        registrar.ledgers.check_replaceable(&channel, &self.ledger)?;
                     }
                     return Ok(Outcome::OtherChain { source, pause });
                 }
@@ -310,8 +205,8 @@ impl Follower {
         }
     }
 
-    /// The clients of a channel that is served may use up the file descriptors for a while.
-    fn outlasts(&self, error: &LedgerError) -> bool {
+    /// Can the follower wait this error out? The clients of a served channel may use up the file descriptors for a while.
+    fn is_transient(&self, error: &LedgerError) -> bool {
         let may_pass = is_full(error) || self.is_served && matches!(error, LedgerError::Io { .. });
         may_pass && !self.ledger.has_failed_sync()
     }
@@ -324,12 +219,12 @@ impl Follower {
         let Some(config) = position.config() else { return false };
         position.next() > self.join.number
             && group_of(config).is_ok_and(|group| self.keys.membership(&group).is_some())
-            && self.may_order((position.next(), config.sequence()))
+            && self.may_order(position.next(), config.sequence())
     }
 
-    /// Could it order this block? Reads files when the config sequence changes. The `Life` deals with a failure of
-    /// that.
-    fn may_order(&self, (next, sequence): (u64, u64)) -> bool {
+    /// Could this node order block `next`? Reads files when the config sequence changes. If the reading fails, the answer
+    /// is yes, and the `Life` meets the failure in its own survey.
+    fn may_order(&self, next: u64, sequence: u64) -> bool {
         let mut known = self.role.lock().unwrap_or_else(PoisonError::into_inner);
         let survey = || {
             let (survey, _) = self.registrar.upgrade()?.survey(&self.join, &self.ledger).ok()?;
@@ -350,7 +245,7 @@ impl Follower {
             loop {
                 let offers = self.offers().await;
                 match VerifiedChain::below(&self.ledger, self.ledger.certified_height()) {
-                    Err(HistoryError::Ledger(error)) if self.outlasts(&error) => {
+                    Err(HistoryError::Ledger(error)) if self.is_transient(&error) => {
                         self.progress.fault.store(Some(Arc::new(PullEnd::Ledger(error).to_string())));
                         tokio::time::sleep(PAUSE_MAX).await;
                     }
@@ -373,7 +268,8 @@ impl Follower {
     /// Pulls from one source, until its turn ends or this node turns out to be a consenter.
     async fn pull(
         &self,
-        (source, last): (&Source, Option<u64>),
+        source: &Source,
+        last: Option<u64>,
         turns: &Turns,
         position: &mut VerifiedChain,
     ) -> Result<(), PullEnd> {
@@ -399,7 +295,7 @@ impl Follower {
 
     /// A channel that does not count on this node leaves the last space to those that do.
     fn check_space(&self) -> Result<(), PullEnd> {
-        let lack = self.registrar.upgrade().and_then(|inner| inner.channels.room().lack());
+        let lack = self.registrar.upgrade().and_then(|registrar| registrar.channels.room().lack());
         let is_named = || group_of(&self.progress.config.borrow()).is_ok_and(|it| self.keys.membership(&it).is_some());
         let lack = lack.filter(|lack| lack.is_urgent && !self.is_served && !is_named());
         self.progress.space_fault.store(lack.as_ref().map(|lack| Arc::new(lack.reason.clone())));
@@ -475,20 +371,6 @@ async fn tips_of(sources: Vec<Source>) -> BTreeMap<String, Tip> {
     join_all(sources.into_iter().map(named_tip)).await.into_iter().flatten().collect()
 }
 
-pub(crate) async fn newest_of(source: &Source) -> Result<u64, PullEnd> {
-    Ok(tip_of(source).await?.number)
-}
-
-async fn tip_of(source: &Source) -> Result<Tip, PullEnd> {
-    let seek = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let asking = async {
-        let block = source.open(seek, NEWEST_WAIT_MAX).await?.next().await?;
-        let header = block.and_then(|block| block.header).ok_or(PullEnd::Ended)?;
-        Ok(Tip { number: header.number, header_hash: header.hash() })
-    };
-    timeout(NEWEST_WAIT_MAX, asking).await.map_err(|_| PullEnd::Unreachable(format!("{} is silent", source.name())))?
-}
-
 /// A fast-forward may have replaced the chain that the block was verified against. If a source invented that chain, the
 /// ledger refuses the block, and is none the worse for it.
 async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Result<VerifiedBlock, PullEnd> {
@@ -501,12 +383,9 @@ async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Resul
     Ok(stored?)
 }
 
-/// A source that works answers sooner.
-const NEWEST_WAIT_MAX: Duration = Duration::from_secs(3);
-
 /// Too few endpoints to include a correct one count as a fork once all have had another chain so many times in a row. A
 /// load balancer may lead to a faulty orderer now and then.
-const DOUBTS_MAX: u32 = 4;
+const CONTRADICTIONS_MAX: u32 = 4;
 
 /// Each question costs a connection to every orderer.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);

@@ -19,11 +19,12 @@ use anyhow::Context as _;
 use block_store::consenter_history::{consenter_spans, last_config};
 use block_store::verified_chain::VerifiedChain;
 use channel_life::life::Event;
-use channel_life::missed_move::{self, MoveVerifier, Searches, Shown, Testimony};
+use channel_life::missed_move;
+use channel_life::missed_move::{MoveVerifier, Searches, Shown, Testimony};
 use channel_life::notes::Mark;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
-use fabric_proto::common::{Block, BlockHeader};
+use fabric_proto::common::BlockHeader;
 use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
@@ -31,13 +32,14 @@ use futures::{FutureExt as _, StreamExt as _};
 use mod_smart::{GroupId, ReplicaId, View};
 use tokio::time::{Instant, timeout};
 
-use super::performer::Reporter;
-use crate::channels::registrar::Inner;
+use super::reporter::Reporter;
+use crate::channels::registrar::Registrar;
 use crate::client::{Content, DeliverClient, Position, Seek};
 use crate::data_folder::join_block::group_of;
 use crate::error_text::describe;
 use crate::execution::joined::JoinedChannel;
-use crate::health::serving::Headers;
+use crate::health::sampling::Headers;
+use crate::ledgers::queries::{ANSWER_TIMEOUT, BLOCK_TIMEOUT, single_block};
 use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
@@ -52,15 +54,15 @@ pub(crate) async fn watch_for_move(
     let mut searches = Searches::new(Duration::ZERO, channel.ledger.first());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let Some(inner) = reporter.inner.upgrade() else { return };
+        let Some(registrar) = reporter.registrar.upgrade() else { return };
         // A group that is not attached yet is starting.
-        let is_at_work = inner.hosting.find(group).is_none() || inner.is_at_work(&channel);
-        let compares = missed_move::compares_chains(&inner.judges.last_verdict(id));
+        let is_at_work = registrar.hosting.find(group).is_none() || registrar.is_at_work(&channel);
+        let compares = missed_move::compares_chains(&registrar.health.judges.last_verdict(id));
         is_contradicted.fetch_and(compares, Ordering::Relaxed);
         if !searches.is_due(began.elapsed(), is_at_work, channel.ledger.first()) {
             continue;
         }
-        match inner.has_ended(id, &channel, group).await {
+        match registrar.has_ended(id, &channel, group).await {
             Ok(false) => {}
             Ok(true) => {
                 tracing::info!(channel = %id, %group, height = channel.ledger.height(),
@@ -71,16 +73,16 @@ pub(crate) async fn watch_for_move(
                 tracing::warn!(channel = %id, error = describe(&error), "cannot look where the channel is ordered")
             }
         }
-        if compares && let Some(found) = inner.is_contradicted(&channel, group).await {
+        if compares && let Some(found) = registrar.is_contradicted(&channel, group).await {
             is_contradicted.store(found, Ordering::Relaxed);
         }
     }
 }
 
-impl Inner {
+impl Registrar {
     pub(crate) fn is_at_work(&self, channel: &JoinedChannel) -> bool {
         let orders = *channel.open.borrow() && channel.moved.borrow().is_none();
-        missed_move::is_at_work(&self.judges.last_verdict(channel.served.id()), orders)
+        missed_move::is_at_work(&self.health.judges.last_verdict(channel.served.id()), orders)
     }
 
     /// Do the members have other blocks than this node? `None` if their answers leave that open.
@@ -157,10 +159,10 @@ impl Inner {
 async fn newest_up_to(source: &Source, number: u64) -> anyhow::Result<Tip> {
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
-    let mut header = the_one(&mut blocks).await?.header.context("a block without a header")?;
+    let mut header = single_block(&mut blocks).await?.header.context("a block without a header")?;
     if header.number > number {
         blocks.seek(Seek::range(number, number).with_content(Content::HeadersWithSignatures)).await?;
-        header = the_one(&mut blocks).await?.header.context("a block without a header")?;
+        header = single_block(&mut blocks).await?.header.context("a block without a header")?;
     }
     Ok(Tip { number: header.number, header_hash: header.hash() })
 }
@@ -171,18 +173,18 @@ async fn move_behind(source: &Source, known: &VerifiedChain) -> anyhow::Result<O
     let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
     let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
     let mut numbers: Vec<u64> = Vec::new();
-    let mut at = last_config_index(&the_one(&mut blocks).await?)?;
+    let mut at = last_config_index(&single_block(&mut blocks).await?)?;
     while at >= next {
         anyhow::ensure!(numbers.last().is_none_or(|later| at < *later), "config blocks in no order");
         numbers.push(at);
         let Some(before) = at.checked_sub(1) else { break };
         blocks.seek(Seek::range(before, before).with_content(Content::HeadersWithSignatures)).await?;
-        at = last_config_index(&the_one(&mut blocks).await?)?;
+        at = last_config_index(&single_block(&mut blocks).await?)?;
     }
     let mut showing = MoveVerifier::new(known_config.clone());
     for number in numbers.into_iter().rev() {
         blocks.seek(Seek::range(number, number)).await?;
-        let block = the_one(&mut blocks).await?;
+        let block = single_block(&mut blocks).await?;
         if let Some(shown) = showing.advance(number, &block).map_err(anyhow::Error::msg)? {
             follows(&mut blocks, known, &block.header.unwrap_or_default()).await?;
             return Ok(Some(shown));
@@ -205,19 +207,8 @@ async fn follows(blocks: &mut DeliverClient, known: &VerifiedChain, last: &Block
     Ok(())
 }
 
-/// The block of a range of one.
-pub(crate) async fn the_one(blocks: &mut DeliverClient) -> anyhow::Result<Block> {
-    let block = timeout(BLOCK_TIMEOUT, blocks.next()).await??.context("no block")?;
-    anyhow::ensure!(timeout(ANSWER_TIMEOUT, blocks.next()).await??.is_none(), "more than was asked for");
-    Ok(block)
-}
-
 /// The interval of looking whether the group is at work.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-
-/// How long an orderer may take for a header, and for a whole block (docs/wide-area.md).
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-const BLOCK_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How long all of them may take together.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(600);

@@ -9,6 +9,7 @@
 
 mod answer;
 mod audit;
+mod backend;
 mod errors;
 mod form;
 mod routes;
@@ -16,78 +17,13 @@ mod update_envelope;
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use fabric_channel::ChannelConfig;
-use fabric_proto::ChannelId;
-use frontend_shim::channels::Channels;
-use futures::future::BoxFuture;
 use tokio_util::sync::CancellationToken;
 
+pub use self::backend::{JoinBlock, Registrar};
 pub(crate) use self::errors::JOIN_LATER;
 pub use self::errors::{FetchError, JoinError, RemoveError, UpdateError};
 pub use self::routes::router;
-pub use crate::channel_table::info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
 use crate::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
-
-/// Longest body of a request if the configuration says nothing else: `ChannelParticipation.MaxRequestBodySize`.
-pub const BODY_BYTES_MAX: usize = 1024 * 1024;
-
-/// The channels of a node, as the API sees them.
-pub trait Registrar: Send + Sync + 'static {
-    /// The channels joined here, sorted by name.
-    fn list(&self) -> Vec<ChannelId>;
-
-    /// What a channel is to this node; `None` if it has not joined it.
-    fn info(&self, id: &ChannelId) -> Option<ChannelInfo>;
-
-    /// Why this node does not do its work for a channel, if that is so and the cause is known.
-    fn failure(&self, _id: &ChannelId) -> Option<String> {
-        None
-    }
-
-    /// The channels that the process serves. Every call is recorded in their audit log, if they have one.
-    fn channels(&self) -> Option<Channels> {
-        None
-    }
-
-    /// Joins a channel. The returned state is already in effect and survives a crash.
-    fn join(&self, block: JoinBlock) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
-
-    /// Leaves a channel and begins to delete its data.
-    fn remove(&self, id: ChannelId) -> BoxFuture<'_, Result<(), RemoveError>>;
-
-    /// Submits a CONFIG_UPDATE envelope as a client would with Broadcast, and returns the channel's state.
-    fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
-
-    /// An encoded block with its metadata.
-    fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>>;
-}
-
-/// A block that a channel can be joined with. Its form and its configuration are validated, its signatures are not.
-#[derive(Clone, Debug)]
-pub struct JoinBlock {
-    /// Its number; 0 for a genesis block.
-    pub number: u64,
-    /// The block as it came.
-    pub bytes: Bytes,
-    /// The configuration in it, which names the channel.
-    pub config: ChannelConfig,
-}
-
-/// Section `ChannelParticipation` of `orderer.yaml`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ParticipationSettings {
-    /// v2.5 has a switch; when it is off, every call is answered with 503. v3 has none and is always on.
-    pub is_enabled: bool,
-    /// Longest body of a request.
-    pub body_bytes_max: usize,
-}
-
-impl Default for ParticipationSettings {
-    fn default() -> Self {
-        Self { is_enabled: true, body_bytes_max: BODY_BYTES_MAX }
-    }
-}
 
 /// Why the API cannot be served.
 #[derive(Debug, thiserror::Error)]
@@ -100,14 +36,14 @@ pub enum AdminError {
     Server(#[from] HttpServerError),
 }
 
-/// Serves the API on `Admin.ListenAddress` until `stop` is cancelled.
+/// Serves the API on `Admin.ListenAddress` until `stop` is cancelled. No request may have more than `body_bytes_max`.
 ///
 /// # Errors
 /// [`AdminError`].
 pub async fn serve(
     address: &str,
     tls: Option<&HttpTls>,
-    settings: ParticipationSettings,
+    body_bytes_max: usize,
     registrar: Arc<dyn Registrar>,
     stop: CancellationToken,
 ) -> Result<HttpHandle, AdminError> {
@@ -115,7 +51,7 @@ pub async fn serve(
         return Err(AdminError::ClientAuthNotRequired);
     }
     let auditor = registrar.channels().and_then(audit::Auditor::of);
-    let (mut server, mut router) = (HttpServer::bind(address, tls).await?, router(registrar, settings));
+    let (mut server, mut router) = (HttpServer::bind(address, tls).await?, router(registrar, body_bytes_max));
     if let Some(auditor) = auditor {
         (server, router) = auditor.attach(server, router);
     }

@@ -3,7 +3,7 @@
 //! Whoever holds the lock of the `Life` performs, so steps never overlap.
 
 mod following;
-mod groups;
+pub(super) mod groups;
 mod names;
 mod ordering;
 mod startup;
@@ -12,11 +12,11 @@ mod survey;
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use block_store::consenter_history::ConsenterSpan;
-use block_store::ledger::LedgerError;
+use block_store::ledger::{Ledger, LedgerError};
 use channel_life::life::{ChannelStep, Event, Failure, GroupStep, Input, Occasion, Refusal, Step, Stint};
 use fabric_proto::ChannelId;
 use frontend_shim::identity::token::TokenError;
@@ -24,11 +24,10 @@ use frontend_shim::links::frontend::FrontendError;
 use mod_smart::GroupId;
 use replica_host::disk::presence;
 
-pub(crate) use self::groups::{Remembered, tick};
-pub(crate) use self::names::awaited;
-use self::survey::Material;
+use super::reporter::Reporter;
+use crate::channel_table::entry::Entry;
 use crate::channel_table::info::ConsensusRelation;
-use crate::channels::registrar::{Entry, Inner};
+use crate::channels::registrar::Registrar;
 use crate::data_folder::join_block::JoinBlock;
 use crate::data_folder::overtaken::spend_mark_of_joined;
 use crate::disk_space::is_lack_of_room;
@@ -37,39 +36,29 @@ use crate::fault::{Fault, is_of_later_release};
 use crate::groups::group::LOST_END_REMEDY;
 use crate::groups::hosting::Joining;
 use crate::life_lock::{Held, Work};
-use crate::tasks::{aside, spawn};
+use crate::tasks::aside;
 
-/// The steps that follow from one input.
+/// What a survey was made from, for the steps that follow it.
+struct SurveyedLedger {
+    join: JoinBlock,
+    ledger: Arc<Ledger>,
+    spans: Vec<ConsenterSpan>,
+}
+
+/// Performs the steps that follow from one input.
 pub(crate) struct Performer<'a> {
-    inner: &'a Arc<Inner>,
+    registrar: &'a Arc<Registrar>,
     life: &'a mut Held,
     /// The block of the join that is in progress.
     joining: Option<JoinBlock>,
     /// What the last survey of each channel has read.
-    materials: BTreeMap<ChannelId, Material>,
+    surveyed_ledgers: BTreeMap<ChannelId, SurveyedLedger>,
     /// The groups that start together, while the node starts.
     gathered: Option<BTreeMap<GroupId, Joining>>,
     refusal: Option<Refusal>,
 }
 
-/// Tells the `Life` what happens to one channel in one stint.
-#[derive(Clone)]
-pub(crate) struct Reporter {
-    pub(crate) inner: Weak<Inner>,
-    pub(crate) id: ChannelId,
-    stint: Stint,
-}
-
-impl Reporter {
-    pub(crate) fn report(&self, event: Event) {
-        if let Some(inner) = self.inner.upgrade() {
-            // In a new task, because the reporting one is aborted when its stint ends.
-            spawn(inner.tell(Input::Event(self.id.clone(), self.stint, event)));
-        }
-    }
-}
-
-impl Inner {
+impl Registrar {
     /// Gives an input that nobody waits for an answer to.
     pub(crate) async fn tell(self: Arc<Self>, input: Input) {
         let mut life = self.life.hold(Work::Node(DECIDING)).await;
@@ -78,17 +67,18 @@ impl Inner {
 }
 
 impl<'a> Performer<'a> {
-    pub(crate) const fn new(inner: &'a Arc<Inner>, life: &'a mut Held) -> Self {
-        Self { inner, life, joining: None, materials: BTreeMap::new(), gathered: None, refusal: None }
+    pub(crate) const fn new(registrar: &'a Arc<Registrar>, life: &'a mut Held) -> Self {
+        Self { registrar, life, joining: None, surveyed_ledgers: BTreeMap::new(), gathered: None, refusal: None }
     }
 
     pub(crate) async fn join(mut self, block: JoinBlock) -> Result<(), Refusal> {
         let channel = block.config.channel_id().clone();
-        let had_ledger = presence::may_exist(&self.inner.ledger_dir(&channel));
+        let had_ledger = presence::may_exist(&self.registrar.ledgers.ledger_dir(&channel));
         self.joining = Some(block);
-        let inner = self.inner;
+        let registrar = self.registrar;
         self.answer(Input::Join { channel: channel.clone(), had_ledger }).await?;
-        if let Err(error) = aside(async { spend_mark_of_joined(&inner.data_dir, &inner.store, &channel) }).await {
+        if let Err(error) = aside(async { spend_mark_of_joined(&registrar.data_dir, &registrar.store, &channel) }).await
+        {
             tracing::warn!(%channel, error = error_text::describe(&error), "until the channel has caught up, this node may refuse a restart");
         }
         Ok(())
@@ -128,18 +118,18 @@ impl<'a> Performer<'a> {
 
     fn decide(&mut self, input: Input) -> Vec<Step> {
         let steps = self.life.on(input);
-        self.inner.hosting.departures.store(Arc::new(self.life.departures()));
+        self.registrar.hosting.departures.store(Arc::new(self.life.departures()));
         steps
     }
 
     /// Returns the step's answer, if it has one.
     async fn perform(&mut self, id: &ChannelId, step: ChannelStep) -> anyhow::Result<Option<Input>> {
-        let (inner, store) = (self.inner, &self.inner.store);
+        let (registrar, store) = (self.registrar, &self.registrar.store);
         match step {
             ChannelStep::KeepJoinBlock => {
                 let block = self.joining.as_ref().context("no block is being joined")?;
                 store.keep(id, &block.encoded).context("cannot keep the join block")?;
-                inner.judges.forget(id);
+                registrar.health.judges.forget(id);
             }
             ChannelStep::ForgetJoinBlock => store.forget(id)?,
             ChannelStep::BeginRemoval => store.begin_removal(id).context("cannot note the removal")?,
@@ -152,24 +142,24 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::NoteLeft(left) => {
                 // If a power loss took the blocks, the node would still need the group.
-                inner.opened_ledger(id)?.sync()?;
+                registrar.ledgers.opened_ledger(id)?.sync()?;
                 store.note_left(id, &left).context("cannot note which groups the channel has left")?;
             }
-            ChannelStep::EndTakeover => inner.end_asking(id)?,
-            ChannelStep::SpendTakeover => inner.spend_mark(id)?,
-            ChannelStep::OpenLedger => inner.open_ledger(id)?.note_created_by_join(),
-            ChannelStep::CloseLedger => inner.close_ledger(id),
+            ChannelStep::EndTakeover => registrar.end_asking(id)?,
+            ChannelStep::SpendTakeover => registrar.spend_mark(id)?,
+            ChannelStep::OpenLedger => registrar.ledgers.open_ledger(id)?.note_created_by_join(),
+            ChannelStep::CloseLedger => registrar.ledgers.close_ledger(id),
             ChannelStep::DeleteLedger | ChannelStep::SetLedgerAside => {
-                self.materials.remove(id);
-                let _folder = inner.folders.of(id).write_owned().await;
+                self.surveyed_ledgers.remove(id);
+                let _folder = registrar.ledgers.folder_locks.of(id).write_owned().await;
                 match step {
-                    ChannelStep::SetLedgerAside => inner.set_ledger_aside(id)?,
-                    _ => inner.throw_away_ledger(id)?,
+                    ChannelStep::SetLedgerAside => registrar.ledgers.set_ledger_aside(id)?,
+                    _ => registrar.ledgers.throw_away_ledger(id)?,
                 }
             }
             ChannelStep::Survey => return Ok(Some(Input::Surveyed(id.clone(), self.survey(id).await?))),
             ChannelStep::Order { span, group, opening, arrival, stint } => {
-                self.order(self.reporter(id, stint), (span, group), opening, arrival).await?;
+                self.order(self.reporter(id, stint), span, group, opening, arrival).await?;
             }
             ChannelStep::Assist(span) => {
                 if let Err(error) = self.assist(id, span).await {
@@ -181,23 +171,23 @@ impl<'a> Performer<'a> {
             ChannelStep::Follow { why, next, attempt, relay, stint } => {
                 match relay.map(|span| self.relay(id, span)).transpose() {
                     // A block that was being pulled during the survey may have moved the channel on.
-                    Err(_) if self.material(id)?.ledger.certified_height() > next => {
+                    Err(_) if self.surveyed(id)?.ledger.certified_height() > next => {
                         return Ok(Some(Input::Event(id.clone(), stint, Event::Moved)));
                     }
-                    relayed => self.follow(self.reporter(id, stint), why, (next, attempt), relayed?)?,
+                    relayed => self.follow(self.reporter(id, stint), why, next, attempt, relayed?)?,
                 }
             }
             ChannelStep::LetMove(group) => self.let_move(id, group),
             ChannelStep::Leave => self.leave(id).await,
             ChannelStep::LookAtName(group) => return Ok(self.look_at_name(id, group)),
-            ChannelStep::DropBacklog(group) => inner.hosting.drop_backlog(group, id)?,
+            ChannelStep::DropBacklog(group) => registrar.hosting.drop_backlog(group, id)?,
             ChannelStep::HoldBack(group, readable) => self.hold_back(id, group, readable)?,
-            ChannelStep::ShowRefused => self.show_failed(id, ConsensusRelation::Consenter, names::REFUSED.to_owned()),
+            ChannelStep::ShowRefused => self.show_failed(id, ConsensusRelation::Consenter, REFUSED.to_owned()),
             ChannelStep::AwaitToken(stint) => self.await_token(self.reporter(id, stint)),
             ChannelStep::ShowFailed(occasion, why) => self.report_failure(id, occasion, &why),
             ChannelStep::ShowNotTakenOver(why) => self.show_failed(id, ConsensusRelation::Other, why),
             ChannelStep::ShowShortfall => {
-                let ledger = inner.opened_ledger(id)?;
+                let ledger = registrar.ledgers.opened_ledger(id)?;
                 let why = format!(
                     "its ledger holds {} blocks, this node has ordered later ones, and there is no other orderer to fetch \
                      them from; {LOST_END_REMEDY}",
@@ -208,17 +198,17 @@ impl<'a> Performer<'a> {
             }
             ChannelStep::ShowRemoving => {
                 tracing::info!(channel = %id, "removing the channel");
-                inner.entries().insert(id.clone(), Entry::Removing);
+                registrar.table.entries_mut().insert(id.clone(), Entry::Removing);
             }
             ChannelStep::ShowNotRemoved(why) => {
                 let why = format!("its removal has failed ({why}): correct that, and remove it again");
                 self.show_failed(id, ConsensusRelation::Other, why);
             }
             ChannelStep::Forget => {
-                inner.entries().remove(id);
-                inner.channels.trust_unserved(id, None);
-                inner.hosting.forget_in_unstarted(id);
-                inner.judges.forget(id);
+                registrar.table.entries_mut().remove(id);
+                registrar.channels.trust_unserved(id, None);
+                registrar.hosting.forget_in_unstarted(id);
+                registrar.health.judges.forget(id);
                 return Ok(Some(Input::Forgotten(id.clone())));
             }
         }
@@ -226,20 +216,20 @@ impl<'a> Performer<'a> {
     }
 
     fn reporter(&self, id: &ChannelId, stint: Stint) -> Reporter {
-        Reporter { inner: Arc::downgrade(self.inner), id: id.clone(), stint }
+        Reporter { registrar: Arc::downgrade(self.registrar), id: id.clone(), stint }
     }
 
-    fn material(&self, id: &ChannelId) -> anyhow::Result<&Material> {
-        self.materials.get(id).context("the channel has not been surveyed")
+    fn surveyed(&self, id: &ChannelId) -> anyhow::Result<&SurveyedLedger> {
+        self.surveyed_ledgers.get(id).context("the channel has not been surveyed")
     }
 
     fn span(&self, id: &ChannelId, at: usize) -> anyhow::Result<&ConsenterSpan> {
-        self.material(id)?.spans.get(at).context("the channel has no such span")
+        self.surveyed(id)?.spans.get(at).context("the channel has no such span")
     }
 
     /// Takes channels into a group, at once or when all have been gathered.
     async fn attach(&mut self, joining: Joining) -> anyhow::Result<()> {
-        let Some(gathered) = &mut self.gathered else { return self.inner.hosting.attach(joining).await };
+        let Some(gathered) = &mut self.gathered else { return self.registrar.hosting.attach(joining).await };
         match gathered.get_mut(&joining.group.id()) {
             Some(known) => known.add(joining),
             None => drop(gathered.insert(joining.group.id(), joining)),
@@ -252,8 +242,8 @@ impl<'a> Performer<'a> {
         for (group, joining) in self.gathered.take().unwrap_or_default() {
             self.life.begin(Work::Group(group, "reading its journal and starting it"));
             if !joining.channels.is_empty() || joining.left_by.is_empty() {
-                self.inner.hosting.attach(joining).await?;
-            } else if let Some(error) = self.inner.hosting.attach_former(joining).await.err().filter(ends_start) {
+                self.registrar.hosting.attach(joining).await?;
+            } else if let Some(error) = self.registrar.hosting.attach_former(joining).await.err().filter(ends_start) {
                 return Err(error);
             }
         }
@@ -261,23 +251,24 @@ impl<'a> Performer<'a> {
     }
 
     async fn leave(&self, id: &ChannelId) {
-        let inner = self.inner;
-        if let Some(entry) = inner.entries().get_mut(id).filter(|entry| !matches!(entry, Entry::Removing)) {
-            let info = entry.info(id, inner.hosting.collects());
+        let registrar = self.registrar;
+        if let Some(entry) = registrar.table.entries_mut().get_mut(id).filter(|entry| !matches!(entry, Entry::Removing))
+        {
+            let info = entry.info(id, registrar.hosting.collects());
             *entry = Entry::Changing { relation: info.relation, height: info.height };
         }
-        if let Some(served) = inner.channels.find(id.as_str()) {
-            inner.channels.trust_unserved(id, Some(served.config()));
+        if let Some(served) = registrar.channels.find(id.as_str()) {
+            registrar.channels.trust_unserved(id, Some(served.config()));
         }
         // Ends its streams, and with them all pushers and readers.
-        inner.channels.remove(id);
-        inner.hosting.detach(id).await;
+        registrar.channels.remove(id);
+        registrar.hosting.detach(id).await;
         // The administrator's next step may be a join at another member.
-        inner.hosting.list().iter().for_each(|hosted| inner.report_to_members(hosted));
+        registrar.hosting.list().iter().for_each(|hosted| registrar.health.report_to_members(hosted));
     }
 
     fn report_failure(&self, id: &ChannelId, occasion: Occasion, cause: &str) {
-        let known = self.inner.entries().get(id).map(|entry| entry.info(id, false).relation);
+        let known = self.registrar.table.entries().get(id).map(|entry| entry.info(id, false).relation);
         let (relation, what) = match (occasion, known) {
             (Occasion::Move, known) => {
                 (known.unwrap_or(ConsensusRelation::Consenter), "the channel cannot be taken to its new ordering group")
@@ -292,10 +283,10 @@ impl<'a> Performer<'a> {
         self.show_failed(id, relation, format!("{}: {cause}", what.replacen("the channel", "it", 1)));
     }
 
-    /// It stays at the height it has. Its clients are sent to other nodes.
+    /// Marks a channel as failed. The channel keeps its height, and its clients are sent to other nodes.
     fn show_failed(&self, id: &ChannelId, relation: ConsensusRelation, why: String) {
-        let mut entries = self.inner.entries();
-        let height = entries.get(id).map_or(0, |entry| entry.info(id, self.inner.hosting.collects()).height);
+        let mut entries = self.registrar.table.entries_mut();
+        let height = entries.get(id).map_or(0, |entry| entry.info(id, self.registrar.hosting.collects()).height);
         entries.insert(id.clone(), Entry::Failed { relation, height, why });
     }
 }
@@ -336,9 +327,14 @@ const fn describe(step: &ChannelStep) -> &'static str {
     }
 }
 
+const REFUSED: &str = "its ordering group has another chain of this name. If other nodes serve the channel, \
+                                  remove it here and join it again. If none does, keep it: this ledger may be needed for \
+                                  a recovery";
+
 const DECIDING: &str = "deciding on the next step";
 
-/// If data of a later release were shown as failed, the operator would remove it. Without disk space the node waits.
+/// Must this error end the start of the node? If data of a later release were shown as a failed channel, the operator
+/// would remove the channel. Without disk space the node waits.
 fn ends_start(error: &anyhow::Error) -> bool {
     is_of_later_release(error) || is_lack_of_room(error)
 }

@@ -1,45 +1,61 @@
 //! Starts the registrar of a node or of a standalone frontend, and stops the latter.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
+use blockcutter::Level;
 use bytes::Bytes;
 use channel_life::life::{Life, Scope};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::Channels;
-use frontend_shim::identity::signing::SigningIdentity;
+use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use frontend_shim::links::router::Router;
 use mod_smart::Limits;
-use replica_host::disk::DirDisk;
 use replica_host::mesh::MeshAcceptor;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
 
-use super::performer::{self, Performer, Remembered};
-use super::trial;
+use super::performer::Performer;
+use super::trial_lanes::Lanes;
+use super::{performer, trial};
+use crate::channel_table::ChannelTable;
+use crate::channel_table::entry::Entry;
 use crate::channel_table::intended_consenter::TlsKeys;
-use crate::channels::registrar::{Entry, Inner, JOINED, Registrar, RegistrarSetup};
+use crate::channels::registrar::Registrar;
 use crate::config::{GroupLife, fabrics_logs};
 use crate::data_folder::join_block::OurKeys;
-use crate::data_folder::store::JoinStore;
+use crate::data_folder::store::{JOINED, JoinStore};
 use crate::fault::Faults;
-use crate::groups::hosting::{Hosting, HostingSetup, Site};
+use crate::groups::hosting::{CommonSetup, Hosting, HostingSetup};
 use crate::groups::relays::Relays;
-use crate::health::renewal::Renewals;
-use crate::health::serving::Judges;
-use crate::health::{renewal, serving};
+use crate::health::{Health, HealthSetup, renewal, rollback, sampling, serving};
+use crate::ledgers::other_orderers::OtherOrderers;
 use crate::ledgers::sources::Puller;
-use crate::ledgers::{ChannelLocks, OpenLedgers};
+use crate::ledgers::{Ledgers, LedgersSetup};
 use crate::life_lock::{LifeLock, Work, log_hold_ups};
 use crate::runtime::begin_start_step;
 use crate::tasks::spawn;
 
+/// What the registrar of a node begins with.
+#[derive(Debug)]
+pub(crate) struct RegistrarSetup {
+    /// The node's data folder.
+    pub data_dir: PathBuf,
+    /// The key of our TLS certificate, if it is of a kind that can pin a consenter.
+    pub tls_key: Option<Arc<SigningKey>>,
+    /// What the listener for clients shows; none if it has no TLS.
+    pub tls: Option<TlsIdentity>,
+    /// The channels that clients see.
+    pub channels: Channels,
+    /// What groups are hosted with.
+    pub hosting: HostingSetup,
+}
+
 /// What the registrar of a standalone frontend begins with.
 pub(crate) struct FrontendSetup {
-    /// For all but the ledgers.
+    /// The folder for everything but the ledgers.
     pub dir: PathBuf,
     pub ledgers_dir: PathBuf,
     pub identity: Arc<SigningIdentity>,
@@ -66,7 +82,7 @@ struct Parts {
     /// What the listener for clients shows.
     tls: Option<TlsIdentity>,
     channels: Channels,
-    site: Site,
+    common: CommonSetup,
     faults: Faults,
     hosting: Option<HostingSetup>,
     configured: BTreeMap<ChannelId, Bytes>,
@@ -82,7 +98,7 @@ impl Registrar {
         setup: RegistrarSetup,
         life: GroupLife,
         fabrics_wal: Option<PathBuf>,
-    ) -> anyhow::Result<Self> {
+    ) -> anyhow::Result<Arc<Self>> {
         let RegistrarSetup { data_dir, tls_key, tls, channels, hosting } = setup;
         let parts = Parts {
             scope: if life.serves_followed && hosting.router.is_some() { Scope::Followed } else { Scope::Ordered },
@@ -92,7 +108,7 @@ impl Registrar {
             keys: OurKeys::of_node(&hosting.identity, tls_key),
             tls,
             channels,
-            site: Site::of(&hosting),
+            common: CommonSetup::of(&hosting),
             faults: hosting.faults.clone(),
             hosting: Some(hosting),
             configured: BTreeMap::new(),
@@ -101,11 +117,11 @@ impl Registrar {
         parts.start(life).await
     }
 
-    /// The same for a standalone frontend.
-    pub(crate) async fn resume_frontend(setup: FrontendSetup, life: GroupLife) -> anyhow::Result<Self> {
+    /// Resumes the channels of a standalone frontend.
+    pub(crate) async fn resume_frontend(setup: FrontendSetup, life: GroupLife) -> anyhow::Result<Arc<Self>> {
         let parts = Parts {
             scope: Scope::Frontend,
-            site: Site {
+            common: CommonSetup {
                 mesh_identity: setup.tls,
                 addresses: setup.addresses,
                 dir: setup.dir.join("groups"),
@@ -129,31 +145,14 @@ impl Registrar {
         parts.start(life).await
     }
 
-    /// Takes the lock that a running node holds, unless none has run with this data folder yet.
-    pub(crate) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<DirDisk>> {
-        let joined = data_dir.join(JOINED);
-        JoinStore::is_used(&joined)?.then(|| DirDisk::open(joined)).transpose().map_err(|error| {
-            let is_busy = error.source.kind() == std::io::ErrorKind::ResourceBusy;
-            let remedy = "another node, or a command such as `orderer verify`, uses the data folder; let it end, and \
-                          never delete the lock";
-            if is_busy { anyhow::Error::from(error).context(remedy) } else { error.into() }
-        })
-    }
-
-    /// Has an administrator joined this channel at the registrar with this folder, or begun to remove it?
-    pub(crate) fn has_stored(dir: &Path, id: &ChannelId) -> bool {
-        JoinStore::has(&dir.join(JOINED), id)
-    }
-
     /// Ends all work of a standalone frontend, and waits a moment for its folder to be free.
-    pub(crate) async fn stop_frontend(self) {
-        let Self(inner) = self;
+    pub(crate) async fn stop_frontend(self: Arc<Self>) {
         // Events that are still in flight find no channel.
-        *inner.life.hold(Work::Node("stopping")).await = Life::new(Duration::MAX, inner.scope);
-        inner.entries().clear();
-        inner.hosting.relays.stop().await;
-        let store = Arc::downgrade(&inner.store);
-        drop(inner);
+        *self.life.hold(Work::Node("stopping")).await = Life::new(Duration::MAX, Scope::Frontend);
+        self.table.entries_mut().clear();
+        self.hosting.relays.stop().await;
+        let store = Arc::downgrade(&self.store);
+        drop(self);
         let released = async {
             while store.strong_count() > 0 {
                 tokio::time::sleep(Duration::from_millis(10)).await;
@@ -164,64 +163,82 @@ impl Registrar {
 }
 
 impl Parts {
-    async fn start(self, life: GroupLife) -> anyhow::Result<Registrar> {
-        let Self { scope, data_dir, ledgers_dir, fabrics_wal, keys, tls, channels, site, faults, hosting, .. } = self;
-        let (configured, own_heights) = (self.configured, Mutex::new(self.own_heights));
+    async fn start(self, life: GroupLife) -> anyhow::Result<Arc<Registrar>> {
+        let Self { scope, data_dir, ledgers_dir, fabrics_wal, keys, tls, channels, common, faults, hosting, .. } = self;
+        let (configured, own_heights) = (self.configured, self.own_heights);
         let listener = tls.as_ref().and_then(|tls| tls.spki().ok()).map(|key| key.der().clone());
         let cluster = keys.tls.load().as_ref().map(|key| key.spki_der().to_vec().into());
-        let puller =
-            Puller::new(keys.identity.clone(), &site.mesh_identity, tls.as_ref()).with_detours(site.addresses.clone());
+        let puller = Puller::new(keys.identity.clone(), &common.mesh_identity, tls.as_ref())
+            .with_detours(common.addresses.clone());
         begin_start_step("reading the folder `joined`");
         let (store, mut joins) = JoinStore::open(&data_dir.join(JOINED))?;
         joins.joined.extend(configured.clone());
-        let (store, router) = (Arc::new(store.with_configured(configured)), site.router.clone().unwrap_or_default());
+        let (store, router) = (Arc::new(store.with_configured(configured)), common.router.clone().unwrap_or_default());
         let enrolment = keys.identity.current();
         let relays =
-            Relays::new(channels.clone(), site.mesh_identity.clone(), enrolment, site.addresses.clone(), router);
-        let inner = Arc::new(Inner {
-            scope,
-            data_dir,
+            Relays::new(channels.clone(), common.mesh_identity.clone(), enrolment, common.addresses.clone(), router);
+        let tls_keys = TlsKeys::new(common.mesh_identity.clone(), cluster.or(listener));
+        let puller = if scope == Scope::Ordered { puller } else { puller.asking_consenters() };
+        let (table, lock) = (ChannelTable::default(), Arc::new(LifeLock::new(Life::new(life.rest_time, scope))));
+        let hosting = Arc::new(Hosting::new(common, hosting, &life, Arc::clone(&store), relays));
+        let (view, groups) = (table.view(), Arc::clone(&hosting));
+        let ledgers = Ledgers::new(LedgersSetup {
+            data_dir: data_dir.clone(),
             ledgers_dir,
-            fabrics_logs: fabrics_wal.as_deref().map(fabrics_logs).unwrap_or_default(),
-            keys,
-            tls_keys: ArcSwap::from_pointee(TlsKeys::new(site.mesh_identity.clone(), cluster.or(listener))),
-            renewals: Renewals::default(),
-            puller: if scope == Scope::Ordered { puller } else { puller.asking_consenters() },
-            channels,
-            hosting: Hosting::new(site, hosting, &life, Arc::clone(&store), relays),
-            store,
-            remembered: Remembered::default(),
-            lanes: trial::Lanes::default(),
-            entries: Mutex::default(),
-            take_over_without: life.take_over_without.clone(),
-            life: Arc::new(LifeLock::new(Life::new(life.rest_time, scope))),
-            folders: ChannelLocks::default(),
-            prunings: ChannelLocks::default(),
-            open_ledgers: OpenLedgers::default(),
+            store: Arc::clone(&store),
+            life: Arc::clone(&lock),
+            others: OtherOrderers { puller: puller.clone(), keys: keys.clone() },
             own_heights,
-            judges: Judges::new(),
+            is_joined: Box::new(move |id| {
+                view.entries().get(id).is_some_and(|entry| !matches!(entry, Entry::Removing))
+            }),
+            packs: Box::new(move || groups.level() >= Level::COMPACT),
         });
-        let weak = || Arc::downgrade(&inner);
-        inner.hosting.own_node.get_or_init(|| trial::own_node(weak()));
+        let health = Health::new(HealthSetup {
+            table: table.view(),
+            hosting: Arc::clone(&hosting),
+            channels: channels.clone(),
+            store: Arc::clone(&store),
+            life: Arc::clone(&lock),
+            keys: keys.clone(),
+            tls_keys,
+            fabric_logs: fabrics_wal.as_deref().map(fabrics_logs).unwrap_or_default(),
+        });
+        let registrar = Arc::new(Registrar {
+            data_dir,
+            keys,
+            puller,
+            channels,
+            store,
+            table,
+            lanes: Lanes::default(),
+            take_over_without: life.take_over_without.clone(),
+            life: lock,
+            hosting,
+            ledgers: Arc::new(ledgers),
+            health: Arc::new(health),
+        });
+        let (weak, health) = (|| Arc::downgrade(&registrar), &registrar.health);
+        registrar.hosting.own_node.get_or_init(|| trial::own_node(weak()));
         let (asked, is_expected) = (weak(), move |entry: &Entry| scope != Scope::Ordered || entry.is_expected());
-        inner.channels.set_expected(move |name| {
-            asked.upgrade().is_some_and(|inner| inner.entries().get(name).is_some_and(is_expected))
+        registrar.channels.set_expected(move |name| {
+            asked.upgrade().is_some_and(|registrar| registrar.table.entries().get(name).is_some_and(is_expected))
         });
-        Performer::new(&inner, &mut inner.life.hold(Work::Node("starting")).await).start(joins).await?;
-        for (id, why) in inner.lone_logs() {
+        Performer::new(&registrar, &mut registrar.life.hold(Work::Node("starting")).await).start(joins).await?;
+        for (id, why) in health.fabric_logs.without_chain() {
             tracing::warn!(channel = %id, "{why}");
         }
-        inner.judges.resume(inner.joined());
-        faults.spawn_vital("judging", serving::watch(weak()));
-        spawn(serving::sample_chains(weak()));
+        health.judges.resume(registrar.list());
+        faults.spawn_vital("judging", serving::watch(Arc::downgrade(health)));
+        spawn(sampling::sample_chains(Arc::downgrade(health)));
         if scope != Scope::Frontend {
-            spawn(serving::guard_rollback(weak()));
+            spawn(rollback::guard_rollback(Arc::downgrade(health), registrar.data_dir.clone()));
         }
-        spawn(renewal::watch(weak()));
-        spawn(log_hold_ups(Arc::downgrade(&inner.life)));
-        faults.spawn_vital("registrar", performer::tick(weak(), life.rest_time));
+        spawn(renewal::watch(Arc::downgrade(&health.renewals)));
+        spawn(log_hold_ups(Arc::downgrade(&registrar.life)));
+        faults.spawn_vital("registrar", performer::groups::tick(weak(), life.rest_time));
         faults.spawn_vital("upkeep", super::upkeep::watch(weak(), life, faults.clone()));
-        Ok(Registrar(inner))
+        Ok(registrar)
     }
 }
 

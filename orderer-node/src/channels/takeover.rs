@@ -9,28 +9,26 @@
 //! The old files are never written to: without a block ordered here, the old orderer can be started again. A channel
 //! whose configuration does not name this node is followed.
 
-use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use arc_swap::ArcSwap;
 use block_store::consenter_history::config_of;
 use block_store::ledger::Tip;
 use bytes::Bytes;
 use channel_life::notes::Mark;
 use channel_life::serving::{Obstacle, Verdict};
-use channel_life::takeover::{self, Wait};
+use channel_life::takeover;
+use channel_life::takeover::Wait;
 use fabric_channel::join_block::JoinBlockError;
 use fabric_channel::{Consenter, consenter_set};
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, Voters};
 use tokio::time::{sleep, timeout};
 
-use crate::channels::registrar::{Inner, Registrar};
-use crate::config::holds_fabrics_log;
-use crate::data_folder::export_mark::FirstUse;
+use crate::channel_table::entry::Awaited;
+use crate::channels::registrar::Registrar;
 use crate::data_folder::stock::Found;
 use crate::data_folder::store::StoredJoins;
 use crate::data_folder::{export_mark, overtaken, stock};
@@ -43,15 +41,6 @@ use crate::life_lock::Work;
 use crate::tasks::{aside, spawn_blocking};
 
 impl Registrar {
-    /// Refuses a data folder that was exported, or an export that is not ready to be migrated again. Call it before `joined`
-    /// is made.
-    pub(crate) fn check_not_left_to_fabric(data_dir: &Path) -> anyhow::Result<()> {
-        export_mark::check_not_exported(data_dir)?;
-        export_mark::check_first_use(data_dir, FirstUse::Start)
-    }
-}
-
-impl Inner {
     /// Joins the channels whose chains a Fabric orderer left here. Returns those that fail, with the causes. Blocks the
     /// thread.
     pub(crate) fn take_over(&self, joins: &mut StoredJoins) -> anyhow::Result<Vec<(ChannelId, String)>> {
@@ -92,21 +81,7 @@ impl Inner {
         Ok(failed)
     }
 
-    /// The channels of which this node knows only Fabric's write-ahead log, with what to tell the operator. Such a log is
-    /// looked for each time, so that it can be moved away without a restart. Listed channels cost no read, because a
-    /// status must not wait for the disk of the journals.
-    pub(crate) fn lone_logs(&self) -> BTreeMap<ChannelId, String> {
-        let mut logs = self.fabrics_logs.clone();
-        logs.retain(|id, _| !self.entries().contains_key(id));
-        // A mark that cannot be read vouches for nothing.
-        logs.retain(|id, _| {
-            takeover::knows_only_the_log(self.store.marked(id).ok().flatten(), self.store.notes().is_removed(id))
-        });
-        logs.retain(|_, log| holds_fabrics_log(log));
-        logs.into_iter().map(|(id, log)| (id, takeover::describe_log(log.display()))).collect()
-    }
-
-    /// Gives the join block.
+    /// Completes a join that Fabric's orderer had begun. Returns the join block.
     fn finish_join(&self, id: &ChannelId, file: &Path) -> anyhow::Result<Bytes> {
         let join = stock::read_join(id, file)?;
         // The other consenters may need its vote for their newest block.
@@ -119,11 +94,11 @@ impl Inner {
     /// Brings the chain in this folder into our ledger, and gives the join block.
     fn import(&self, id: &ChannelId, dir: &Path) -> anyhow::Result<Bytes> {
         let (began, genesis) = (Instant::now(), stock::genesis(dir)?);
-        if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledger_dir(id)) {
+        if let Err(error) = stock::adopt_copy(&stock::copy_dir(&self.data_dir, id), dir, &self.ledgers.ledger_dir(id)) {
             tracing::warn!(channel = %id, error = describe(&error), "the copy of the rehearsal is not used");
         }
-        let ledger = self.open_ledger(id)?;
-        self.close_ledger(id);
+        let ledger = self.ledgers.open_ledger(id)?;
+        self.ledgers.close_ledger(id);
         tracing::info!(channel = %id, from = %dir.display(), height = ledger.certified_height(),
             "taking over the chain of the orderer that was here before: its blocks are verified and copied");
         let chain =
@@ -157,34 +132,33 @@ impl Inner {
     }
 }
 
-/// The addresses of the members that a takeover waits for. Clones share them.
-pub(crate) type Awaited = Arc<ArcSwap<Vec<String>>>;
-
 /// Votes for the group to continue a channel at the highest tip that its members have. Ends when the channel is open.
 pub(crate) async fn ask_to_go_on(
-    inner: Weak<Inner>,
-    (id, group): (ChannelId, GroupId),
+    registrar: Weak<Registrar>,
+    id: ChannelId,
+    group: GroupId,
     channel: Arc<JoinedChannel>,
     awaited: Awaited,
 ) {
-    let mut asking = Asking { id, group, channel, wait: Wait::default(), awaited, asked: None, said: None };
+    let mut asking = Asking { id, group, channel, wait: Wait::default(), awaited, asked: None, logged_at: None };
     let mut open = asking.channel.open.subscribe();
     loop {
-        if let Some(inner) = inner.upgrade().filter(|_| !*open.borrow())
-            && let Err(error) = asking.turn(&inner).await
+        if let Some(registrar) = registrar.upgrade().filter(|_| !*open.borrow())
+            && let Err(error) = asking.turn(&registrar).await
         {
             tracing::error!(channel = %asking.id, error = describe(&error), "cannot ask the group to go on with the channel");
         }
         if let Ok(is_open) = timeout(TURN_INTERVAL, open.wait_for(|open| *open)).await.map(|open| open.is_ok()) {
-            let Some(inner) = inner.upgrade().filter(|_| is_open) else { return };
-            let Err(error) = asking.is_open(&inner).await else { return };
+            let Some(registrar) = registrar.upgrade().filter(|_| is_open) else { return };
+            let Err(error) = asking.note_open(&registrar).await else { return };
             tracing::error!(channel = %asking.id, error = describe(&error), "cannot note that the channel goes on");
-            drop(inner);
+            drop(registrar);
             sleep(PROGRESS_INTERVAL).await;
         }
     }
 }
 
+/// The state of a takeover while this node asks the other members for their tips.
 struct Asking {
     id: ChannelId,
     group: GroupId,
@@ -194,71 +168,77 @@ struct Asking {
     /// The tip that the group was asked to go on after.
     asked: Option<Tip>,
     /// When the wait was last logged.
-    said: Option<Instant>,
+    logged_at: Option<Instant>,
 }
 
 impl Asking {
-    async fn turn(&mut self, inner: &Arc<Inner>) -> anyhow::Result<()> {
-        let Some(hosted) = inner.hosting.find(self.group) else { return Ok(()) };
+    async fn turn(&mut self, registrar: &Arc<Registrar>) -> anyhow::Result<()> {
+        let Some(hosted) = registrar.hosting.find(self.group) else { return Ok(()) };
         let ledger = Arc::clone(&self.channel.ledger);
         let open = self.channel.open.subscribe();
-        let Some(heard) = hosted.group.catch_up.level_until_open(&self.id, &ledger, open).await else { return Ok(()) };
+        let Some(answers) = hosted.group.catch_up.level_until_open(&self.id, &ledger, open).await else {
+            return Ok(());
+        };
         if *self.channel.open.borrow() {
             return Ok(());
         }
         let Some(tip) = ledger.tip() else { return Ok(()) };
-        for config in &heard.configs {
+        for config in &answers.configs {
             let before = self.channel.served.config();
             self.channel.on_config(config.clone());
             if !consenter_set::is_same(&before, config) {
                 // The group of the new consenters is asked. It ends this task.
-                self.mark(inner, tip).await?;
+                self.mark(registrar, tip).await?;
                 self.channel.moved.send_replace(Some(tip));
                 return Ok(());
             }
         }
         let host = &hosted.group.sessions;
         let is_named = |consenter: &Consenter| {
-            inner.take_over_without.iter().any(|name| name.parse().is_ok_and(|it: ConsenterName| it.means(consenter)))
+            registrar
+                .take_over_without
+                .iter()
+                .any(|name| name.parse().is_ok_and(|it: ConsenterName| it.means(consenter)))
         };
         let absent: Voters =
             host.view.replicas().filter(|it| host.group.consenter(*it).is_some_and(is_named)).collect();
-        let awaited = self.wait.awaited(&host.view, heard.members.iter().chain([hosted.me]).collect(), absent);
+        let awaited = self.wait.awaited(&host.view, answers.members.iter().chain([hosted.me]).collect(), absent);
         let addresses =
             awaited.iter().filter_map(|member| host.group.consenter(member)).map(Consenter::address).collect();
         self.awaited.store(Arc::new(addresses));
         if !awaited.is_empty() {
-            self.say_what_is_waited_for(&heard);
+            self.log_wait(&answers);
             return Ok(());
         }
         if self.asked != Some(tip) {
-            self.mark(inner, tip).await?;
-            let (id, rehearsed) = (self.id.clone(), stock::digests_file(&inner.data_dir, &self.id));
+            self.mark(registrar, tip).await?;
+            let (id, rehearsed) = (self.id.clone(), stock::digests_file(&registrar.data_dir, &self.id));
             let command = spawn_blocking(move || take_up_at(&id, &ledger, tip, &rehearsed)).await??;
             self.channel.opening.store(Some(Arc::new(command)));
             self.asked = Some(tip);
-            tracing::info!(channel = %self.id, after = tip.number, silent = heard.silent.join("; "),
+            tracing::info!(channel = %self.id, after = tip.number, silent = answers.silent.join("; "),
                 "asking the group to go on with the channel after its newest block");
         }
         Ok(())
     }
 
-    fn say_what_is_waited_for(&mut self, heard: &TipAnswers) {
-        if self.said.is_none_or(|said| said.elapsed() > PROGRESS_INTERVAL) && !heard.silent.is_empty() {
-            self.said = Some(Instant::now());
-            tracing::info!(channel = %self.id, height = self.channel.ledger.height(), silent = heard.silent.join("; "),
+    fn log_wait(&mut self, answers: &TipAnswers) {
+        if self.logged_at.is_none_or(|logged_at| logged_at.elapsed() > PROGRESS_INTERVAL) && !answers.silent.is_empty()
+        {
+            self.logged_at = Some(Instant::now());
+            tracing::info!(channel = %self.id, height = self.channel.ledger.height(), silent = answers.silent.join("; "),
                 "the channel does not go on: {}", Verdict::Waiting(Obstacle::awaiting(&self.awaited.load())));
         }
     }
 
-    async fn mark(&self, inner: &Inner, tip: Tip) -> anyhow::Result<()> {
-        let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        Ok(aside(async { inner.store.mark(&self.id, Mark::Asking(tip.number)) }).await?)
+    async fn mark(&self, registrar: &Registrar, tip: Tip) -> anyhow::Result<()> {
+        let _change = registrar.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
+        Ok(aside(async { registrar.store.mark(&self.id, Mark::Asking(tip.number)) }).await?)
     }
 
-    async fn is_open(&self, inner: &Inner) -> anyhow::Result<()> {
-        let _change = inner.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
-        aside(async { inner.end_asking(&self.id) }).await
+    async fn note_open(&self, registrar: &Registrar) -> anyhow::Result<()> {
+        let _change = registrar.life.hold(Work::Channel(self.id.clone(), "noting its takeover")).await;
+        aside(async { registrar.end_asking(&self.id) }).await
     }
 }
 

@@ -1,7 +1,7 @@
-//! This node's part in [trials](channel_life::trial): it tells what it has of a group, and tries it for a move.
+//! This node's part in [trials](channel_life::trial). The node answers inquiries about a group, and starts the group
+//! that a proposed update names, to show that the group can decide before the channel moves there.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, ensure};
@@ -11,76 +11,57 @@ use block_store::ledger::Ledger;
 use blockcutter::limits::CONFIG_BLOCK_BYTES_MAX;
 use channel_life::guard::Refusal;
 use channel_life::notes::Note;
-use channel_life::trial::{self, Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
-use fabric_channel::{Certificate, ChannelConfig, bounds, config_transaction, consenter_set};
+use channel_life::trial;
+use channel_life::trial::{Census, FirstGroup, Inquiry, Outcome, Proposal, Reply, Standing, TRIAL_TIME};
+use fabric_channel::{ChannelConfig, bounds, config_transaction, consenter_set};
 use fabric_proto::{ChannelId, Envelope};
 use frontend_shim::links::trial::{ANSWER_TIMEOUT, OwnNode, Route, inquire};
 use futures::future::join_all;
 use mod_smart::GroupId;
 use replica_host::net::directory::Directory;
 use replica_host::net::framing::{HELLO_FRAME_BYTES_MAX, encode_frame};
-use replica_host::tls::Spki;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::channels::registrar::{Entry, Inner, Registrar};
+use crate::channel_table::entry::Entry;
+use crate::channels::registrar::Registrar;
 use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
 use crate::groups::hosting::{HostedGroup, Joining};
 use crate::life_lock::Work;
-use crate::sessions::rights::{self, Right};
 use crate::sessions::{Caller, Greeting, SessionEnd};
 use crate::tasks::{aside, spawn, spawn_blocking};
 
-/// The proposals of one consenter are read and verified one at a time, and so are those of one organisation's
-/// standalone frontends. So a faulty party delays only its own, and the configurations bound the proposals in memory.
-#[derive(Debug, Default)]
-pub(crate) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
-
-#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum Lane {
-    Own,
-    Consenter(Option<Spki>),
-    /// By the organisations that have issued the certificate, which can make any number of keys.
-    Frontends(Vec<String>),
-}
-
-impl Lanes {
-    /// None if the caller has no right in this channel.
-    fn of(&self, caller: &Caller, config: &ChannelConfig) -> Option<Arc<tokio::sync::Mutex<()>>> {
-        let lane = match (caller, rights::right_of(caller, config)?) {
-            (Caller::Embedded, _) => Lane::Own,
-            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
-            (Caller::Tls(certificate), _) => {
-                let certificate = Certificate::from_der(certificate).ok();
-                Lane::Frontends(rights::issuers(certificate.as_ref(), config).map(str::to_owned).collect())
-            }
-        };
-        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
-        Some(Arc::clone(lanes.entry(lane).or_default()))
-    }
+/// A proposal that occupies its lane until it is dropped.
+struct PendingProposal {
+    proposal: Proposal,
+    _turn: OwnedMutexGuard<()>,
 }
 
 impl Registrar {
     /// Serves a connection that has begun with an inquiry.
-    pub(crate) async fn serve_trial<IO>(&self, greeting: Greeting<IO>, caller: &Caller) -> Result<(), SessionEnd>
+    pub(crate) async fn serve_trial<IO>(
+        self: &Arc<Self>,
+        greeting: Greeting<IO>,
+        caller: &Caller,
+    ) -> Result<(), SessionEnd>
     where
         IO: AsyncRead + AsyncWrite + Send,
     {
         let Greeting { first, mut reader, mut writer } = greeting;
         let garbage = || SessionEnd::Garbage("a malformed trial".to_owned());
         let inquiry = Inquiry::decode(first.payload).ok_or_else(garbage)?;
-        self.0.on_inquiry(&inquiry);
+        self.health.fitness.on_inquiry(&inquiry);
         // A channel that changes its role or its group is held again in a moment. "Not here" would be taken as final.
-        let is_changing = || matches!(self.0.entries().get(&inquiry.channel), Some(Entry::Changing { .. }));
+        let is_changing = || matches!(self.table.entries().get(&inquiry.channel), Some(Entry::Changing { .. }));
         let asked = Instant::now();
         while is_changing() && asked.elapsed() < ANSWER_TIMEOUT {
             sleep(LOOK_AGAIN_AFTER).await;
         }
-        let lane = self.0.held(&inquiry.channel).and_then(|(config, _)| self.0.lanes.of(caller, &config));
-        let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
+        let lane =
+            self.table.config_and_ledger(&inquiry.channel).and_then(|(config, _)| self.lanes.of(caller, &config));
+        let standing = aside(async { self.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
             // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
@@ -95,7 +76,7 @@ impl Registrar {
         reader.allow(CONFIG_BLOCK_BYTES_MAX + HELLO_FRAME_BYTES_MAX);
         let Some(frame) = timeout_at(deadline, reader.read_frame()).await.unwrap_or(Ok(None))? else { return Ok(()) };
         let proposal = Proposal::decode(frame.payload).map_err(|_| garbage())?;
-        let trying = aside(self.0.try_move(&inquiry, (proposal, turn), deadline));
+        let trying = aside(self.try_move(&inquiry, PendingProposal { proposal, _turn: turn }, deadline));
         let outcome = Outcome(trying.await.map_err(failure));
         writer.write_frame(encode_frame(Inquiry::KIND, &[&outcome.encode()])).await?;
         Ok(writer.flush().await?)
@@ -112,17 +93,17 @@ fn stops(why: &str) -> Refusal {
 }
 
 /// The route of this node's frontends to its own part.
-pub(crate) fn own_node(registrar: Weak<Inner>) -> OwnNode {
+pub(crate) fn own_node(registrar: Weak<Registrar>) -> OwnNode {
     Arc::new(move || {
         let (ours, theirs) = tokio::io::duplex(HELLO_FRAME_BYTES_MAX);
-        if let Some(registrar) = registrar.upgrade().map(Registrar) {
+        if let Some(registrar) = registrar.upgrade() {
             spawn(async move { registrar.serve_trial(Greeting::read(ours).await?, &Caller::Embedded).await });
         }
         theirs
     })
 }
 
-impl Inner {
+impl Registrar {
     /// Asks the other members of a group what they have of it.
     pub(crate) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
         let me = self.keys.membership(group).map(|membership| membership.me);
@@ -175,25 +156,14 @@ impl Inner {
         self.standing(group, members).inspect_err(|error| tracing::error!(%error, "an inquiry gets no answer")).ok()
     }
 
-    /// The newest configuration known of a channel that is ordered or followed here, and its ledger.
-    pub(crate) fn held(&self, id: &ChannelId) -> Option<(Arc<ChannelConfig>, Arc<Ledger>)> {
-        match self.entries().get(id)? {
-            Entry::Consenter { channel, .. } => Some((channel.served.config(), Arc::clone(&channel.ledger))),
-            Entry::Follower { following, .. } => {
-                Some((Arc::clone(&following.progress.config.borrow()), Arc::clone(&following.ledger)))
-            }
-            _ => None,
-        }
-    }
-
     async fn try_move(
         self: &Arc<Self>,
         inquiry: &Inquiry,
-        proposal: (Proposal, OwnedMutexGuard<()>),
+        pending: PendingProposal,
         deadline: Instant,
     ) -> anyhow::Result<()> {
         let id = &inquiry.channel;
-        let checking = timeout_at(deadline, self.check_proposal(id, proposal));
+        let checking = timeout_at(deadline, self.check_proposal(id, pending));
         let joining = checking.await.ok().context("it has not caught up with the channel")??;
         self.check_sources(id).await?;
         let next = joining.config.clone();
@@ -225,7 +195,7 @@ impl Inner {
 
     /// A follower will have to pull the block of the move, and until then nothing shows that it cannot.
     async fn check_sources(&self, id: &ChannelId) -> anyhow::Result<()> {
-        let progress = match self.entries().get(id) {
+        let progress = match self.table.entries().get(id) {
             Some(Entry::Follower { following, .. }) if following.relayed.is_none() => Arc::clone(&following.progress),
             _ => return Ok(()),
         };
@@ -245,29 +215,28 @@ impl Inner {
     async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
         let ledger = {
             let _change = self.life.hold(Work::Channel(id.clone(), "waiting for its ledger")).await;
-            (self.held(id).context("it does not have the channel")?.1, self.folders.of(id).read_owned().await)
+            (
+                self.table.config_and_ledger(id).context("it does not have the channel")?.1,
+                self.ledgers.folder_locks.of(id).read_owned().await,
+            )
         };
         let reading = hosted.read_ahead.read(id, ledger, hosted.group.sessions.view.n());
         reading.await.context("it cannot read the channel's last blocks")
     }
 
     /// Verifies the update under the configuration that it names, once the ledger has that.
-    async fn check_proposal(
-        self: &Arc<Self>,
-        id: &ChannelId,
-        mut proposal: (Proposal, OwnedMutexGuard<()>),
-    ) -> anyhow::Result<Joining> {
+    async fn check_proposal(self: &Arc<Self>, id: &ChannelId, mut pending: PendingProposal) -> anyhow::Result<Joining> {
         loop {
-            let (config, ledger) = self.held(id).context("it does not have the channel")?;
-            ensure!(config.sequence() <= proposal.0.sequence, "another update has come first");
-            if config.sequence() == proposal.0.sequence {
-                // The thread goes on after a timeout, so it has the turn.
-                let inner = Arc::clone(self);
-                let checking = move || (inner.coming_group(&config, &ledger, &proposal.0), proposal);
+            let (config, ledger) = self.table.config_and_ledger(id).context("it does not have the channel")?;
+            ensure!(config.sequence() <= pending.proposal.sequence, "another update has come first");
+            if config.sequence() == pending.proposal.sequence {
+                // The thread goes on after a timeout, so it must own the lane.
+                let registrar = Arc::clone(self);
+                let checking = move || (registrar.coming_group(&config, &ledger, &pending.proposal), pending);
                 let (joining, given_back) = spawn_blocking(checking).await?;
                 match joining? {
                     Some(joining) => return Ok(joining),
-                    None => proposal = given_back,
+                    None => pending = given_back,
                 }
             }
             sleep(LOOK_AGAIN_AFTER).await;
@@ -308,22 +277,3 @@ async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
 }
 
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
-
-#[cfg(test)]
-#[allow(clippy::unwrap_used)]
-mod tests {
-    use super::*;
-    use crate::execution::catch_up::tests::world::World;
-
-    #[tokio::test]
-    async fn a_frontend_holds_up_only_the_proposals_of_its_own_organisation() {
-        let (world, lanes) = (World::of_two_organizations(&[]), Lanes::default());
-        let turn_of_new_key = |organisation| {
-            let caller = Caller::Tls(world.tls_of(organisation).certificate().clone());
-            lanes.of(&caller, &world.config).unwrap().try_lock_owned()
-        };
-        let _silent = turn_of_new_key(0).unwrap();
-        assert!(turn_of_new_key(1).is_ok());
-        assert!(turn_of_new_key(0).is_err(), "more keys take no more memory");
-    }
-}

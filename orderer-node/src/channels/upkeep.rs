@@ -6,41 +6,50 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use block_store::ledger::{Ledger, Scrub};
+use channel_life::life::Input;
 use fabric_proto::ChannelId;
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::channels::registrar::Inner;
+use super::missing_blocks;
+use crate::channels::weak::Registrar;
 use crate::config::GroupLife;
 use crate::error_text::describe;
 use crate::fault::{Fault, Faults};
-use crate::ledgers::{fast_forward, repair};
+use crate::ledgers::growing_timeout::GrowingTimeout;
+use crate::ledgers::open_ledgers::REMEDY;
+use crate::ledgers::queries::FETCH_TIMEOUT;
 use crate::runtime::hangs::log_hangs;
 use crate::tasks::{spawn, spawn_blocking};
 
 /// Runs for as long as the registrar lives.
-pub(crate) async fn watch(registrar: Weak<Inner>, life: GroupLife, faults: Faults) {
+pub(crate) async fn watch(weak: Weak<Registrar>, life: GroupLife, faults: Faults) {
     let [mut starting, mut pruning, mut repairing] = <[Tasks; 3]>::default();
-    let (bytes_max, scrubbed) = (life.ledger_bytes_max, registrar.clone());
-    let ledgers =
-        move || scrubbed.upgrade().iter().flat_map(|inner| inner.open_ledgers.all().clone().into_values()).collect();
+    let (bytes_max, scrubbed) = (life.ledger_bytes_max, weak.clone());
+    let ledgers = move || {
+        scrubbed
+            .upgrade()
+            .iter()
+            .flat_map(|registrar| registrar.ledgers.open_ledgers.all().clone().into_values())
+            .collect()
+    };
     let _scrubbing = AbortOnDropHandle::new(spawn(Scrub::run(ledgers, life.scrub_bytes_per_second)));
-    let _groups = AbortOnDropHandle::new(spawn(scrub_groups(registrar.clone(), life.scrub_bytes_per_second)));
+    let _groups = AbortOnDropHandle::new(spawn(scrub_groups(weak.clone(), life.scrub_bytes_per_second)));
     let _hangs = AbortOnDropHandle::new(spawn(log_hangs()));
-    let _syncing = AbortOnDropHandle::new(spawn(sync_unserved(registrar.clone(), faults)));
+    let _syncing = AbortOnDropHandle::new(spawn(sync_unserved(weak.clone(), faults)));
     loop {
         sleep(INTERVAL).await;
-        let Some(inner) = registrar.upgrade() else { return };
-        let open = inner.open_ledgers.all().clone();
+        let Some(registrar) = weak.upgrade() else { return };
+        let open = registrar.ledgers.open_ledgers.all().clone();
         for (id, ledger) in open.iter().filter(|(_, ledger)| ledger.needs_repair()) {
-            repairing.begin(id, repair::run(registrar.clone(), id.clone(), Arc::downgrade(ledger)));
+            repairing.begin(id, repair(weak.clone(), id.clone(), Arc::downgrade(ledger)));
         }
-        for (id, ledger) in inner.ledgers() {
-            if let Some(want) = inner.want(&id) {
-                starting.begin(&id, fast_forward::look(registrar.clone(), id.clone(), want, bytes_max.is_none()));
+        for (id, ledger) in registrar.table.ledgers() {
+            if let Some(next) = registrar.missing_block(&id).map(|missing| missing.next) {
+                starting.begin(&id, missing_blocks::get_past(weak.clone(), id.clone(), next, bytes_max.is_none()));
             }
             if let Some(bytes_max) = bytes_max.filter(|bytes_max| ledger.bytes() > *bytes_max) {
-                pruning.begin(&id, keep_bound(registrar.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));
+                pruning.begin(&id, keep_bound(weak.clone(), id.clone(), Arc::downgrade(&ledger), bytes_max));
             }
         }
     }
@@ -48,13 +57,14 @@ pub(crate) async fn watch(registrar: Weak<Inner>, life: GroupLife, faults: Fault
 
 /// Syncs the ledgers of channels that are not served, or no full segment would get its summary. They take turns, so that
 /// a hung disk holds one thread.
-async fn sync_unserved(registrar: Weak<Inner>, faults: Faults) {
+async fn sync_unserved(weak: Weak<Registrar>, faults: Faults) {
     loop {
         sleep(INTERVAL).await;
-        let Some(inner) = registrar.upgrade() else { return };
-        let unserved = inner.ledgers().into_iter().filter(|(id, _)| inner.channels.find(id.as_str()).is_none());
+        let Some(registrar) = weak.upgrade() else { return };
+        let unserved =
+            registrar.table.ledgers().into_iter().filter(|(id, _)| registrar.channels.find(id.as_str()).is_none());
         let unserved: Vec<_> = unserved.map(|(id, ledger)| (id, Arc::downgrade(&ledger))).collect();
-        drop(inner);
+        drop(registrar);
         for (channel, ledger) in unserved {
             let Some(ledger) = ledger.upgrade() else { continue };
             // A follower outlasts any other error, such as a full disk.
@@ -68,13 +78,13 @@ async fn sync_unserved(registrar: Weak<Inner>, faults: Faults) {
 
 /// Reads the journals and checkpoints of the running groups round and round. Their damage would otherwise show at the
 /// next start, perhaps on several nodes at once.
-async fn scrub_groups(registrar: Weak<Inner>, bytes_per_second: u64) {
+async fn scrub_groups(weak: Weak<Registrar>, bytes_per_second: u64) {
     if bytes_per_second == 0 {
         return;
     }
     loop {
         sleep(GROUP_ROUND_PAUSE).await;
-        let Some(groups) = registrar.upgrade().map(|inner| inner.hosting.list()) else { return };
+        let Some(groups) = weak.upgrade().map(|registrar| registrar.hosting.list()) else { return };
         // A group that ends waits for its files, so none is held during a pause.
         let groups: Vec<_> = groups.into_iter().map(|hosted| Arc::downgrade(&hosted)).collect();
         for group in groups {
@@ -101,17 +111,43 @@ impl Tasks {
     }
 }
 
+/// Repairs a ledger again and again, until it is whole or closed.
+async fn repair(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>) {
+    let mut limit = GrowingTimeout::new(FETCH_TIMEOUT);
+    for attempt in 1_u32.. {
+        limit.begin_attempt();
+        let (Some(registrar), Some(ledger)) = (weak.upgrade(), ledger.upgrade()) else { return };
+        if attempt == 1 {
+            ledger.note_obstacle("this node is repairing it".to_owned());
+        }
+        let before = ledger.damage_report();
+        let outcome = registrar.ledgers.repair(&id, &ledger, &limit).await;
+        let after = ledger.damage_report();
+        if (after.lost, after.repairs) != (before.lost, before.repairs) {
+            // In a new task, because this one may be aborted.
+            drop(spawn(Arc::clone(&registrar).tell(Input::Repaired(id.clone()))).await);
+        }
+        let Err(error) = outcome else { return };
+        ledger.note_obstacle(format!("this node keeps trying to repair it: {}; {REMEDY}", describe(&error)));
+        if attempt.is_power_of_two() {
+            tracing::error!(channel = %id, damage = ledger.damage_report().damage, "the ledger cannot be repaired yet");
+        }
+        drop((registrar, ledger));
+        sleep(REPAIR_PAUSE_MAX.min(Duration::from_secs(attempt.into()))).await;
+    }
+}
+
 /// Ends when the ledger is within its bound, or closed.
-async fn keep_bound(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>, bytes_max: u64) {
+async fn keep_bound(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>, bytes_max: u64) {
     for attempt in 1_u64.. {
         let began = Instant::now();
-        let (Some(inner), Some(open)) = (registrar.upgrade(), ledger.upgrade()) else { return };
-        let Err(error) = inner.prune_to(&id, &open, bytes_max).await else { return };
+        let (Some(registrar), Some(open)) = (weak.upgrade(), ledger.upgrade()) else { return };
+        let Err(error) = registrar.prune_to(&id, &open, bytes_max).await else { return };
         if attempt.is_power_of_two() {
             tracing::warn!(channel = %id, mib = open.bytes() >> 20, why = describe(&error),
                 "the ledger is larger than BFT.Ordering.LedgerMiBMax allows");
         }
-        drop((inner, open));
+        drop((registrar, open));
         pause_after(began.elapsed(), || ledger.upgrade().map(|ledger| ledger.bytes())).await;
     }
 }
@@ -130,6 +166,10 @@ const INTERVAL: Duration = Duration::from_secs(2);
 
 const GROUP_ROUND_PAUSE: Duration = Duration::from_secs(10);
 
+/// The pause between attempts to repair a ledger grows up to this.
+const REPAIR_PAUSE_MAX: Duration = Duration::from_secs(30);
+
+/// The longest pause after a failed pruning, as a multiple of the time that the pruning took.
 const PAUSE_FACTOR: u32 = 100;
 
 #[cfg(test)]

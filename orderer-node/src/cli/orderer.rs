@@ -12,7 +12,7 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 use super::start::{environment, finish, load_and_log, working_dir};
 use crate::commands::{migration, procedures, recover, verify};
 use crate::config::{self, Config, ConfigError, Loaded, Program, SettingsFile};
-use crate::node::NodeBuilder;
+use crate::node::builder::NodeBuilder;
 use crate::operations::version;
 use crate::runtime::block_on;
 use crate::{commands, dev};

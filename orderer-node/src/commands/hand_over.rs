@@ -6,6 +6,7 @@
 //! `POST /hand-over/ID` names a consenter. It answers 200 with a line for each running group once that
 //! consenter leads, and otherwise 409 with the reasons: only the node that leads can ask.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -19,9 +20,8 @@ use mod_smart::{Regency, ReplicaId};
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::channels::registrar::Registrar;
 use crate::execution::hosted::Control;
-use crate::groups::hosting::HostedGroup;
+use crate::groups::hosting::{HostedGroup, Hosting};
 use crate::status::OrderingReport;
 
 /// Why no hand-over was requested.
@@ -47,15 +47,15 @@ pub enum Refusal {
 }
 
 /// What the status socket answers beside the status.
-pub fn routes(registrar: Registrar, channels: Channels) -> Router {
-    Router::new().route("/hand-over/{to}", post(on_hand_over)).with_state((registrar, channels))
+pub(crate) fn routes(hosting: Arc<Hosting>, channels: Channels) -> Router {
+    Router::new().route("/hand-over/{to}", post(on_hand_over)).with_state((hosting, channels))
 }
 
 async fn on_hand_over(
-    State((registrar, channels)): State<(Registrar, Channels)>,
+    State((hosting, channels)): State<(Arc<Hosting>, Channels)>,
     Path(to): Path<u32>,
 ) -> (StatusCode, String) {
-    let groups = registrar.hosting().list();
+    let groups = hosting.list();
     let asked = groups.iter().filter(|hosted| !hosted.is_resting()).map(|hosted| hand_over(hosted, &channels, to));
     sum_up(&join_all(asked).await, to)
 }

@@ -2,6 +2,8 @@
 //!
 //! `POST /level/N` on the status socket answers 200 once the consent is durable, or 409 with the reason why not.
 
+use std::sync::Arc;
+
 use axum::Router;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -14,13 +16,13 @@ use crate::config::GroupLife;
 use crate::error_text::describe;
 
 /// What the status socket answers beside the status.
-pub(crate) fn routes(registrar: Registrar) -> Router {
+pub(crate) fn routes(registrar: Arc<Registrar>) -> Router {
     let only_owner = from_fn_with_state("consent to a level", admit_owner);
     Router::new().route("/level/{level}", post(on_consent)).route_layer(only_owner).with_state(registrar)
 }
 
 async fn on_consent(
-    State(registrar): State<Registrar>,
+    State(registrar): State<Arc<Registrar>>,
     Path(level): Path<u16>,
 ) -> Result<String, (StatusCode, String)> {
     let refuse = |why: String| (StatusCode::CONFLICT, why);

@@ -10,6 +10,7 @@
 //! | `/force-remove/CHANNEL` | removes the channel, although a group that it has left may need this node |
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use anyhow::Context as _;
 use axum::Router;
@@ -26,8 +27,8 @@ use tokio::time::Instant;
 
 use crate::channels::registrar::Registrar;
 use crate::error_text::describe;
-use crate::ledgers::Disposal;
-use crate::life_lock::Patience;
+use crate::ledgers::pruning::Disposal;
+use crate::life_lock::deadline::Deadline;
 use crate::tasks::spawn;
 
 /// The route that asks for a pruning. A node of an earlier release, which discards unless it is given a folder, knows
@@ -49,8 +50,8 @@ pub fn route(channel: &ChannelId, first: u64, disposal: &Disposal) -> anyhow::Re
 }
 
 /// What the status socket answers beside the status.
-pub(crate) fn routes(registrar: Registrar) -> Router {
-    let by_owner = |action: &'static str, route: MethodRouter<Registrar>| {
+pub(crate) fn routes(registrar: Arc<Registrar>) -> Router {
+    let by_owner = |action: &'static str, route: MethodRouter<Arc<Registrar>>| {
         route.route_layer(from_fn_with_state(action, admit_owner))
     };
     Router::new()
@@ -85,7 +86,7 @@ enum How {
     DiscardLastCopy,
 }
 
-async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) -> (StatusCode, String) {
+async fn on_prune(State(registrar): State<Arc<Registrar>>, Path(asked): Path<Asked>) -> (StatusCode, String) {
     let Asked { channel, first, archive, how } = asked;
     let disposal = match how {
         None | Some(How::Archive) => Disposal::Archive(archive.map(PathBuf::from)),
@@ -100,14 +101,14 @@ async fn on_prune(State(registrar): State<Registrar>, Path(asked): Path<Asked>) 
     .await
 }
 
-async fn on_discard(State(registrar): State<Registrar>, Path(channel): Path<String>) -> (StatusCode, String) {
-    answer(async move { registrar.discard(ChannelId::new(&channel)?).await }).await
+async fn on_discard(State(registrar): State<Arc<Registrar>>, Path(channel): Path<String>) -> (StatusCode, String) {
+    answer(async move { registrar.ledgers().discard(ChannelId::new(&channel)?).await }).await
 }
 
-async fn on_force_remove(State(registrar): State<Registrar>, Path(channel): Path<String>) -> (StatusCode, String) {
+async fn on_force_remove(State(registrar): State<Arc<Registrar>>, Path(channel): Path<String>) -> (StatusCode, String) {
     answer(async move {
         let channel = ChannelId::new(&channel)?;
-        registrar.force_removal(&channel, Patience::Since(Instant::now())).await?;
+        registrar.force_removal(&channel, Deadline::AfterRequestAt(Instant::now())).await?;
         Ok(format!("channel {channel} is removed, and its blocks are set aside"))
     })
     .await
@@ -124,8 +125,6 @@ async fn answer(work: impl Future<Output = anyhow::Result<String>> + Send + 'sta
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::sync::Arc;
-
     use axum::Extension;
     use axum::extract::ConnectInfo;
     use frontend_shim::audit::Caller;

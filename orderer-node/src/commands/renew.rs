@@ -4,6 +4,7 @@
 //! `POST /renew` on the status socket answers 200 with what the node uses then.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
@@ -19,12 +20,11 @@ use fabric_channel::config_tree::ConfigTree;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use frontend_shim::status::order;
 
-use crate::channels::registrar::Registrar;
 use crate::commands::prune::admit_owner;
 use crate::commands::settings::config_in_force;
 use crate::commands::waiting::{Wait, tell, tell_with_details};
 use crate::error_text::describe;
-use crate::health::renewal::InUse;
+use crate::health::renewal::{InUse, Renewals};
 use crate::status::socket::Socket;
 use crate::tasks::spawn_blocking;
 
@@ -138,13 +138,13 @@ fn edit_for(us: &Consenter, in_use: &InUse) -> anyhow::Result<ConsenterEdit> {
 }
 
 /// What the status socket answers beside the status.
-pub(crate) fn routes(registrar: Registrar) -> Router {
+pub(crate) fn routes(renewals: Arc<Renewals>) -> Router {
     let only_owner = from_fn_with_state("have the certificates read", admit_owner);
-    Router::new().route("/renew", post(on_renew)).route_layer(only_owner).with_state(registrar)
+    Router::new().route("/renew", post(on_renew)).route_layer(only_owner).with_state(renewals)
 }
 
-async fn on_renew(State(registrar): State<Registrar>) -> Result<String, (StatusCode, String)> {
-    let reading = spawn_blocking(move || anyhow::Ok(serde_json::to_string(&registrar.renew_now()?)?));
+async fn on_renew(State(renewals): State<Arc<Renewals>>) -> Result<String, (StatusCode, String)> {
+    let reading = spawn_blocking(move || anyhow::Ok(serde_json::to_string(&renewals.renew_now()?)?));
     reading.await.unwrap_or_else(|error| Err(error.into())).map_err(|error| (StatusCode::CONFLICT, describe(&error)))
 }
 

@@ -225,10 +225,7 @@ fn participation(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Pa
         ));
     }
     let key = "ChannelParticipation.MaxRequestBodySize";
-    Ok(Participation {
-        max_request_body_size: settings.bytes(key, default.max_request_body_size, u32::MAX)?,
-        ..default
-    })
+    Ok(Participation { max_request_body_size: settings.bytes(key, default.max_request_body_size, u32::MAX)? })
 }
 
 fn authentication(settings: &Settings) -> Resolving<Authentication> {

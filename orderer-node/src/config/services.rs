@@ -57,17 +57,18 @@ pub enum StatsdNetwork {
 /// The channel participation API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Participation {
-    /// Whether it serves; if not, every call is answered with 503.
-    pub enabled: bool,
     /// Bytes in the body of one request.
     pub max_request_body_size: usize,
 }
 
 impl Default for Participation {
     fn default() -> Self {
-        Self { enabled: true, max_request_body_size: 1 << 20 }
+        Self { max_request_body_size: ADMIN_BODY_BYTES_MAX }
     }
 }
+
+/// The default of `ChannelParticipation.MaxRequestBodySize`.
+const ADMIN_BODY_BYTES_MAX: usize = 1 << 20;
 
 /// Bounds of the gRPC listener (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

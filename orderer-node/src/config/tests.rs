@@ -201,7 +201,7 @@ BFT:
     let admin = config.admin.unwrap().tls.unwrap();
     assert!(admin.client_auth_required);
     assert_eq!(admin.client_root_cas, [Path::new("/etc/fabric/mca.crt")]);
-    assert_eq!(config.participation, Participation { enabled: true, max_request_body_size: 10 << 10 });
+    assert_eq!(config.participation, Participation { max_request_body_size: 10 << 10 });
     assert_eq!((config.durability, config.verification), (Durability::None, Verification::Frontends));
     assert_eq!(config.channels, [Path::new("/etc/fabric/c1.block")]);
     let limits = config.limits;
@@ -294,7 +294,6 @@ fn what_weakens_the_node_is_warned_of() {
     assert!(notices(&text, &[])[0].starts_with("Admin.ListenAddress is not set: "));
     let variables = [("ORDERER_CHANNELPARTICIPATION_ENABLED", "false"), ("ORDERER_METRICS_PROVIDER", "promtheus")];
     let loaded = parse_with(MINIMAL, &variables).unwrap();
-    assert!(loaded.config.participation.enabled, "as in Fabric v3");
     assert_eq!(loaded.config.metrics, MetricsProvider::Disabled);
     assert!(loaded.notices.iter().all(|notice| notice.weight == Weight::Warning));
     assert!(

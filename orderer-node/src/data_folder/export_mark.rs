@@ -12,7 +12,7 @@ use block_store::fabric_ledger::CHAINS;
 use fabric_proto::ChannelId;
 use replica_host::disk::{presence, private};
 
-use crate::channels::registrar::JOINED;
+use super::store::JOINED;
 use crate::data_folder::stock;
 use crate::data_folder::stock::REHEARSAL;
 
@@ -174,6 +174,13 @@ pub(crate) const MADE_BY_EXPORT: &str = "made-by-export";
 
 /// Fabric's orderer makes it at its first start.
 pub(crate) const INDEX: &str = "index";
+
+/// Refuses a data folder that was exported, or an export that is not ready to be migrated again. Call this before the
+/// folder `joined` is made.
+pub(crate) fn check_not_left_to_fabric(data_dir: &Path) -> anyhow::Result<()> {
+    check_not_exported(data_dir)?;
+    check_first_use(data_dir, FirstUse::Start)
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -10,7 +10,7 @@ use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 
 use super::journal_folder;
-use crate::channels::registrar::JOINED;
+use super::store::JOINED;
 use crate::config::{JOURNAL_RECORD, fabrics_logs, group_folders, holds_journals, recorded_journal_dir};
 use crate::data_folder::store::JoinStore;
 
@@ -109,7 +109,6 @@ mod tests {
     use replica_host::disk::DirDisk;
 
     use super::*;
-    use crate::channels::registrar::Registrar;
 
     /// Leaves what a consenter with a journal folder of its own does.
     fn run(data: &Path, wal: &Path) {
@@ -166,7 +165,7 @@ mod tests {
         fs::remove_dir_all(data.join(JOINED)).unwrap();
         fs::create_dir_all(data.join(JOINED).join("lost+found")).unwrap();
         fs::write(data.join(JOINED).join(".nfs0001"), "").unwrap();
-        assert!(Registrar::lock_if_used(&data).unwrap().is_none(), "a lock would be a file in it");
+        assert!(JoinStore::lock_if_used(&data).unwrap().is_none(), "a lock would be a file in it");
         assert!(check(&data, Some(&wal), None).unwrap_err().to_string().contains("missing or empty"));
     }
 

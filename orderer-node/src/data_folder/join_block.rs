@@ -54,7 +54,7 @@ pub(crate) struct OurKeys {
     pub(crate) identity: Arc<SigningIdentity>,
     /// A standalone frontend is no member, even with the keys of one.
     pub(crate) may_vote: bool,
-    /// None only if a program that embeds the registrar gives none.
+    /// The key of the TLS server certificate. A standalone frontend has none.
     pub(crate) tls: Arc<ArcSwapOption<SigningKey>>,
 }
 

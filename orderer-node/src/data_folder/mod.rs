@@ -9,3 +9,11 @@ pub(crate) mod owned;
 pub(crate) mod stock;
 pub(crate) mod store;
 pub(crate) mod stored_settings;
+
+use std::path::Path;
+
+use anyhow::Context as _;
+
+pub(crate) fn sync_dir(dir: &Path) -> anyhow::Result<()> {
+    std::fs::File::open(dir).and_then(|it| it.sync_all()).with_context(|| format!("cannot sync {}", dir.display()))
+}

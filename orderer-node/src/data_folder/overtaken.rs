@@ -10,13 +10,14 @@ use anyhow::{Context as _, bail, ensure};
 use block_store::fabric_ledger::{FabricChainWriter, chains};
 use block_store::ledger::{Ledger, LedgerOptions};
 use channel_life::notes::Mark;
+use channel_life::recovery::is_by_recovery;
 use fabric_proto::ChannelId;
-use fabric_proto::common::BlockHeader;
+use fabric_proto::common::{Block, BlockHeader};
+use fabric_proto::metadata::is_ordered_by_group;
 use replica_host::disk::{OverlayDisk, presence};
 
 use super::export_mark::is_export;
-use crate::channels::registrar::JOINED;
-use crate::commands::migration::is_ours;
+use super::store::JOINED;
 use crate::data_folder::stock;
 use crate::data_folder::stock::Found;
 use crate::data_folder::store::JoinStore;
@@ -146,6 +147,11 @@ pub(crate) fn read_ledger(dir: &Path) -> anyhow::Result<Option<Ledger>> {
         return Ok(None);
     }
     Ok(Some(Ledger::open_mending_on(Arc::new(OverlayDisk::open(dir)?), dir, LedgerOptions::default())?))
+}
+
+/// Was this block made by this ordering service, and not by Fabric's orderers?
+pub(crate) fn is_ours(block: &Block) -> bool {
+    is_ordered_by_group(block) || is_by_recovery(block)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use block_store::fabric_ledger::{FabricBlocks, FabricLedgerError, chains, pending_joins};
@@ -16,7 +17,7 @@ use fabric_proto::common::Block;
 use prost::Message as _;
 use replica_host::disk::{presence, private};
 
-use crate::commands::migration::{Progress, sync_dir};
+use super::sync_dir;
 use crate::data_folder::join_block::{JoinBlock, check_type};
 use crate::error_text::describe;
 
@@ -64,7 +65,7 @@ pub fn genesis(dir: &Path) -> anyhow::Result<Bytes> {
 
 /// Verifies and stores the blocks that the ledger lacks, and tells the height now and then.
 pub fn copy(id: &ChannelId, dir: &Path, ledger: &Ledger, tell: impl Fn(u64)) -> anyhow::Result<VerifiedChain> {
-    let (mut chain, mut progress) = (VerifiedChain::below(ledger, ledger.certified_height())?, Progress::new());
+    let (mut chain, mut progress) = (VerifiedChain::below(ledger, ledger.certified_height())?, ProgressPace::new());
     let first = if is_copy_of(ledger, dir) { chain.next() } else { 0 };
     for (number, block) in (first..).zip(FabricBlocks::open_at(dir, first)?) {
         let block = block?;
@@ -158,6 +159,19 @@ fn check_copied(ledger: &Ledger, number: u64, block: &Block) -> anyhow::Result<(
 
 /// The folder for all that a rehearsal writes.
 pub const REHEARSAL: &str = "rehearsal";
+
+/// Limits how often progress is reported during a long copy.
+pub(crate) struct ProgressPace(Instant);
+
+impl ProgressPace {
+    pub(crate) fn new() -> Self {
+        Self(Instant::now())
+    }
+
+    pub(crate) fn is_due(&mut self) -> bool {
+        (self.0.elapsed() > Duration::from_secs(10)).then(|| *self = Self::new()).is_some()
+    }
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

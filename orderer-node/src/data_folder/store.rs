@@ -48,6 +48,17 @@ impl JoinStore {
         Self::over(Arc::new(DirDisk::open(dir)?))
     }
 
+    /// Takes the lock that a running node holds, unless none has run with this data folder yet.
+    pub(crate) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<DirDisk>> {
+        let joined = data_dir.join(JOINED);
+        Self::is_used(&joined)?.then(|| DirDisk::open(joined)).transpose().map_err(|error| {
+            let is_busy = error.source.kind() == ErrorKind::ResourceBusy;
+            let remedy = "another node, or a command such as `orderer verify`, uses the data folder; let it end, and \
+                          never delete the lock";
+            if is_busy { anyhow::Error::from(error).context(remedy) } else { error.into() }
+        })
+    }
+
     fn over(disk: Arc<dyn Disk>) -> Result<(Self, StoredJoins), DiskError> {
         let (mut joins, mut notes) = (StoredJoins::default(), Notes::default());
         for name in disk.list()? {
@@ -332,6 +343,9 @@ const LEFT: &str = ".left";
 const REMOVING_SHORT: &str = ".gone";
 const MARKED_SHORT: &str = ".taken";
 const FILE_NAME_BYTES_MAX: usize = 255;
+
+/// The folder of join blocks, within the data folder.
+pub(crate) const JOINED: &str = "joined";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

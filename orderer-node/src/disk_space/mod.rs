@@ -21,15 +21,11 @@ use std::time::Duration;
 use frontend_shim::channels::room::{Lack, Room};
 use replica_host::HostFault;
 use tokio::sync::watch;
-use tokio_util::sync::CancellationToken;
 
 pub use self::capacity::{DiskSpace, Inodes};
-use super::http_server::{HttpLimits, HttpServer, HttpTls};
-use crate::config::{Config, HttpListener};
+use crate::config::Config;
 use crate::disk_space::capacity::{says_full, try_to_take, unnamed_file};
 use crate::fault::Fault;
-use crate::operations::routes;
-use crate::runtime::begin_start_step;
 
 /// The folders whose disks a node writes to.
 #[derive(Clone, Debug)]
@@ -63,42 +59,22 @@ impl Disks {
         }
     }
 
-    /// Waits for enough space to start. After a stop on a full disk it needs more, or the next stop would follow at
-    /// once.
-    pub async fn wait_for_room(&self) {
-        self.wait_for_room_answering(None).await;
+    /// The lack of space that keeps the process from starting. After a stop on a full disk the process needs more, or
+    /// the next stop would follow at once.
+    pub(crate) fn lack_at_start(&self) -> Option<String> {
+        if has_ended_full() { self.lack_after_full() } else { self.lack(STARTED_AT) }
     }
 
-    /// The same, while the operations endpoint says why. An orchestrator would restart a process that is silent.
-    pub(crate) async fn wait_for_room_answering(&self, endpoint: Option<&HttpListener>) {
-        let shortfall = || if has_ended_full() { self.lack_after_full() } else { self.lack(STARTED_AT) };
-        let Some(lack) = shortfall() else { return };
-        begin_start_step("waiting for disk space");
-        let (reason, stop) = (watch::Sender::new(lack), CancellationToken::new());
-        let stopping = stop.clone().drop_guard();
-        let serving = async {
-            let endpoint = endpoint?;
-            let tls = endpoint.tls.as_ref().map(HttpTls::of).transpose().ok()?;
-            Some(HttpServer::bind(&endpoint.address.to_string(), tls.as_ref()).await.ok()?.start(
-                routes::while_waiting("disk", reason.subscribe()),
-                HttpLimits::default(),
-                stop,
-            ))
-        };
-        // The start reports an endpoint that cannot be served.
-        let server = serving.await;
+    /// Waits for enough space to start, and keeps `reason` current meanwhile.
+    pub(crate) async fn wait_for_room(&self, reason: &watch::Sender<String>) {
         for turn in 0_u64.. {
-            let Some(lack) = shortfall() else { break };
+            let Some(lack) = self.lack_at_start() else { break };
             let lack = format!("{lack}: this node waits, and begins by itself once there is");
             if turn.is_multiple_of(SAID_EVERY) {
                 tracing::error!("{lack}");
             }
             reason.send_replace(lack);
             tokio::time::sleep(WATCH_INTERVAL).await;
-        }
-        drop(stopping);
-        if let Some(server) = server {
-            server.stopped().await;
         }
     }
 
@@ -170,7 +146,7 @@ pub fn is_lack_of_room(error: &anyhow::Error) -> bool {
     is_full(error.as_ref())
 }
 
-/// The same of a typed error.
+/// Is a full disk or quota among the causes of this error?
 pub(crate) fn is_full(error: &(dyn std::error::Error + 'static)) -> bool {
     let mut causes = std::iter::successors(Some(error), |error| error.source());
     causes.any(|cause| cause.downcast_ref::<io::Error>().is_some_and(says_full))

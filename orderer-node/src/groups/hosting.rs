@@ -5,11 +5,12 @@
 mod ending;
 mod hosted;
 mod inheritance;
-mod site;
+mod setup;
 mod standing;
+mod states;
 mod unstarted;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 
@@ -17,34 +18,30 @@ use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
-use blockcutter::{Level, Verification};
+use blockcutter::Level;
 use channel_life::life::{Arrival, Departures};
 use fabric_channel::{ChannelConfig, NamedSettings};
 use fabric_proto::ChannelId;
-use frontend_shim::admission::authentication::Authentication;
 use frontend_shim::channels::ChannelState;
 use frontend_shim::channels::settings::FileSettings;
-use frontend_shim::identity::signing::SigningIdentity;
 use frontend_shim::links::frontend::FrontendHandle;
-use frontend_shim::links::router::Router;
 use frontend_shim::links::trial::OwnNode;
 use frontend_shim::release::Notice;
 use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, Limits};
 use replica_host::disk::DirDisk;
-use replica_host::journal::Durability;
-use replica_host::mesh::{Mesh, MeshAcceptor, MeshLimits, MeshSetup};
+use replica_host::mesh::{Mesh, MeshLimits, MeshSetup};
 use replica_host::net::directory::Directory;
 use replica_host::settings::GroupSettings;
 use replica_host::tls::identity::TlsIdentity;
-use replica_host::work_pool::WorkPool;
 
-pub(crate) use self::ending::holds_requests;
-use self::ending::{GroupStart, OnCall, Traces};
 pub use self::hosted::HostedGroup;
 use self::hosted::Trials;
-pub(crate) use self::site::Site;
-use self::unstarted::Unstarted;
+pub(crate) use self::hosted::holds_requests;
+pub(crate) use self::setup::CommonSetup;
+pub use self::setup::HostingSetup;
+pub(crate) use self::states::Joining;
+use self::states::{GroupStart, PartialStart, Suspended, Unstarted};
 use super::destinations::{ChannelDestinations, Destination};
 use super::opening::read_ahead::ReadAhead;
 use super::relays::Relays;
@@ -53,56 +50,18 @@ use crate::data_folder::join_block::Membership;
 use crate::data_folder::store::JoinStore;
 use crate::data_folder::stored_settings;
 use crate::execution::catch_up::BlockSource;
-use crate::execution::evidence;
-use crate::execution::joined::{JoinedChannel, JoinedChannels};
-use crate::execution::resubmission::{self, Resubmissions};
-use crate::fault::Faults;
+use crate::execution::joined::JoinedChannels;
+use crate::execution::resubmission::Resubmissions;
+use crate::execution::{evidence, resubmission};
 use crate::groups::group::GroupSetup;
 use crate::groups::{embedded, group};
 use crate::keys::{NodeKeyring, OwnMember};
 use crate::sessions::SessionHost;
 use crate::tasks::spawn;
 
-/// What every group of this process works with.
-#[derive(Debug)]
-pub struct HostingSetup {
-    /// Signs blocks.
-    pub identity: Arc<SigningIdentity>,
-    /// Shown to other nodes when this one connects to them.
-    pub mesh_identity: TlsIdentity,
-    /// Overrides of the addresses that the channels' configurations give for nodes.
-    pub addresses: BTreeMap<String, String>,
-    /// Journals and checkpoints are stored in folders below this one. The folder `evidence` is beside it.
-    pub dir: PathBuf,
-    /// If set, journals are stored below this folder instead.
-    pub journal_dir: Option<PathBuf>,
-    /// Whether journals wait for the disk.
-    pub durability: Durability,
-    /// How far frontends are relied on.
-    pub verification: Verification,
-    /// Whether frontends with expired certificates may read.
-    pub authentication: Authentication,
-    /// Limits of the protocol.
-    pub limits: Limits,
-    /// The shared settings for channels that name none.
-    pub settings: GroupSettings,
-    /// Verifies clients' requests.
-    pub verify: WorkPool,
-    /// Verifies the other members' messages.
-    pub hear: WorkPool,
-    /// Signs blocks.
-    pub sign: WorkPool,
-    /// Where links of other replicas come in.
-    pub mesh_door: MeshAcceptor,
-    /// Where the envelopes of clients are sent; none if this node serves no clients.
-    pub router: Option<Arc<Router>>,
-    /// Where faults go.
-    pub faults: Faults,
-}
-
 /// The running groups.
 pub struct Hosting {
-    site: Site,
+    common: CommonSetup,
     /// None at a standalone frontend, which starts no group.
     setup: Option<HostingSetup>,
     pub(crate) relays: Relays,
@@ -112,7 +71,7 @@ pub struct Hosting {
     pub(crate) own_node: OnceLock<OwnNode>,
     pub(crate) departures: Arc<ArcSwap<Departures>>,
     groups: Mutex<BTreeMap<GroupId, Running>>,
-    ended: Mutex<BTreeMap<GroupId, Option<OnCall>>>,
+    ended: Mutex<BTreeMap<GroupId, Option<Suspended>>>,
     unstarted: Mutex<BTreeMap<GroupId, Unstarted>>,
     destinations: ChannelDestinations,
 }
@@ -129,65 +88,22 @@ struct Running {
     hosted: Arc<HostedGroup>,
     origin: GroupStart,
     resubmissions: Resubmissions,
-    /// Is its first decision noted?
+    /// Is the group's first decision noted on the disk?
     is_noted: bool,
-}
-
-/// Channels that come to a group.
-#[derive(Clone, Debug)]
-pub(crate) struct Joining {
-    /// The configuration of one of them.
-    pub(crate) config: ChannelConfig,
-    pub(crate) group: OrderingGroup,
-    /// Our place in it.
-    pub(crate) membership: Membership,
-    /// The channels that it orders.
-    pub(crate) channels: Vec<(ChannelId, Arc<JoinedChannel>)>,
-    /// Channels that it ordered before they moved. Late members still read their blocks.
-    pub(crate) former: Vec<(ChannelId, Arc<JoinedChannel>)>,
-    /// The channels that have left it, also those that this node only follows now.
-    pub(crate) left_by: BTreeSet<ChannelId>,
-    /// Whether envelopes wait for it.
-    pub(crate) arrival: Arrival,
-    /// Who may found the group without the others, if it starts for a trial.
-    pub(crate) founders: Option<Voters>,
-}
-
-impl Joining {
-    /// Lets the channels of another one come along.
-    pub(crate) fn add(&mut self, other: Self) {
-        self.channels.extend(other.channels);
-        self.former.extend(other.former);
-        self.left_by.extend(other.left_by);
-    }
-
-    /// Only starts the group.
-    pub(crate) const fn without_channels(config: ChannelConfig, group: OrderingGroup, membership: Membership) -> Self {
-        Self {
-            config,
-            group,
-            membership,
-            channels: Vec::new(),
-            former: Vec::new(),
-            left_by: BTreeSet::new(),
-            arrival: Arrival::Here,
-            founders: None,
-        }
-    }
 }
 
 impl Hosting {
     pub(crate) fn new(
-        site: Site,
+        common: CommonSetup,
         setup: Option<HostingSetup>,
         life: &GroupLife,
         store: Arc<JoinStore>,
         relays: Relays,
     ) -> Self {
-        let destinations = ChannelDestinations::new(site.settings.clone(), site.dir.clone());
+        let destinations = ChannelDestinations::new(common.settings.clone(), common.dir.clone());
         let consent = Mutex::new(life.is_level_set().then_some(life.level).max(store.consent()));
         Self {
-            site,
+            common,
             setup,
             relays,
             consent,
@@ -260,7 +176,7 @@ impl Hosting {
                 frontend.add_channel(Arc::clone(&channel.served))?;
             }
             self.destinations.set(id.clone(), hosted.id(), Destination::new(Some(frontend.as_submit()), channel));
-            let Some(router) = &self.site.router else { continue };
+            let Some(router) = &self.common.router else { continue };
             match arrival {
                 Arrival::Here => router.add(id, frontend.as_submit()),
                 Arrival::Moving => {
@@ -272,14 +188,14 @@ impl Hosting {
         Ok(())
     }
 
-    /// What it shows to other nodes when it dials.
+    /// The TLS identity that this process shows to the nodes that it dials.
     pub(crate) fn mesh_identity(&self) -> TlsIdentity {
-        self.site.mesh_identity.current()
+        self.common.mesh_identity.current()
     }
 
     /// Are certificates collected here?
     pub(crate) const fn collects(&self) -> bool {
-        self.site.router.is_some()
+        self.common.router.is_some()
     }
 
     /// The group, if it is running.
@@ -289,37 +205,37 @@ impl Hosting {
 
     /// See [`HostingSetup::addresses`].
     pub(crate) fn address_overrides(&self) -> &BTreeMap<String, String> {
-        &self.site.addresses
+        &self.common.addresses
     }
 
     /// What is dialled for an address of a channel's configuration.
     pub(crate) fn dialled(&self, address: String) -> String {
-        self.site.addresses.get(&address).cloned().unwrap_or(address)
+        self.common.addresses.get(&address).cloned().unwrap_or(address)
     }
 
     /// Where the folders of groups are.
     pub(crate) fn dir(&self) -> &Path {
-        &self.site.dir
+        &self.common.dir
     }
 
     /// Has this group ever worked here?
     pub(crate) fn has_worked(&self, group: GroupId) -> bool {
-        stored_settings::is_known(&self.site.dir, group)
+        stored_settings::is_known(&self.common.dir, group)
     }
 
     /// The shared settings for channels that name none.
     pub(crate) const fn settings(&self) -> &GroupSettings {
-        &self.site.settings
+        &self.common.settings
     }
 
-    /// The same with the checkpoint interval.
+    /// The shared settings of the local file, with its checkpoint interval.
     pub(crate) const fn file_settings(&self) -> FileSettings<'_> {
-        FileSettings { settings: self.settings(), checkpoint_interval: Some(self.site.limits.checkpoint_interval) }
+        FileSettings { settings: self.settings(), checkpoint_interval: Some(self.common.limits.checkpoint_interval) }
     }
 
     /// The group of a span that its channel has left. Reads files.
     pub(crate) fn former_group(&self, span: &ConsenterSpan) -> anyhow::Result<OrderingGroup> {
-        stored_settings::former_group(&self.site.dir, span, self.settings())
+        stored_settings::former_group(&self.common.dir, span, self.settings())
     }
 
     /// A channel has gone to a group without this node.
@@ -331,7 +247,7 @@ impl Hosting {
     /// in its old one. Other members may still read them there.
     pub(crate) fn let_move(&self, group: GroupId, channel: &ChannelId) {
         self.relays.detach(channel);
-        if let Some(router) = &self.site.router {
+        if let Some(router) = &self.common.router {
             router.hold(channel.clone());
         }
         let hosted = self.find(group);
@@ -342,13 +258,13 @@ impl Hosting {
 
     /// The decisions between two checkpoints of this group.
     pub(crate) fn checkpoint_interval(&self, hosted: &HostedGroup) -> u64 {
-        limits_of(&self.site.limits, &hosted.group.sessions.group).checkpoint_interval
+        limits_of(&self.common.limits, &hosted.group.sessions.group).checkpoint_interval
     }
 
     /// Lets go of a channel: afterwards no group touches its ledger.
     pub(crate) async fn detach(&self, channel: &ChannelId) {
         self.relays.detach(channel);
-        if let Some(router) = &self.site.router {
+        if let Some(router) = &self.common.router {
             router.remove(channel);
         }
         self.destinations.remove(channel);
@@ -369,16 +285,17 @@ impl Hosting {
     fn directory(&self, group: &OrderingGroup, joined: JoinedChannels, trials: Trials) -> Arc<Directory> {
         let in_force =
             move || joined.list().values().map(|channel| channel.served.config()).chain(trials.configs()).collect();
-        Arc::new(Directory::following(group, self.site.addresses.clone(), in_force))
+        Arc::new(Directory::following(group, self.common.addresses.clone(), in_force))
     }
 
     /// Starts a group. A failure leaves no task, no lock, and no new folder unless the replica may have voted.
     async fn start(&self, origin: GroupStart, founders: Option<Voters>) -> anyhow::Result<Arc<HostedGroup>> {
         let group = origin.group.id();
-        let mut traces = Traces::before(self.folders(group));
-        let started = self.try_start(origin, founders, &mut traces).await;
+        let (dir, journal) = self.folders(group);
+        let mut partial = PartialStart::before(dir, journal);
+        let started = self.try_start(origin, founders, &mut partial).await;
         if started.is_err() {
-            self.undo_start(group, traces).await;
+            self.undo_start(group, partial).await;
         }
         started
     }
@@ -387,7 +304,7 @@ impl Hosting {
         &self,
         origin: GroupStart,
         founders: Option<Voters>,
-        traces: &mut Traces,
+        partial: &mut PartialStart,
     ) -> anyhow::Result<Arc<HostedGroup>> {
         let GroupStart {
             config,
@@ -432,7 +349,7 @@ impl Hosting {
             announcements: keyring.clone(),
             limits: MeshLimits::default(),
         })?;
-        traces.mesh = Some(mesh.clone());
+        partial.mesh = Some(mesh.clone());
         let (dir, journal_dir) = self.folders(id);
         let (mut resubmissions, queue) = resubmission::resubmissions();
         resubmissions.settled = settled;
@@ -469,7 +386,7 @@ impl Hosting {
         let (founding, may_be_new) = (notes.founding(&view, founders), !has_decided && !notes.has_begun(id));
         let (group, own_requests) =
             group::start_in_node(group, observer, founding, Arc::clone(&self.departures), spool.index.clone()).await?;
-        traces.new_folders.clear();
+        partial.new_folders.clear();
         resubmissions.follow(group.replica.status.clone());
         let folder = setup.dir.with_file_name(evidence::FOLDER);
         let found = group.replica.misbehaviour.double_votes().watch();
@@ -501,10 +418,10 @@ impl Hosting {
 
     /// The folder of a group, and that of its journal.
     fn folders(&self, group: GroupId) -> (PathBuf, PathBuf) {
-        folders_in(&self.site.dir, self.site.journal_dir.as_deref(), group)
+        folders_in(&self.common.dir, self.common.journal_dir.as_deref(), group)
     }
 
-    fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<OnCall>>> {
+    fn ended(&self) -> MutexGuard<'_, BTreeMap<GroupId, Option<Suspended>>> {
         self.ended.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

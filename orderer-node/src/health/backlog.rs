@@ -12,28 +12,34 @@ use fabric_proto::ChannelId;
 use mod_smart::Voters;
 use tokio::time::{Instant, sleep};
 
-use crate::channels::registrar::{Entry, Inner, Registrar};
-use crate::data_folder::join_block::group_of;
-use crate::groups::hosting::{HostedGroup, holds_requests};
+use crate::channel_table::ChannelView;
+use crate::channel_table::entry::Entry;
+use crate::data_folder::join_block::{OurKeys, group_of};
+use crate::groups::hosting::{HostedGroup, Hosting, holds_requests};
 
-impl Registrar {
+#[derive(Debug)]
+pub(crate) struct Backlogs {
+    pub(super) table: ChannelView,
+    pub(super) hosting: Arc<Hosting>,
+    pub(super) keys: OurKeys,
+}
+
+impl Backlogs {
     /// The channels whose backlog needs this node to keep running, each with the cause and the remedy.
-    pub(crate) fn backlogs(&self) -> BTreeMap<ChannelId, String> {
-        let (inner, mut backlogs) = (&self.0, BTreeMap::new());
-        for hosted in inner.hosting.list() {
-            for (id, last) in inner.moved_from(&hosted) {
-                let need = match inner.height_as_leaver(&id) {
+    pub(crate) fn by_channel(&self) -> BTreeMap<ChannelId, String> {
+        let mut backlogs = BTreeMap::new();
+        for hosted in self.hosting.list() {
+            for (id, last) in self.moved_from(&hosted) {
+                let need = match self.height_as_leaver(&id) {
                     Some(height) => hosted.need_of_leaver(&id, last, height),
-                    None => inner.is_passing_on(&hosted, &id).then(|| PASSING_ON.to_owned()),
+                    None => self.is_passing_on(&hosted, &id).then(|| PASSING_ON.to_owned()),
                 };
                 backlogs.extend(need.map(|need| (id, need)));
             }
         }
         backlogs
     }
-}
 
-impl Inner {
     /// Waits a moment for the members that stay in a channel which this node has left. Returns why they still need it.
     ///
     /// The removal of a channel at a node that has stayed loses nothing: the spool keeps its files for a later join.
@@ -69,12 +75,12 @@ impl Inner {
                 || matches!(entry, Entry::Consenter { group, .. } if *group == hosted.id());
             is_ours.then(|| (id.clone(), stretch.tip.number))
         };
-        self.entries().iter().filter_map(moved).collect()
+        self.table.entries().iter().filter_map(moved).collect()
     }
 
     /// The height of the channel, if its newest configuration does not name this node as a consenter.
     fn height_as_leaver(&self, id: &ChannelId) -> Option<u64> {
-        let moving = match self.entries().get(id)? {
+        let moving = match self.table.entries().get(id)? {
             Entry::Follower { following, .. } if !following.is_member.load(Ordering::Relaxed) => {
                 return Some(following.ledger.height());
             }

@@ -4,27 +4,28 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use blockcutter::Level;
 use channel_life::serving::{Consenter, Evidence, Follower, Group, Member, Presence, Relay, Role};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState, Outage};
 use mod_smart::GroupId;
 
-use crate::channels::performer::awaited;
-use crate::channels::registrar::{Entry, Following, Inner};
-use crate::channels::takeover::Awaited;
+use crate::channel_table::entry::{Awaited, Entry};
+use crate::channel_table::following::Following;
+use crate::channels::registrar::Health;
 use crate::execution::joined::JoinedChannel;
 use crate::groups::embedded::EmbeddedFrontend;
 use crate::groups::hosting::HostedGroup;
 
-/// An entry, as it can be looked at without the lock of all entries.
-pub(super) enum Standing {
+/// A copy of an entry, which can be examined without the lock of the table.
+pub(super) enum EntrySnapshot {
     Consenter { group: GroupId, channel: Arc<JoinedChannel>, takeover: Option<Awaited>, is_contradicted: bool },
     Follower(Following),
     HeldBack(GroupId),
     Other(Role<'static>),
 }
 
-impl Standing {
+impl EntrySnapshot {
     pub(super) fn of(entry: &Entry) -> Self {
         match entry {
             Entry::Consenter { group, channel, takeover, is_contradicted, .. } => Self::Consenter {
@@ -42,16 +43,17 @@ impl Standing {
     }
 }
 
-impl Inner {
-    /// `groups` keeps what was found out about groups for the next channel.
+impl Health {
+    /// `groups` caches the evidence about each group for the next channel.
     pub(super) fn evidence<'a>(
         &self,
-        (channel, standing): (&ChannelId, &Standing),
+        channel: &ChannelId,
+        snapshot: &EntrySnapshot,
         height: u64,
         groups: &'a mut BTreeMap<GroupId, Option<Group>>,
     ) -> Evidence<'a> {
-        let role = match standing {
-            Standing::Consenter { group: id, channel, takeover, is_contradicted } => {
+        let role = match snapshot {
+            EntrySnapshot::Consenter { group: id, channel, takeover, is_contradicted } => {
                 let hosted = self.hosting.find(*id);
                 let group = groups
                     .entry(*id)
@@ -65,14 +67,16 @@ impl Inner {
                     learn_signers(&channel.served, hosted, group);
                 }
                 let evidence = self.consenter_evidence(
-                    (*id, hosted.as_deref(), group),
+                    *id,
+                    hosted.as_deref(),
+                    group,
                     channel,
                     takeover.as_ref(),
                     *is_contradicted,
                 );
                 Role::Consenter(Box::new(evidence))
             }
-            Standing::Follower(Following { relayed: Some(relayed), progress, .. }) => Role::Relay(Relay {
+            EntrySnapshot::Follower(Following { relayed: Some(relayed), progress, .. }) => Role::Relay(Relay {
                 view: relayed.group.view().clone(),
                 claims: relayed.frontend.claims(channel),
                 has_moved: !relayed.group.is_of(&relayed.channel.config()),
@@ -84,18 +88,20 @@ impl Inner {
                 pull_fault: progress.fault.load().as_deref().cloned(),
                 votes: self.votes_for(channel),
             }),
-            Standing::Follower(following) => Role::Follower(self.follower_evidence(channel, following, height)),
-            Standing::HeldBack(group) => {
-                Role::HeldBack(self.hosting.find(*group).map(|hosted| awaited(&hosted, channel)).unwrap_or_default())
-            }
-            Standing::Other(role) => role.clone(),
+            EntrySnapshot::Follower(following) => Role::Follower(self.follower_evidence(channel, following, height)),
+            EntrySnapshot::HeldBack(group) => Role::HeldBack(
+                self.hosting.find(*group).map(|hosted| closing_awaits(&hosted, channel)).unwrap_or_default(),
+            ),
+            EntrySnapshot::Other(role) => role.clone(),
         };
         Evidence { height, role }
     }
 
     fn consenter_evidence<'a>(
         &self,
-        (group_id, hosted, group): (GroupId, Option<&HostedGroup>, Option<&'a Group>),
+        group_id: GroupId,
+        hosted: Option<&HostedGroup>,
+        group: Option<&'a Group>,
         channel: &JoinedChannel,
         takeover: Option<&Awaited>,
         is_contradicted: bool,
@@ -129,8 +135,8 @@ impl Inner {
             is_contradicted,
             is_blocked: hosted.and_then(|it| it.frontend.as_ref()).is_some_and(|it| it.is_blocked(served.id())),
             has_storage_failed: served.state() == ChannelState::Errored,
-            identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.identity_fault(&config)),
-            link_fault: us.and_then(|us| self.link_fault(us)),
+            identity_fault: served.has_outage(Outage::RejectedIdentity).then(|| self.fitness.identity_fault(&config)),
+            link_fault: us.and_then(|us| self.fitness.link_fault(us)),
             token_fault: self.token_fault(),
             space_fault: served.room().lack().map(|lack| lack.reason.clone()),
             write_fault: hosted
@@ -149,7 +155,7 @@ impl Inner {
             is_onboarding: height <= following.join_number,
             is_starved: progress.is_starved.load(Ordering::Relaxed),
             sources: progress.sources(),
-            fault: self.follower_fault(following),
+            fault: self.fitness.follower_fault(following),
             space_fault: progress.space_fault.load().as_deref().cloned(),
             write_fault: following.ledger.write_fault(),
             pull_fault: progress.fault.load().as_deref().cloned(),
@@ -190,4 +196,16 @@ fn learn_signers(channel: &Channel, hosted: &HostedGroup, group: &Group) {
             channel.note_reported_signer(consenter, &report.signer);
         }
     }
+}
+
+/// What the closing of a chain waits for.
+fn closing_awaits(hosted: &HostedGroup, id: &ChannelId) -> String {
+    let host = &hosted.group.sessions;
+    let (rules, members) = (host.validator.rules(), host.view.replicas().zip(host.group.consenters()));
+    if rules.level() < Level::GUARDED {
+        return format!("the group is at level {}", rules.level());
+    }
+    let voters = rules.closings().voters(id);
+    let missing = members.filter(|(member, _)| !voters.contains(*member)).map(|(_, it)| format!("node {}", it.id));
+    format!("not agreed yet: {}", missing.collect::<Vec<_>>().join(", "))
 }

@@ -1,11 +1,10 @@
-//! Finds out why this node cannot do its work for a channel.
+//! Finds out whether this node's identity or keys keep it from its work for a channel.
 
 mod identity;
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
-use block_store::consenter_history::ConsenterSpan;
 use block_store::group::OrderingGroup;
 use channel_life::serving::Sources;
 use channel_life::trial::Inquiry;
@@ -15,12 +14,15 @@ use frontend_shim::channels::Outage;
 use frontend_shim::identity::signing::SigningIdentity;
 
 use self::identity::{Duty, Rejection, rejection};
-use crate::channel_table::intended_consenter::{Seat, TlsKeys};
-use crate::channels::registrar::{Entry, Following, Inner};
+use super::renewal::Renewals;
+use crate::channel_table::ChannelView;
+use crate::channel_table::entry::Entry;
+use crate::channel_table::following::Following;
+use crate::channel_table::intended_consenter::IntendedConsenter;
 use crate::data_folder::join_block::{JoinBlock, OurKeys, group_of};
-use crate::data_folder::stored_settings;
 use crate::execution::joined::JoinedChannel;
-use crate::life_lock::Work;
+use crate::groups::hosting::Hosting;
+use crate::life_lock::{LifeLock, Work};
 
 /// What is wrong with this node on one channel.
 #[derive(Debug, Default)]
@@ -55,7 +57,8 @@ impl OurKeys {
     /// Refuses a renewed identity that a channel accepts less than the old one.
     pub(crate) fn check_renewal(
         &self,
-        (old, new): (&SigningIdentity, &SigningIdentity),
+        old: &SigningIdentity,
+        new: &SigningIdentity,
         config: &ChannelConfig,
         is_member: bool,
     ) -> Result<(), String> {
@@ -74,7 +77,17 @@ impl OurKeys {
     }
 }
 
-impl Inner {
+/// Checks this node's identity and keys against the configurations of its channels.
+#[derive(Debug)]
+pub(crate) struct Fitness {
+    pub(super) table: ChannelView,
+    pub(super) hosting: Arc<Hosting>,
+    pub(super) keys: OurKeys,
+    pub(super) renewals: Arc<Renewals>,
+    pub(super) life: Arc<LifeLock>,
+}
+
+impl Fitness {
     /// Refuses a join with an identity that the channel does not accept.
     pub(crate) fn check_join(&self, join: &JoinBlock) -> Result<(), String> {
         let duty = if self.is_member(&join.config) { Duty::Order } else { Duty::Follow };
@@ -88,7 +101,7 @@ impl Inner {
 
     /// What its operator should correct, although this node does its work for the channel. May read files.
     pub(crate) fn warnings(&self, id: &ChannelId) -> Vec<String> {
-        let entries = self.entries();
+        let entries = self.table.entries();
         match entries.get(id) {
             Some(Entry::Consenter { channel, .. }) => {
                 let channel = Arc::clone(channel);
@@ -118,7 +131,7 @@ impl Inner {
 
     /// Why the others refuse the links of this node, if it is for its TLS keys.
     pub(crate) fn link_fault(&self, us: &Consenter) -> Option<String> {
-        self.tls_keys.load().mismatch(us)
+        self.renewals.tls_keys.load().mismatch(us)
     }
 
     /// The channels that this node follows while their consenters may count on it, or give it no more blocks, with the
@@ -126,37 +139,38 @@ impl Inner {
     pub(crate) fn omissions_as_follower(&self) -> Vec<(ChannelId, String)> {
         let omission = |(id, entry): (&ChannelId, &Entry)| {
             let Entry::Follower { following, .. } = entry else { return None };
-            let seat = following.seat.load_full().filter(|seat| is_omission(seat, following));
+            let intended = following.intended.load_full().filter(|intended| is_omission(intended, following));
             let why = match following.progress.sources() {
                 Sources::Refuse if following.relayed.is_none() => Some(LOCKED_OUT),
                 Sources::Silent => Some(CUT_OFF),
                 _ => None,
             };
-            let expired =
-                || following.relayed.as_ref().and_then(|_| self.distrust_of_nodes(&following.progress.config.borrow()));
-            Some((id.clone(), seat.map(|seat| seat.to_string()).or_else(expired).or_else(|| why.map(str::to_owned))?))
+            let expired = || {
+                following
+                    .relayed
+                    .as_ref()
+                    .and_then(|_| self.renewals.distrust_of_nodes(&following.progress.config.borrow()))
+            };
+            Some((
+                id.clone(),
+                intended.map(|intended| intended.to_string()).or_else(expired).or_else(|| why.map(str::to_owned))?,
+            ))
         };
-        self.entries().iter().filter_map(omission).collect()
+        self.table.entries().iter().filter_map(omission).collect()
     }
 
     /// Notes whether this node has sent the inquiry itself, to the address of a consenter.
     pub(crate) fn on_inquiry(&self, inquiry: &Inquiry) {
-        if let Some(Entry::Follower { following, .. }) = self.entries().get(&inquiry.channel) {
-            following.seat.load().iter().for_each(|seat| seat.on_inquiry(inquiry));
+        if let Some(Entry::Follower { following, .. }) = self.table.entries().get(&inquiry.channel) {
+            following.intended.load().iter().for_each(|intended| intended.on_inquiry(inquiry));
         }
-    }
-
-    /// The group of this span, if it has worked with this data folder under keys that this node lacks. Reads files.
-    pub(crate) fn deserted(&self, span: &ConsenterSpan) -> Option<Arc<OrderingGroup>> {
-        let group = self.hosting.former_group(span).ok().filter(|group| self.keys.membership(group).is_none())?;
-        stored_settings::has_decided(self.hosting.dir(), group.id()).ok()?.then(|| Arc::new(group))
     }
 
     /// What is wrong with the identity or keys of a follower, if that spoils its work.
     pub(crate) fn follower_fault(&self, following: &Following) -> Option<String> {
         let is_suspect = following.progress.is_forbidden.load(Ordering::Relaxed)
-            || following.seat.load().is_some()
-            || following.deserted.is_some();
+            || following.intended.load().is_some()
+            || following.group_under_other_keys.is_some();
         let failures = is_suspect.then(|| self.follower_findings(following).failures)?;
         (!failures.is_empty()).then(|| failures.join("; "))
     }
@@ -166,8 +180,8 @@ impl Inner {
     fn follower_findings(&self, following: &Following) -> Findings {
         let (config, mut findings) = (Arc::clone(&following.progress.config.borrow()), Findings::default());
         // Were it ready as a follower, a rolling deployment would go on and take the other consenters out too.
-        if let Some(group) = following.deserted.as_ref().filter(|group| group.is_of(&config)) {
-            findings.add(following.relayed.is_none(), desertion(group));
+        if let Some(group) = following.group_under_other_keys.as_ref().filter(|group| group.is_of(&config)) {
+            findings.add(following.relayed.is_none(), lost_membership(group));
         }
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
@@ -181,8 +195,9 @@ impl Inner {
             None if is_forbidden => findings.add(false, LOCKED_OUT),
             _ => {}
         }
-        if let Some(seat) = following.seat.load().as_ref().filter(|seat| !is_omission(seat, following)) {
-            findings.add(seat.is_certain(), seat);
+        if let Some(intended) = following.intended.load().as_ref().filter(|intended| !is_omission(intended, following))
+        {
+            findings.add(intended.is_certain(), intended);
         }
         findings
     }
@@ -201,8 +216,9 @@ const CUT_OFF: &str = "none of the channel's orderers answers, so its newest blo
                        channel here. Otherwise start them, or check their addresses, the firewall and the clock of this \
                        machine";
 
-/// A node that was removed while it was down, and that the orderers refuse, never learns of it.
-fn desertion(group: &OrderingGroup) -> String {
+/// The text also covers a node that was removed while it was down. If the orderers refuse such a node, it never learns
+/// of its removal.
+fn lost_membership(group: &OrderingGroup) -> String {
     format!(
         "the data folder is that of a consenter in group {}, but this node's keys are no consenter's, so it only \
          follows. If it is still meant to be one, do not remove the channel: give it its own MSP folder, TLS keys and \
@@ -212,9 +228,10 @@ fn desertion(group: &OrderingGroup) -> String {
     )
 }
 
-/// Does the seat fail only `/readyz?all`? The verdict shows no guess, and that of a relay is about its clients.
-fn is_omission(seat: &Seat, following: &Following) -> bool {
-    seat.may_be_vacant() && (!seat.is_certain() || following.relayed.is_some())
+/// Does the finding fail only `/readyz?all`, and not the verdict? A verdict shows no guess, and the verdict on a relayed
+/// channel is about its clients.
+fn is_omission(intended: &IntendedConsenter, following: &Following) -> bool {
+    intended.may_be_this_node() && (!intended.is_certain() || following.relayed.is_some())
 }
 
 /// Sends the clients of a channel elsewhere while the block signatures of this node do not count in it.
@@ -239,31 +256,31 @@ pub(crate) async fn watch_consenter(keys: OurKeys, channel: Arc<JoinedChannel>) 
     }
 }
 
-/// Looks for the seat of a follower under each configuration.
-pub(crate) async fn watch_follower(registrar: Weak<Inner>, following: Following) {
+/// Under each configuration, looks for the consenter that this follower is meant to be.
+pub(crate) async fn watch_follower(weak: Weak<Fitness>, following: Following) {
     let mut configs = following.progress.config.subscribe();
     loop {
         let config = Arc::clone(&configs.borrow_and_update());
-        let Some(inner) = registrar.upgrade() else { return };
-        let is_member = inner.is_member(&config);
+        let Some(fitness) = weak.upgrade() else { return };
+        let is_member = fitness.is_member(&config);
         following.is_member.store(is_member, Ordering::Relaxed);
         let others = if is_member { &[] } else { config.consenters() };
-        let others: Vec<_> = others.iter().map(|other| (other, inner.hosting.dialled(other.address()))).collect();
-        if let Some(rejection) = inner.keys.rejection(&config, Duty::Follow).filter(|it| !it.is_stranger()) {
+        let others: Vec<_> = others.iter().map(|other| (other, fitness.hosting.dialled(other.address()))).collect();
+        if let Some(rejection) = fitness.keys.rejection(&config, Duty::Follow).filter(|it| !it.is_stranger()) {
             tracing::warn!(channel = %config.channel_id(), "{rejection}");
         }
-        let keys = inner.tls_keys.load_full();
-        drop(inner);
+        let keys = fitness.renewals.tls_keys.load_full();
+        drop(fitness);
         let looking = async {
-            following.seat.store(None);
-            if let Some(seat) = keys.find_seat(others).await.map(Arc::new) {
-                tracing::warn!(channel = %config.channel_id(), "{seat}");
-                following.seat.store(Some(Arc::clone(&seat)));
-                let found = registrar.upgrade().map(|it| (it.hosting.dialled(seat.address()), Arc::clone(&it.life)));
+            following.intended.store(None);
+            if let Some(intended) = keys.find_intended_consenter(others).await.map(Arc::new) {
+                tracing::warn!(channel = %config.channel_id(), "{intended}");
+                following.intended.store(Some(Arc::clone(&intended)));
+                let found = weak.upgrade().map(|it| (it.hosting.dialled(intended.address()), Arc::clone(&it.life)));
                 if let Some((address, life)) = found {
                     // Until the step that has begun this task ends, this node would not know its own probe.
-                    drop(life.hold(Work::Node("looking for its seat")).await);
-                    keys.find_holder(&seat, &address, config.channel_id()).await;
+                    drop(life.hold(Work::Node("looking for the consenter that it is meant to be")).await);
+                    keys.find_holder(&intended, &address, config.channel_id()).await;
                 }
             }
             std::future::pending().await

@@ -12,54 +12,81 @@ use channel_life::serving::Presence;
 use fabric_channel::{ChannelConfig, Consenter};
 use fabric_proto::ChannelId;
 use frontend_shim::status::Counters;
+use serde::Serialize;
 
-use crate::channels::registrar::{Inner, Registrar};
+use crate::channels::registrar::Health;
 use crate::groups::hosting::HostedGroup;
-use crate::status::{FLAWED_JOURNAL, REJOINING};
 use crate::warning::{Subject, Warning};
 
-impl Registrar {
-    /// What is still to be done for each channel, with the remedy.
-    pub(crate) fn omissions(&self, counters: &Counters) -> BTreeMap<ChannelId, String> {
-        let inner = &self.0;
+/// Something that the operator has still to do for a channel. Each variant holds the cause with its remedy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[serde(untagged)]
+pub enum Omission {
+    /// A file of a running journal is missing or damaged, so a restart would cost this node its vote.
+    FlawedJournal(String),
+    /// This node waits for its readmission to a former group of the channel. A stop would prolong the wait.
+    Rejoining(String),
+    Other(String),
+}
+
+impl Omission {
+    #[must_use]
+    pub fn text(&self) -> &str {
+        let (Self::FlawedJournal(text) | Self::Rejoining(text) | Self::Other(text)) = self;
+        text
+    }
+}
+
+impl Health {
+    /// The gravest omission of each channel that has one.
+    pub(crate) fn omissions(&self, counters: &Counters) -> BTreeMap<ChannelId, Omission> {
         let rejoining =
-            inner.remembered.expected().into_iter().filter_map(|(group, id)| match inner.hosting.standing(group) {
+            self.table.expected_rejoins().into_iter().filter_map(|(group, id)| match self.hosting.standing(group) {
                 Ok(standing) if standing.votes => None,
-                Ok(_) => Some((id, format!("{REJOINING} in the former group {group}: wait"))),
-                Err(error) => Some((id, error.to_string())),
+                Ok(_) => Some((
+                    id,
+                    Omission::Rejoining(format!("this node does not vote yet in the former group {group}: wait")),
+                )),
+                Err(error) => Some((id, Omission::Other(error.to_string()))),
             });
-        let hosted = inner.hosting.list().into_iter().flat_map(|hosted| inner.omissions_in(&hosted));
-        let served = |why: String| inner.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
-        let refused =
-            inner.expired_authorities().into_iter().chain(inner.distrust_of_clients().into_iter().flat_map(served));
-        let unsent = inner.channels.list().into_iter();
+        let hosted = self.hosting.list().into_iter().flat_map(|hosted| self.omissions_in(&hosted));
+        let served = |why: String| self.channels.list().into_iter().map(move |it| (it.id().clone(), why.clone()));
+        let refused = self
+            .renewals
+            .expired_authorities()
+            .into_iter()
+            .chain(self.renewals.distrust_of_clients().into_iter().flat_map(served));
+        let unsent = self.channels.list().into_iter();
         let unsent =
             unsent.filter_map(|it| Some((it.id().clone(), unsent_block(it.traffic().longest_unsent_block()?))));
-        let distrusted = inner.channels.list().into_iter();
-        let distrusted =
-            distrusted.filter_map(|it| Some((it.id().clone(), inner.distrust_of_listeners(&it.config(), counters)?)));
-        let faults = unsent.chain(inner.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
-        let flawed = inner.hosting.list().into_iter().flat_map(|hosted| hosted.flawed_journal());
-        // The last one of a channel counts, and `/ok-to-stop` goes by those about a former group or a journal.
-        faults.chain(inner.omissions_as_follower()).chain(rejoining).chain(flawed).collect()
+        let distrusted = self.channels.list().into_iter();
+        let distrusted = distrusted
+            .filter_map(|it| Some((it.id().clone(), self.renewals.distrust_of_listeners(&it.config(), counters)?)));
+        let faults = unsent.chain(self.hosting.failed_starts()).chain(hosted).chain(refused).chain(distrusted);
+        let flawed = self.hosting.list().into_iter().flat_map(|hosted| hosted.flawed_journal());
+        let others = faults.chain(self.fitness.omissions_as_follower()).map(|(id, text)| (id, Omission::Other(text)));
+        // The last omission of a channel counts. Those that `/ok-to-stop` goes by must come last.
+        others.chain(rejoining).chain(flawed).collect()
     }
 
     /// The omissions that keep a channel's peers away for certain. Expiry is left out: no rolling restart spreads it,
     /// and a wrong clock here would take the node from its clients.
     pub(crate) fn refusals_by_peers(&self) -> BTreeMap<ChannelId, String> {
-        let (inner, mut refusals) = (&self.0, BTreeMap::new());
-        if let Some(why) = inner.lack_of_server_usage() {
-            return inner.channels.list().iter().map(|it| (it.id().clone(), why.clone())).collect();
+        let mut refusals = BTreeMap::new();
+        if let Some(why) = self.renewals.lack_of_server_usage() {
+            return self.channels.list().iter().map(|it| (it.id().clone(), why.clone())).collect();
         }
-        if !inner.has_one_listener() || !inner.hosting.collects() {
+        if !self.renewals.has_one_listener() || !self.hosting.collects() {
             return refusals;
         }
-        for hosted in inner.hosting.list() {
+        for hosted in self.hosting.list() {
             let host = &hosted.group.sessions;
             for (id, channel) in host.channels.list().iter() {
                 let config = channel.served.config();
                 let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
-                refusals.extend(us.and_then(|us| inner.distrust_of_files(&config, us)).map(|why| (id.clone(), why)));
+                refusals.extend(
+                    us.and_then(|us| self.renewals.distrust_of_files(&config, us)).map(|why| (id.clone(), why)),
+                );
             }
         }
         refusals
@@ -67,13 +94,13 @@ impl Registrar {
 
     /// The channels whose peers get blocks only here, with the remedy. That may be meant, so it is no omission.
     pub(crate) fn sole_endpoints(&self) -> BTreeMap<ChannelId, String> {
-        let (inner, mut channels) = (&self.0, BTreeMap::new());
-        for hosted in inner.hosting.list().into_iter().filter(|_| inner.hosting.collects()) {
+        let mut channels = BTreeMap::new();
+        for hosted in self.hosting.list().into_iter().filter(|_| self.hosting.collects()) {
             let host = &hosted.group.sessions;
             for (id, channel) in host.channels.list().iter() {
                 let config = channel.served.config();
                 let us = config.consenters().get(hosted.me.index()).filter(|_| host.group.is_of(&config));
-                let sole = inner.findings(id).and_then(|found| found.sole_endpoint.clone());
+                let sole = self.table.guard_findings(id).and_then(|found| found.sole_endpoint.clone());
                 if us.zip(sole).is_some_and(|(us, sole)| us.address().eq_ignore_ascii_case(&sole)) {
                     channels.insert(id.clone(), SOLE_ENDPOINT.to_owned());
                 }
@@ -81,9 +108,7 @@ impl Registrar {
         }
         channels
     }
-}
 
-impl Inner {
     /// Warns of members that are linked and do no work for a channel that is open here. Only their own status says why.
     pub(crate) fn idle_consenters(&self) -> Vec<Warning> {
         let mut warnings = Vec::new();
@@ -146,14 +171,16 @@ impl Inner {
             if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
                 let has_had_level = none_seems_older && channel.served.level().carried() >= Level::GUARDED;
-                let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
-                let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
+                let is_vouched_for =
+                    self.renewals.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
+                let link_fault = self.fitness.link_fault(us).filter(|_| !is_vouched_for);
                 let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
-                let distrust = || self.distrust_of_peers(config, us).or_else(|| self.lost_authority(config, us));
+                let distrust =
+                    || self.renewals.distrust_of_peers(config, us).or_else(|| self.renewals.lost_authority(config, us));
                 let fault = link_fault.or_else(distrust).or_else(outgrown);
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
-            (hosted.orders_for_others(id) && !self.entries().contains_key(id))
+            (hosted.orders_for_others(id) && !self.table.entries().contains_key(id))
                 .then(|| (id.clone(), NOT_JOINED.to_owned()))
         });
         omissions.collect()
@@ -161,13 +188,19 @@ impl Inner {
 }
 
 impl HostedGroup {
-    fn flawed_journal(&self) -> Vec<(ChannelId, String)> {
+    fn flawed_journal(&self) -> Vec<(ChannelId, Omission)> {
         let Some(flaw) = self.group.replica.damage.journal_flaw() else { return Vec::new() };
         let why = format!(
-            "{FLAWED_JOURNAL} ({flaw}): restart it only if the channel has enough other consenters, and they all pass \
-             /readyz?all (docs/backup-and-recovery.md#a-damaged-journal)"
+            "this node would lose its vote at a restart ({flaw}): restart it only if the channel has enough other \
+             consenters, and they all pass /readyz?all (docs/backup-and-recovery.md#a-damaged-journal)"
         );
-        self.group.sessions.channels.list().keys().map(|id| (id.clone(), why.clone())).collect()
+        self.group
+            .sessions
+            .channels
+            .list()
+            .keys()
+            .map(|id| (id.clone(), Omission::FlawedJournal(why.clone())))
+            .collect()
     }
 
     /// Does the group order this channel, and a correct member have it? One that was removed everywhere stays open in

@@ -13,19 +13,41 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context as _, ensure};
-use fabric_channel::Certificate;
+use arc_swap::ArcSwap;
+use fabric_channel::{Certificate, CertificateError};
 use fabric_proto::ChannelId;
-use frontend_shim::channels::Channel;
+use frontend_shim::channels::{Channel, Channels};
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningKey;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use serde::{Deserialize, Serialize};
 
-use crate::channels::registrar::{Inner, Registrar};
-use crate::data_folder::join_block::group_of;
+use crate::channel_table::ChannelView;
+use crate::channel_table::intended_consenter::TlsKeys;
+use crate::data_folder::join_block::{OurKeys, group_of};
 use crate::error_text::describe;
-use crate::operations::WatchedCertificate;
+use crate::groups::hosting::Hosting;
 use crate::tasks::spawn_blocking;
+
+/// A certificate whose end matters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct WatchedCertificate {
+    /// What it is for: `signing`, `tls`, `cluster`, `operations`, `admin`.
+    pub name: String,
+    /// When it ends, in seconds since 1970.
+    pub not_after_unix_s: i64,
+}
+
+impl WatchedCertificate {
+    /// Watches a certificate, given in DER.
+    ///
+    /// # Errors
+    /// It does not parse.
+    pub fn new(name: &str, der: &[u8]) -> Result<Self, CertificateError> {
+        let certificate = Certificate::from_der(der)?;
+        Ok(Self { name: name.to_owned(), not_after_unix_s: certificate.not_after_unix_s() })
+    }
+}
 
 /// What a certificate is for.
 #[derive(Clone, Debug)]
@@ -43,7 +65,7 @@ pub(crate) enum Audience {
     Http(&'static str),
     /// Applications and peers, on a listener of their own.
     Clients,
-    /// Those, and other nodes on the same listener.
+    /// Applications, peers and other nodes, on one listener.
     Everybody,
     /// Nodes that connect to this one. Its key stands for this node on channels of type etcdraft.
     Members,
@@ -52,18 +74,25 @@ pub(crate) enum Audience {
 }
 
 /// The certificates of a process that may be renewed.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Renewals {
+    table: ChannelView,
+    hosting: Arc<Hosting>,
+    /// The channels that clients see.
+    channels: Channels,
+    keys: OurKeys,
+    /// The TLS keys in use towards other nodes.
+    pub(super) tls_keys: ArcSwap<TlsKeys>,
     /// Locked while files are read.
     watched: Mutex<Vec<Watched>>,
     found: Mutex<Found>,
-    /// That of the first listener for peers, with its audience.
+    /// The TLS identity of the first listener for peers, with its audience.
     shown_to_peers: OnceLock<(Audience, TlsIdentity)>,
-    /// Those of a standalone frontend's TCP listeners. Peers may use any one of them.
+    /// The TLS identities of a standalone frontend's TCP listeners. Peers may use any one of them.
     shown_on_tcp: OnceLock<Vec<TlsIdentity>>,
 }
 
-/// What the last look has found.
+/// The result of the last check of the files.
 #[derive(Clone, Debug, Default)]
 struct Found {
     in_use: Vec<WatchedCertificate>,
@@ -75,10 +104,10 @@ struct Found {
 #[derive(Debug)]
 struct Watched {
     credential: Credential,
-    /// Of its files when they were last read.
+    /// The stamps of the credential's files when they were last read.
     stamps: Vec<Option<Stamp>>,
     read_at: Instant,
-    /// What they held, unless it is in use.
+    /// What the files held, unless that is in use.
     waiting: Option<Result<Renewed, String>>,
 }
 
@@ -88,7 +117,7 @@ type Stamp = (u64, u64, i64, i64);
 #[derive(Debug)]
 struct Renewed {
     certificate: Certificate,
-    /// With its key as one that signs for a member, if it is that of [`Audience::Members`].
+    /// Set for a TLS certificate. For [`Audience::Members`] it also has the key in the form that signs for a consenter.
     tls: Option<(TlsIdentity, Option<Arc<SigningKey>>)>,
 }
 
@@ -103,33 +132,48 @@ pub(crate) struct InUse {
     pub(crate) server_tls: String,
     /// The channels that it has joined, each with its consenter id there unless it is not known to have one.
     pub(crate) channels: Vec<(String, Option<u32>)>,
-    /// Those that may count on it as a consenter.
+    /// The channels that may count on the node as a consenter.
     #[serde(default)]
     pub(crate) expected: Vec<String>,
 }
 
-impl Registrar {
-    /// Renews this from its files from now on.
+impl Renewals {
+    pub(super) fn new(
+        table: ChannelView,
+        hosting: Arc<Hosting>,
+        channels: Channels,
+        keys: OurKeys,
+        tls_keys: TlsKeys,
+    ) -> Self {
+        Self {
+            table,
+            hosting,
+            channels,
+            keys,
+            tls_keys: ArcSwap::from_pointee(tls_keys),
+            watched: Mutex::default(),
+            found: Mutex::default(),
+            shown_to_peers: OnceLock::new(),
+            shown_on_tcp: OnceLock::new(),
+        }
+    }
+
+    /// Watches the files of this credential, and renews the credential when they change.
     pub(crate) fn keep_current(&self, credential: Credential) {
         if let Credential::Tls(audience @ (Audience::Clients | Audience::Everybody), identity) = &credential {
-            self.0.renewals.shown_to_peers.get_or_init(|| (*audience, identity.clone()));
+            self.shown_to_peers.get_or_init(|| (*audience, identity.clone()));
         }
-        lock(&self.0.renewals.watched).push(Watched {
-            credential,
-            stamps: Vec::new(),
-            read_at: Instant::now(),
-            waiting: None,
-        });
+        lock(&self.watched).push(Watched { credential, stamps: Vec::new(), read_at: Instant::now(), waiting: None });
     }
 
     /// Notes what the listeners of a standalone frontend show, if all have TLS on TCP. Otherwise peers may use another.
     pub(crate) fn note_listeners(&self, shown: Vec<TlsIdentity>) {
-        self.0.renewals.shown_on_tcp.get_or_init(|| shown);
+        self.shown_on_tcp.get_or_init(|| shown);
     }
 
     /// These certificates as they are after their renewals, and the authority on which peers accept this process.
     pub(crate) fn renewed(&self, certificates: &[WatchedCertificate]) -> Vec<WatchedCertificate> {
-        let found = lock(&self.0.renewals.found);
+        let found = lock(&self.found);
         let now = |first: &WatchedCertificate| {
             let named = found.in_use.iter().filter(|it| it.name == first.name);
             named.min_by_key(|it| it.not_after_unix_s).unwrap_or(first).clone()
@@ -140,50 +184,47 @@ impl Registrar {
 
     /// Reads all certificates at once. Blocks the thread.
     pub(crate) fn renew_now(&self) -> anyhow::Result<InUse> {
-        let inner = &self.0;
-        lock(&inner.renewals.watched).iter_mut().for_each(|watched| watched.stamps.clear());
-        inner.renew();
-        let watched = lock(&inner.renewals.watched);
+        lock(&self.watched).iter_mut().for_each(|watched| watched.stamps.clear());
+        self.renew();
+        let watched = lock(&self.watched);
         let pem = |audience| {
             let found = watched.iter().find(|it| it.credential.audience() == audience);
             anyhow::Ok(found.context("this process is no node")?.credential.certificate()?.to_pem())
         };
         let consenter_id = |id: &ChannelId| {
-            let group = group_of(&inner.ordered(id)?.newest_config()).ok()?;
-            Some(group.consenter(inner.keys.membership(&group)?.me)?.id)
+            let group = group_of(&self.table.ordered(id)?.newest_config()).ok()?;
+            Some(group.consenter(self.keys.membership(&group)?.me)?.id)
         };
         let expected =
-            inner.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
+            self.table.entries().iter().filter(|(_, it)| it.is_expected()).map(|(id, _)| id.to_string()).collect();
         // No channel should come to name a certificate that peers refuse.
         let distrust = |id: &ChannelId| {
-            let (config, us) = (inner.ordered(id)?.newest_config(), consenter_id(id)?);
-            let why = inner.distrust_of_peers(&config, config.consenters().iter().find(|it| it.id == us)?)?;
+            let (config, us) = (self.table.ordered(id)?.newest_config(), consenter_id(id)?);
+            let why = self.distrust_of_peers(&config, config.consenters().iter().find(|it| it.id == us)?)?;
             Some(format!("channel {id}: {why}"))
         };
-        let mut held_back = inner.held_back();
-        let is_named_by_channels = inner.has_one_listener();
-        let refusal = inner.distrust_of_clients().filter(|_| is_named_by_channels);
-        held_back.extend(refusal.or_else(|| inner.joined().iter().find_map(distrust)));
+        let mut held_back = self.held_back();
+        let is_named_by_channels = self.has_one_listener();
+        let refusal = self.distrust_of_clients().filter(|_| is_named_by_channels);
+        held_back.extend(refusal.or_else(|| self.table.joined().iter().find_map(distrust)));
         Ok(InUse {
             expected,
             held_back,
             identity: pem(None)?,
             client_tls: pem(Some(Audience::Dialled))?,
             server_tls: pem(Some(Audience::Members))?,
-            channels: inner.joined().iter().map(|id| (id.to_string(), consenter_id(id))).collect(),
+            channels: self.table.joined().iter().map(|id| (id.to_string(), consenter_id(id))).collect(),
         })
     }
-}
 
-impl Inner {
     /// Why certificates in the files are not in use.
     pub(crate) fn held_back(&self) -> Vec<String> {
-        lock(&self.renewals.found).held_back.clone()
+        lock(&self.found).held_back.clone()
     }
 
     /// Reads files.
     fn renew(&self) {
-        let (mut all, mut found) = (lock(&self.renewals.watched), Found::default());
+        let (mut all, mut found) = (lock(&self.watched), Found::default());
         for Watched { credential, stamps, read_at, waiting } in all.iter_mut() {
             let now: Vec<_> = credential.files().iter().map(|file| stamp(file)).collect();
             // A failure to read may pass while the files stay as they are.
@@ -209,14 +250,14 @@ impl Inner {
         let shown = self.chain_for_peers();
         let end_in = |channel: &Arc<Channel>| authorities::end_in(&channel.config(), &shown);
         found.authority_end = self.channels.list().iter().filter_map(end_in).min();
-        let before = std::mem::replace(&mut *lock(&self.renewals.found), found.clone());
+        let before = std::mem::replace(&mut *lock(&self.found), found.clone());
         found.held_back.iter().filter(|it| !before.held_back.contains(it)).for_each(|it| tracing::warn!("{it}"));
     }
 
     fn take(&self, credential: &Credential, Renewed { certificate, tls }: &Renewed) -> Result<(), String> {
         let old = credential.certificate().map_err(|error| error.to_string())?;
         let new_file = tls.as_ref().map(|(next, _)| file_of(next)).unwrap_or_default();
-        self.vet(credential, (&old, certificate), &new_file, SystemTime::now())?;
+        self.vet(credential, &old, certificate, &new_file, SystemTime::now())?;
         match (credential, tls) {
             (Credential::Enrolment(msp), _) => msp.identity().renew(certificate.clone()),
             (Credential::Tls(_, identity), Some((next, key))) => {
@@ -242,7 +283,7 @@ impl Credential {
         }
     }
 
-    /// That of its [`WatchedCertificate`].
+    /// The name of the credential's [`WatchedCertificate`], if its expiry is watched.
     const fn name(&self) -> Option<&'static str> {
         match self.audience() {
             None => Some("signing"),
@@ -269,7 +310,7 @@ impl Credential {
         }
     }
 
-    /// The one in use.
+    /// The certificate in use.
     fn certificate(&self) -> anyhow::Result<Certificate> {
         Ok(match self {
             Self::Enrolment(msp) => msp.identity().current().certificate().clone(),
@@ -312,12 +353,12 @@ fn check_newest(counted: &Certificate, files: &[PathBuf]) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// Looks at the files for as long as there is the registrar. Polling also sees the links that Kubernetes swaps.
-pub(crate) async fn watch(registrar: Weak<Inner>) {
+/// Checks the files for as long as the `Renewals` exist. Polling also sees the links that Kubernetes swaps.
+pub(crate) async fn watch(weak: Weak<Renewals>) {
     loop {
         tokio::time::sleep(LOOK_INTERVAL).await;
-        let Some(inner) = registrar.upgrade() else { return };
-        drop(spawn_blocking(move || inner.renew()).await);
+        let Some(renewals) = weak.upgrade() else { return };
+        drop(spawn_blocking(move || renewals.renew()).await);
     }
 }
 

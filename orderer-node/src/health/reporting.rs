@@ -7,15 +7,16 @@ use channel_life::serving::{Judge, Presence, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{ChannelState, Outage};
 
-use crate::channels::registrar::Inner;
+use crate::channels::registrar::Health;
 use crate::execution::joined::JoinedChannel;
 use crate::groups::hosting::HostedGroup;
 use crate::health::serving::Round;
 use crate::runtime::hangs::hung_disk;
 use crate::sessions::SessionHost;
 
-impl Inner {
-    /// A channel that has moved stays in it, for the members that have not seen the move yet.
+impl Health {
+    /// Updates the report that the other members read. A channel that has moved stays in the report,
+    /// for the members that have not seen the move yet.
     pub(crate) fn report_to_members(&self, hosted: &HostedGroup) {
         let (host, status) = (&hosted.group.sessions, *hosted.group.replica.status.borrow());
         let (joined, can_sign) = (host.channels.list(), self.token_fault().is_none());
@@ -27,13 +28,13 @@ impl Inner {
         // On an idle channel no verdict shows it, and the others would count on this node.
         let hangs = hung_disk().is_some();
         // The last verdict may be from before the move. A consenter that leaves must not take it for one of the next group.
-        let is_moving = |id: &ChannelId| self.ordered(id).is_some_and(|channel| channel.moved.borrow().is_some());
+        let is_moving = |id: &ChannelId| self.table.ordered(id).is_some_and(|channel| channel.moved.borrow().is_some());
         let is_unserved = |id: &ChannelId| hangs || is_moving(id) || self.judges.last_verdict(id) != Verdict::Serving;
         host.keyring.reports().set_own(MemberReport {
             votes: !status.is_silent,
             delivered: status.delivered,
             signer: self.keys.serialised(),
-            client_key: self.tls_keys.load().client_key(),
+            client_key: self.renewals.tls_keys.load().client_key(),
             channels: channels().collect(),
             samples: samples.collect(),
             unserved: channels().filter(is_unserved).collect(),
@@ -50,8 +51,8 @@ impl Round<'_> {
     pub(super) fn report_to_frontends(&self, hosted: &HostedGroup) {
         let host = &hosted.group.sessions;
         host.keyring.reports().set_for_frontends(FrontendReport {
-            signer: self.inner.keys.serialised(),
-            client_key: self.inner.tls_keys.load().client_key(),
+            signer: self.health.keys.serialised(),
+            client_key: self.health.renewals.tls_keys.load().client_key(),
             unserved: unserved_for_frontends(host, |id| self.judges.get(id).is_some_and(Judge::warns_frontends)),
             ..FrontendReport::default()
         });

@@ -1,6 +1,7 @@
 //! Keeps earlier releases from starting on the data folder while a channel's group has lost its journals
 //! (docs/upgrading.md#roll-back). They would found the group again, and could fork the chain.
 
+use std::path::PathBuf;
 use std::sync::Weak;
 use std::time::Duration;
 
@@ -8,22 +9,23 @@ use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::release::Stamp;
 
-use crate::channels::registrar::{Entry, Inner};
+use crate::channel_table::entry::Entry;
+use crate::channels::registrar::Health;
 use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
-/// Runs for as long as there is the registrar. The bar stays, also across restarts, until all channels work.
-pub(crate) async fn guard_rollback(registrar: Weak<Inner>) {
+/// Runs for as long as the `Health` exists. The bar stays, also across restarts, until all channels work.
+pub(crate) async fn guard_rollback(weak: Weak<Health>, data_dir: PathBuf) {
     let (mut is_barred_on_disk, mut has_warned) = (None, false);
     loop {
         tokio::time::sleep(INTERVAL).await;
-        let Some(inner) = registrar.upgrade() else { return };
-        let Some(bars) = inner.bars_earlier_releases().filter(|bars| Some(*bars) != is_barred_on_disk) else {
+        let Some(health) = weak.upgrade() else { return };
+        let Some(bars) = health.bars_earlier_releases().filter(|bars| Some(*bars) != is_barred_on_disk) else {
             continue;
         };
         let write = if bars { Stamp::bar_earlier_releases } else { Stamp::admit_earlier_releases };
-        let dir = inner.data_dir.clone();
-        drop(inner);
+        let dir = data_dir.clone();
+        drop(health);
         let Ok(written) = spawn_blocking(move || write(&dir)).await else { return };
         is_barred_on_disk = written.is_ok().then_some(bars);
         if let Err(error) = written
@@ -34,10 +36,10 @@ pub(crate) async fn guard_rollback(registrar: Weak<Inner>) {
     }
 }
 
-impl Inner {
+impl Health {
     /// None while a channel does not work for another reason, which may hide this one.
     fn bars_earlier_releases(&self) -> Option<bool> {
-        let verdicts: Vec<_> = self.joined().into_iter().map(|id| (self.judges.last_verdict(&id), id)).collect();
+        let verdicts: Vec<_> = self.table.joined().into_iter().map(|id| (self.judges.last_verdict(&id), id)).collect();
         let has_lost_journals = |(verdict, id): &(Verdict, ChannelId)| match verdict.reason() {
             Some(Reason::JournalsLost) => true,
             // The members that are away may have lost theirs too.
@@ -51,7 +53,7 @@ impl Inner {
     }
 
     fn lacks_journal_of(&self, id: &ChannelId) -> bool {
-        let Some(&Entry::Consenter { group, .. }) = self.entries().get(id) else { return false };
+        let Some(&Entry::Consenter { group, .. }) = self.table.entries().get(id) else { return false };
         let is_silent = self.hosting.find(group).is_some_and(|hosted| hosted.group.replica.status.borrow().is_silent);
         is_silent && self.store.notes().has_begun(group)
     }

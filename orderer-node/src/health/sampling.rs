@@ -1,40 +1,21 @@
 //! Takes the [samples](channel_life::forks) of this node's chains. That may read files, so no verdict waits for it.
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use arc_swap::ArcSwap;
 use block_store::ledger::{Ledger, Tip};
-use channel_life::forks::{self, Chain};
+use channel_life::forks;
+use channel_life::forks::Chain;
 use channel_life::serving::Presence;
 use fabric_proto::ChannelId;
 use fabric_proto::block::header_hash;
 use mod_smart::GroupId;
 
-use crate::channels::registrar::Inner;
+use super::judges::Taken;
+use crate::channels::registrar::Health;
 use crate::groups::hosting::HostedGroup;
 use crate::health::serving::IDLE_SHARE;
 use crate::tasks::spawn_blocking;
-
-/// The latest samples of each channel in each group.
-#[derive(Debug, Default)]
-pub(super) struct Samples(ArcSwap<BTreeMap<(GroupId, ChannelId), Taken>>);
-
-#[derive(Debug)]
-struct Taken {
-    from: Weak<Ledger>,
-    samples: Vec<Tip>,
-}
-
-impl Samples {
-    /// None if they are of an earlier ledger of that name.
-    pub(super) fn of(&self, group: GroupId, id: &ChannelId, ledger: &Arc<Ledger>) -> Option<Vec<Tip>> {
-        let all = self.0.load();
-        let taken = all.get(&(group, id.clone())).filter(|it| it.from.as_ptr() == Arc::as_ptr(ledger))?;
-        Some(taken.samples.clone())
-    }
-}
 
 /// A ledger as a chain. It reads headers only, so a faulty member gains little by asking for old blocks.
 pub(crate) struct Headers<'a>(pub &'a Ledger);
@@ -51,16 +32,16 @@ impl Chain for Headers<'_> {
     }
 }
 
-/// Takes them again and again, for as long as there is the registrar.
-pub(crate) async fn sample_chains(registrar: Weak<Inner>) {
-    while let Some(inner) = registrar.upgrade() {
+/// Takes the samples periodically, for as long as the `Health` exists.
+pub(crate) async fn sample_chains(weak: Weak<Health>) {
+    while let Some(health) = weak.upgrade() {
         let began = Instant::now();
-        let jobs: Vec<_> = inner.hosting.list().iter().flat_map(|hosted| jobs_of(hosted)).collect();
-        drop(inner);
+        let jobs: Vec<_> = health.hosting.list().iter().flat_map(|hosted| jobs_of(hosted)).collect();
+        drop(health);
         let taking = spawn_blocking(|| jobs.into_iter().filter_map(Job::run).collect());
-        let (Ok(taken), Some(inner)) = (taking.await, registrar.upgrade()) else { return };
-        inner.judges.samples.0.store(Arc::new(taken));
-        drop(inner);
+        let (Ok(taken), Some(health)) = (taking.await, weak.upgrade()) else { return };
+        health.judges.samples.0.store(Arc::new(taken));
+        drop(health);
         // A faulty member can ask for old headers of every channel, again and again.
         tokio::time::sleep((began.elapsed() * IDLE_SHARE).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }

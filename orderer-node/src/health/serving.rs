@@ -1,10 +1,10 @@
-//! Has every channel of this node judged ([`channel_life::serving`]), and puts the verdicts in force.
+//! Computes the verdict on every channel ([`channel_life::serving`]), and puts the verdicts in force.
 //!
 //! A task does that several times a second, for Broadcast and Deliver. Whoever asks for a report gets a new verdict.
 //! Neither waits for a disk, so a disk that hangs is noticed too.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use channel_life::serving::{Group, Judge, Need, PeerAhead, PeerBehind, Reason, Verdict};
@@ -12,21 +12,10 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, Outage};
 use mod_smart::GroupId;
 
+use crate::channel_table::following::Following;
 use crate::channel_table::info::ChannelInfo;
-use crate::channels::registrar::{Following, Inner, Registrar};
-use crate::health::evidence::Standing;
-pub(crate) use crate::health::rollback::guard_rollback;
-use crate::health::sampling::Samples;
-pub(crate) use crate::health::sampling::{Headers, sample_chains};
-
-/// The judges of all channels. The lock is held from the first look at the evidence until the verdict is in force, so
-/// that no verdict replaces a newer one.
-#[derive(Debug)]
-pub(crate) struct Judges {
-    epoch: Instant,
-    by_channel: Mutex<BTreeMap<ChannelId, Judge>>,
-    pub(super) samples: Samples,
-}
+use crate::channels::registrar::Health;
+use crate::health::evidence::EntrySnapshot;
 
 /// What this node does for one channel at this moment.
 #[derive(Clone, Debug)]
@@ -43,49 +32,28 @@ pub(crate) struct Service {
     pub(crate) peers_behind: Vec<PeerBehind>,
 }
 
-/// One look at some channels, which asks each of their groups once.
+/// One pass over some channels. It collects the evidence about each of their groups only once.
 pub(super) struct Round<'a> {
-    pub(super) inner: &'a Inner,
+    pub(super) health: &'a Health,
     pub(super) judges: MutexGuard<'a, BTreeMap<ChannelId, Judge>>,
     groups: BTreeMap<GroupId, Option<Group>>,
     now: Duration,
 }
 
-impl Judges {
-    pub(crate) fn new() -> Self {
-        Self { epoch: Instant::now(), by_channel: Mutex::default(), samples: Samples::default() }
-    }
-
-    /// Notes the channels that the node has at its start.
-    pub(crate) fn resume(&self, channels: Vec<ChannelId>) {
-        let now = self.epoch.elapsed();
-        self.lock().extend(channels.into_iter().map(|id| (id, Judge::resumed(now))));
-    }
-
-    /// A channel that is joined again starts with no history.
-    pub(crate) fn forget(&self, id: &ChannelId) {
-        self.lock().remove(id);
-    }
-
-    pub(crate) fn last_verdict(&self, id: &ChannelId) -> Verdict {
-        self.lock().get(id).map_or_else(Verdict::starting, |judge| judge.verdict().clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Judge>> {
-        self.by_channel.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Registrar {
+impl Health {
     /// What this node does for each of its channels, in the order of their names.
     pub(crate) fn services(&self) -> Vec<Service> {
-        Round::new(&self.0).judge_all()
+        Round::new(self).judge_all()
     }
-}
 
-impl Inner {
     pub(crate) fn service(&self, id: &ChannelId) -> Option<Service> {
         Round::new(self).judge(id)
+    }
+
+    /// Why this node cannot do its work for a channel, and what to do about it.
+    pub(crate) fn failure(&self, id: &ChannelId) -> Option<String> {
+        let verdict = self.service(id)?.verdict;
+        matches!(verdict, Verdict::Waiting(_) | Verdict::Stuck(_)).then(|| verdict.to_string())
     }
 
     /// Returns whether a channel is waiting.
@@ -99,12 +67,12 @@ impl Inner {
     }
 }
 
-/// Judges all channels and reports to the others, for as long as there is the registrar.
-pub(crate) async fn watch(registrar: Weak<Inner>) {
-    while let Some(inner) = registrar.upgrade() {
+/// Judges all channels and reports to the others, for as long as the `Health` exists.
+pub(crate) async fn watch(weak: Weak<Health>) {
+    while let Some(health) = weak.upgrade() {
         let began = Instant::now();
-        let is_waiting = inner.judge_and_report();
-        drop(inner);
+        let is_waiting = health.judge_and_report();
+        drop(health);
         // Clients of a channel that opens should not wait for the next look.
         let pause = if is_waiting { (began.elapsed() * IDLE_SHARE).clamp(PAUSE_MIN, PAUSE) } else { PAUSE };
         tokio::time::sleep(pause).await;
@@ -112,48 +80,52 @@ pub(crate) async fn watch(registrar: Weak<Inner>) {
 }
 
 impl<'a> Round<'a> {
-    fn new(inner: &'a Inner) -> Self {
-        let judges = inner.judges.lock();
-        Self { inner, judges, groups: BTreeMap::new(), now: inner.judges.epoch.elapsed() }
+    fn new(health: &'a Health) -> Self {
+        let judges = health.judges.lock();
+        Self { health, judges, groups: BTreeMap::new(), now: health.judges.epoch.elapsed() }
     }
 
     fn judge_all(&mut self) -> Vec<Service> {
-        self.inner.joined().iter().filter_map(|id| self.judge(id)).collect()
+        self.health.table.joined().iter().filter_map(|id| self.judge(id)).collect()
     }
 
     fn judge(&mut self, id: &ChannelId) -> Option<Service> {
-        let (inner, now) = (self.inner, self.now);
+        let (health, now) = (self.health, self.now);
         // Before the heights, or a request for a block that is cut in between would seem to lie beyond them.
-        let requests = inner.channels.find(id.as_str()).map(|served| served.take_peer_requests()).unwrap_or_default();
-        let (standing, mut info) =
-            inner.entries().get(id).map(|entry| (Standing::of(entry), entry.info(id, inner.hosting.collects())))?;
-        let evidence = inner.evidence((id, &standing), info.height, &mut self.groups);
+        let requests = health.channels.find(id.as_str()).map(|served| served.take_peer_requests()).unwrap_or_default();
+        let (snapshot, mut info) = health
+            .table
+            .entries()
+            .get(id)
+            .map(|entry| (EntrySnapshot::of(entry), entry.info(id, health.hosting.collects())))?;
+        let evidence = health.evidence(id, &snapshot, info.height, &mut self.groups);
         let judge = self.judges.entry(id.clone()).or_insert_with(|| Judge::joined(now));
         let (before, verdict) = (judge.verdict().clone(), judge.judge(now, &evidence).clone());
         log(id, &before, &verdict);
         for found in judge.look_at_peers(now, &evidence, requests) {
             tracing::warn!(channel = %id, "{found}");
         }
-        match &standing {
-            Standing::Consenter { channel, .. } => enforce(&channel.served, judge, now, None),
-            Standing::HeldBack(_) => {
-                inner.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now, None))
+        match &snapshot {
+            EntrySnapshot::Consenter { channel, .. } => enforce(&channel.served, judge, now, None),
+            EntrySnapshot::HeldBack(_) => {
+                health.channels.find(id.as_str()).iter().for_each(|served| enforce(served, judge, now, None))
             }
-            Standing::Follower(Following { relayed: Some(relayed), progress, .. }) => {
+            EntrySnapshot::Follower(Following { relayed: Some(relayed), progress, .. }) => {
                 enforce(&relayed.channel, judge, now, Some(RELAYED_READERS_WAIT_MAX));
                 let is_wanted = judge.wants_blocks(now);
                 progress.is_wanted.send_if_modified(|known| std::mem::replace(known, is_wanted) != is_wanted);
             }
-            Standing::Follower(_) | Standing::Other(_) => {}
+            EntrySnapshot::Follower(_) | EntrySnapshot::Other(_) => {}
         }
-        info.status = info::status(judge, &evidence, &standing);
+        info.status = info::status(judge, &evidence, &snapshot);
         let (need, peer_ahead) = (judge.need().cloned(), judge.peer_ahead().cloned());
         let peers_behind = judge.peers_behind().to_vec();
         Some(Service { info, verdict, is_returning: judge.is_returning(now), need, peer_ahead, peers_behind })
     }
 }
 
-/// Readers wait for so long, or else for the channel's election timeout, or else as the judge sees fit.
+/// Puts the verdict in force for clients. Readers of a stalled channel wait for `wait_max`, or else for the channel's
+/// election timeout, or else for the judge's default.
 fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Duration>) {
     channel.set_verdict(judge.verdict());
     let is_stalled = judge.sends_readers_away(now, wait_max.or_else(|| channel.election_timeout()));
@@ -161,7 +133,7 @@ fn enforce(channel: &Channel, judge: &Judge, now: Duration, wait_max: Option<Dur
     channel.set_outage(Outage::OtherChain, judge.has_other_chain());
 }
 
-/// Waiting is no news at a start or a join.
+/// Logs a change of verdict. Waiting is normal after a start or a join, so there it is no warning.
 fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
     if (before.state(), before.reason()) == (now.state(), now.reason()) {
         return;
@@ -182,9 +154,9 @@ fn log(id: &ChannelId, before: &Verdict, now: &Verdict) {
 /// On channels of every type: a peer that compares orderers by itself takes half a minute for that.
 const RELAYED_READERS_WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The time between two looks at all channels.
+/// The time between two passes over all channels.
 const PAUSE: Duration = Duration::from_millis(250);
 const PAUSE_MIN: Duration = Duration::from_millis(40);
 
-/// A shorter pause is at least so many times as long as the look before it.
+/// A shorter pause is at least so many times as long as the pass before it.
 pub(super) const IDLE_SHARE: u32 = 50;

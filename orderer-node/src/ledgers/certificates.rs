@@ -24,32 +24,34 @@ use prost::Message as _;
 use tokio::time::timeout;
 
 use super::Change;
-use crate::channels::registrar::Inner;
+use crate::channels::registrar::Ledgers;
 use crate::client::{Content, Seek};
 use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
-impl Inner {
+impl Ledgers {
     /// Asks all orderers at once, so that a slow one delays nothing that another has. After a move, those of the
     /// `newest` configuration may have the certificates, or only those who made the blocks.
-    pub(super) async fn fetch_certificates(
+    pub(crate) async fn fetch_certificates(
         self: &Arc<Self>,
-        channel @ (_, ledger): (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         group: &Arc<OrderingGroup>,
         newest: &ChannelConfig,
     ) -> anyhow::Result<()> {
         let read = Arc::clone(ledger);
         let known = spawn_blocking(move || VerifiedChain::below(&read, read.certified_height())).await??;
-        let sources = known.config().into_iter().chain([newest]).flat_map(|config| self.other_addresses(config));
+        let sources = known.config().into_iter().chain([newest]).flat_map(|config| self.others.all_addresses(config));
         let sources: BTreeMap<_, _> = sources.map(|source| (source.name().to_owned(), source)).collect();
         ensure!(!sources.is_empty(), "there is no other orderer");
-        let asked = sources.values().map(|source| Box::pin(self.certificates_from(channel, group, source)));
-        timeout(TURN, select_ok(asked)).await?.map(drop)
+        let asked = sources.values().map(|source| Box::pin(self.certificates_from(id, ledger, group, source)));
+        timeout(FETCH_TIME_MAX, select_ok(asked)).await?.map(drop)
     }
 
     async fn certificates_from(
         self: &Arc<Self>,
-        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         group: &Arc<OrderingGroup>,
         source: &Source,
     ) -> anyhow::Result<()> {
@@ -59,27 +61,31 @@ impl Inner {
             return Ok(());
         }
         let seek = Seek::range(next, last).with_content(Content::HeadersWithSignatures);
-        let (mut blocks, mut verifier) = (source.open(seek, TURN).await?, None);
+        let (mut blocks, mut verifier) = (source.open(seek, FETCH_TIME_MAX).await?, None);
         for number in next..=last {
             let given = blocks.next().await?.context("the blocks end early")?;
             let (id, ledger, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
             let name = source.name().to_owned();
             let certificate;
             (certificate, verifier) =
-                spawn_blocking(move || verify((&id, &ledger, number), &group, verifier, (&name, given))).await??;
+                spawn_blocking(move || verify(&id, &ledger, number, &group, verifier, &name, given)).await??;
             let certify = move |ledger: &Ledger| Ok(ledger.certify(number, certificate)?);
-            self.change_ledger(channel, Change::OldBlocks, certify).await?;
+            self.change_ledger(id, ledger, Change::OldBlocks, certify).await?;
         }
         Ok(())
     }
 }
 
-/// The certificate of a given block, if it certifies our own, and the verifier if that does for the next block too.
+/// Returns the certificate of the block that `source` has given, if it certifies our own block of that number. Also
+/// returns the verifier, unless the next block needs another one.
 fn verify(
-    (id, ledger, number): (&ChannelId, &Ledger, u64),
+    id: &ChannelId,
+    ledger: &Ledger,
+    number: u64,
     group: &Arc<OrderingGroup>,
     verifier: Option<CertificateVerifier>,
-    (source, given): (&str, Block),
+    source: &str,
+    given: Block,
 ) -> anyhow::Result<(Bytes, Option<CertificateVerifier>)> {
     let (header, metadata) =
         given.header.filter(|it| it.number == number).zip(given.metadata).context("no such block")?;
@@ -103,12 +109,12 @@ fn verify(
     Ok((signatures_slot(slot0.value, slot0.signatures), (config_block != number).then_some(verifier)))
 }
 
-/// Half of what others take from this node. The first certificate of a block stays, so a padded one would bar them for
-/// good.
+/// Half of the metadata that other processes accept from this node. A block keeps its first certificate, so a padded
+/// one would keep them from ever reading the block here.
 const METADATA_BYTES_MAX: usize = 512 << 10;
 
 /// A source that lacks the certificate too keeps the request waiting, and a fast-forward waits for that.
-const TURN: Duration = Duration::from_secs(10);
+const FETCH_TIME_MAX: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -127,7 +133,7 @@ mod tests {
             world.certify(&theirs, 1, signers);
             Block::decode(theirs.read(1).unwrap().unwrap().encoded()).unwrap()
         };
-        let passes = |given| verify((&channel(), &ours, 1), &world.group, None, ("another", given)).is_ok();
+        let passes = |given| verify(&channel(), &ours, 1, &world.group, None, "another", given).is_ok();
         let mut padded = theirs(0, 10, &[1, 2, 3]);
         assert!(passes(padded.clone()));
         padded.metadata.as_mut().unwrap().metadata.push(vec![0; METADATA_BYTES_MAX].into());

@@ -3,133 +3,100 @@
 //! It asks the channel's orderers over Deliver, whether this node orders or follows the channel.
 //! [`LateStart`] decides what follows from the answers (docs/internals/pruning.md#fast-forward).
 
-use std::collections::BTreeMap;
-use std::ops::Range;
-use std::sync::atomic::Ordering;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::last_config;
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
-use channel_life::pruning::Lack;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_client::late_start::LateStart;
 use futures::future::join_all;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::Instant;
 
 use super::kept_blocks::{KeptBlocks, Start};
+use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, has_blocks, newest_of, single_block};
 use super::{Change, archive, statement};
-use crate::channels::follower::newest_of;
-use crate::channels::move_detection::the_one;
-use crate::channels::registrar::{Entry, Inner};
-use crate::client::{Content, Position, Seek};
-use crate::data_folder::join_block::{JoinBlock, group_of};
+use crate::channels::registrar::Ledgers;
+use crate::client::Seek;
+use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
 use crate::ledgers::growing_timeout::GrowingTimeout;
 use crate::ledgers::sources::{Source, better_answers, witnesses};
 use crate::tasks::spawn_blocking;
 
-/// A ledger that waits for a block.
-pub(crate) struct Want {
-    ledger: Arc<Ledger>,
-    next: u64,
+/// The next block of a ledger, which the channel's orderers may have pruned.
+pub(crate) struct MissingBlock {
+    pub(crate) ledger: Arc<Ledger>,
+    /// The number of the block.
+    pub(crate) next: u64,
     /// The newest configuration known.
-    config: Arc<ChannelConfig>,
+    pub(crate) config: Arc<ChannelConfig>,
     /// None at a follower.
-    group: Option<Arc<OrderingGroup>>,
+    pub(crate) group: Option<Arc<OrderingGroup>>,
     /// The last block before the group took the channel over. None unless a consenter lacks blocks.
-    taken_up_at: Option<u64>,
-    was_asked_for: bool,
+    pub(crate) taken_up_at: Option<u64>,
+    /// Has this node asked its usual sources for the block in vain?
+    pub(crate) was_asked_for: bool,
 }
 
-/// Looks for its certificate or a later start for as long as the channel waits for the same block. With `keeps_own`,
-/// the blocks that the ledger loses by that are archived.
-pub(crate) async fn look(registrar: Weak<Inner>, id: ChannelId, first_want: Want, keeps_own: bool) {
-    let (mut rules, next) = (LateStart::new(first_want.next), first_want.next);
-    let mut limit = GrowingTimeout::new(FETCH_TIMEOUT);
-    drop(first_want);
-    loop {
-        sleep(rules.pause()).await;
-        let Some(inner) = registrar.upgrade() else { return };
-        let Some(want) = inner.want(&id).filter(|want| want.next == next) else { return };
-        if let Some(group) = want.group.as_ref().filter(|_| next < want.ledger.height()) {
-            if let Err(error) = inner.fetch_certificates((&id, &want.ledger), group, &want.config).await {
-                tracing::debug!(channel = %id, error = describe(&error), "no orderer gives all missing certificates");
-            }
-            if want.ledger.certified_height() > next {
-                return;
-            }
-        }
-        if let Err(error) = inner.fast_forward(&id, &want, (&mut rules, &mut limit), keeps_own).await {
-            tracing::warn!(channel = %id, next, error = describe(&error),
-                "other orderers say that they have pruned the next block, and \
-                 this node cannot begin at their start yet (docs/pruning.md#a-node-that-is-stuck)");
-        }
+/// The attempts to get past one missing block.
+pub(crate) struct FastForward {
+    rules: LateStart,
+    limit: GrowingTimeout,
+    /// Are the blocks that the ledger loses by the fast-forward archived first?
+    archives_skipped: bool,
+}
+
+impl FastForward {
+    pub(crate) fn new(next: u64, archives_skipped: bool) -> Self {
+        Self { rules: LateStart::new(next), limit: GrowingTimeout::new(FETCH_TIMEOUT), archives_skipped }
+    }
+
+    /// The pause before the next attempt.
+    pub(crate) fn pause(&self) -> Duration {
+        self.rules.pause()
     }
 }
 
-impl Inner {
-    /// The block that a channel waits for, if it may be pruned.
-    pub(crate) fn want(&self, id: &ChannelId) -> Option<Want> {
-        let collects = self.hosting.collects();
-        let (ledger, config, group) = match self.entries().get(id)? {
-            Entry::Consenter { channel, group, .. } => {
-                (Arc::clone(&channel.ledger), channel.served.config(), Some((*group, Arc::clone(channel))))
-            }
-            Entry::Follower { following, .. } if following.progress.is_starved.load(Ordering::Relaxed) => {
-                (Arc::clone(&following.ledger), Arc::clone(&following.progress.config.borrow()), None)
-            }
-            _ => return None,
-        };
-        let next = if collects { ledger.certified_height() } else { ledger.height() };
-        let Some((group, channel)) = group else {
-            return Some(Want { ledger, next, config, group: None, taken_up_at: None, was_asked_for: true });
-        };
-        let hosted = self.hosting.find(group)?;
-        let lack = match ledger.missing() {
-            Some(_) => Lack::Blocks { is_starved: hosted.group.catch_up.is_starved(id) },
-            None if next < ledger.height() => Lack::Certificate,
-            None => Lack::Nothing,
-        };
-        let was_asked_for = lack.was_asked_for(hosted.has_quorum());
-        let group = Some(Arc::clone(&hosted.group.sessions.group));
-        let want =
-            Want { ledger, next, config, group, taken_up_at: hosted.group.catch_up.taken_up_at(id), was_asked_for };
-        lack.may_be_pruned(self.is_at_work(&channel)).then_some(want)
-    }
-
-    /// Does nothing unless a source has kept the block, or says that it has pruned it.
-    async fn fast_forward(
+impl Ledgers {
+    /// Does nothing unless a source has kept the block, or says that it has pruned the block. `is_still_missing`
+    /// is asked right before the ledger changes.
+    pub(crate) async fn fast_forward(
         self: &Arc<Self>,
         id: &ChannelId,
-        want: &Want,
-        (rules, limit): (&mut LateStart, &mut GrowingTimeout),
-        keeps_own: bool,
+        missing: &MissingBlock,
+        FastForward { rules, limit, archives_skipped }: &mut FastForward,
+        is_still_missing: impl Fn() -> bool,
     ) -> anyhow::Result<()> {
-        let mut answers = ask_first_blocks(self.other_orderers(&want.config), want.next).await;
-        let keepers = answers.iter().filter(|(_, first)| first.is_some_and(|first| first <= want.next));
+        let mut answers = ask_first_blocks(self.others.usual(&missing.config), missing.next).await;
+        let keepers = answers.iter().filter(|(_, first)| first.is_some_and(|first| first <= missing.next));
         let keepers: Vec<_> = keepers.map(|(source, _)| source).collect();
-        // A follower asks them by itself.
-        if let Some(group) = want.group.as_ref().zip(want.taken_up_at).filter(|_| want.was_asked_for)
-            && self.pull_missing((id, &want.ledger), group, &keepers).await
+        // A follower asks the sources that have kept the block by itself.
+        if let Some((group, taken_up_at)) =
+            missing.group.as_ref().zip(missing.taken_up_at).filter(|_| missing.was_asked_for)
+            && self.pull_missing(id, &missing.ledger, group, taken_up_at, &keepers).await
         {
             return Ok(());
         }
-        let witnesses = witnesses(&want.config)?;
-        let consenters =
-            if self.has_other_addresses(&want.config) { self.other_consenters(&want.config) } else { Vec::new() };
-        let better = better_answers(&want.config, &answers, ask_first_blocks(consenters, want.next), |all| {
+        let witnesses = witnesses(&missing.config)?;
+        let consenters = if self.others.has_more_addresses(&missing.config) {
+            self.others.consenters(&missing.config)
+        } else {
+            Vec::new()
+        };
+        let better = better_answers(&missing.config, &answers, ask_first_blocks(consenters, missing.next), |all| {
             all.iter().filter(|(_, first)| first.is_some()).map(|(source, _)| source.name().to_owned()).collect()
         })
         .await;
         if let Some(mut direct) = better {
             // Beside the consenters, the endpoints are only waited for.
             answers.retain(|(source, first)| {
-                first.is_none_or(|first| first <= want.next) && direct.iter().all(|(it, _)| it.name() != source.name())
+                first.is_none_or(|first| first <= missing.next)
+                    && direct.iter().all(|(it, _)| it.name() != source.name())
             });
             direct.extend(answers.into_iter().map(|(source, _)| (source, None)));
             answers = direct;
@@ -142,16 +109,17 @@ impl Inner {
         let mut attempt = rules.on_claims(Instant::now().into_std(), &witnesses, &claims);
         limit.begin_attempt();
         while let Some((first, name)) = attempt.next_start() {
-            if !want.was_asked_for {
-                let answers = join_all(sources.iter().map(|source| has_blocks(source, want.next..want.next + 1))).await;
+            if !missing.was_asked_for {
+                let answers =
+                    join_all(sources.iter().map(|source| has_blocks(source, missing.next..missing.next + 1))).await;
                 ensure!(!answers.iter().any(Result::is_ok), "another one still has it");
             }
-            let is_long = keeps_own && want.ledger.bytes() > SMALL_LEDGER_BYTES;
+            let is_long = *archives_skipped && missing.ledger.bytes() > SMALL_LEDGER_BYTES;
             // After a wait for another archive, the answers would be hours old.
             let turn =
                 if is_long { ONE_ARCHIVE_AT_A_TIME.try_acquire().ok() } else { ONE_AT_A_TIME.acquire().await.ok() };
             let _turn = turn.context("another channel is being archived first")?;
-            let known = self.known_config(id, want).await?;
+            let known = self.known_config(id, missing).await?;
             let source = sources.iter().find(|source| source.name() == name).context("no such source")?;
             let fetched = limit.run(fetch(source, id, first, known)).await;
             let start = match fetched.context("it takes too long").and_then(|fetched| fetched) {
@@ -164,47 +132,17 @@ impl Inner {
             let answers = join_all(present().map(|source| limit.run(confirm(source, &start)))).await;
             let confirming = present().zip(answers).filter(|(_, answer)| matches!(answer, Ok(Ok(()))));
             if attempt.may_begin(name, confirming.map(|(source, _)| source.name())) {
-                return self.begin_at(id, want, start, keeps_own).await;
+                return self.begin_at(id, missing, start, *archives_skipped, is_still_missing).await;
             }
         }
         attempt.obstacle().map_or(Ok(()), |obstacle| Err(anyhow::Error::msg(obstacle)))
     }
 
-    /// Those that are usually asked.
-    pub(crate) fn other_orderers(&self, config: &ChannelConfig) -> Vec<Source> {
-        self.others(config, self.puller.sources(config))
-    }
-
-    pub(crate) fn other_consenters(&self, config: &ChannelConfig) -> Vec<Source> {
-        self.others(config, self.puller.consenters(config))
-    }
-
-    /// For what proves itself. Several of them may lead to one orderer, so they must not be counted.
-    pub(crate) fn other_addresses(&self, config: &ChannelConfig) -> Vec<Source> {
-        self.others(config, self.puller.endpoints_and_consenters(config))
-    }
-
-    /// Is there a consenter that is not usually asked at its own address?
-    pub(crate) fn has_other_addresses(&self, config: &ChannelConfig) -> bool {
-        self.other_addresses(config).len() > self.other_orderers(config).len()
-    }
-
-    /// Each address once, without that of this node as a consenter.
-    fn others(&self, config: &ChannelConfig, all: Vec<Source>) -> Vec<Source> {
-        let own = group_of(config).ok().and_then(|group| {
-            let consenter = group.consenter(self.keys.membership(&group)?.me)?;
-            Some(format!("{}:{}", consenter.host, consenter.port))
-        });
-        let sources = all.into_iter().filter(|source| Some(source.name()) != own.as_deref());
-        let by_name: BTreeMap<_, _> = sources.rev().map(|source| (source.name().to_owned(), source)).collect();
-        by_name.into_values().collect()
-    }
-
     /// The join block, or the newest config block here once the ledger holds the join block.
-    async fn known_config(self: &Arc<Self>, id: &ChannelId, want: &Want) -> anyhow::Result<Tip> {
-        let (inner, id, ledger, next) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger), want.next);
+    async fn known_config(self: &Arc<Self>, id: &ChannelId, missing: &MissingBlock) -> anyhow::Result<Tip> {
+        let (ledgers, id, ledger, next) = (Arc::clone(self), id.clone(), Arc::clone(&missing.ledger), missing.next);
         let reading = spawn_blocking(move || {
-            let join = JoinBlock::decode(inner.store.read(&id)?).map_err(anyhow::Error::msg)?;
+            let join = JoinBlock::decode(ledgers.store.read(&id)?).map_err(anyhow::Error::msg)?;
             if next <= join.number {
                 return Ok(Tip { number: join.number, header_hash: join.header_hash });
             }
@@ -218,34 +156,35 @@ impl Inner {
     async fn begin_at(
         self: &Arc<Self>,
         id: &ChannelId,
-        want: &Want,
+        missing: &MissingBlock,
         start: Start,
-        keeps_own: bool,
+        archives_skipped: bool,
+        is_still_missing: impl Fn() -> bool,
     ) -> anyhow::Result<()> {
-        let (inner, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(&want.ledger));
-        let (next, last, configs) = (want.next, start.last, start.to_confirm.clone());
+        let (ledgers, channel, ledger) = (Arc::clone(self), id.clone(), Arc::clone(&missing.ledger));
+        let (next, last, configs) = (missing.next, start.last, start.to_confirm.clone());
         let preparing = spawn_blocking(move || {
             let differs = |tip: &Tip| matches!(ledger.header_hash(tip.number), Ok(Some(it)) if it != tip.header_hash);
             if configs.iter().any(differs) {
-                inner.check_replaceable(&channel, &ledger)?;
+                ledgers.check_replaceable(&channel, &ledger)?;
             }
             // This may be the last node that has them, and its operator has not asked to drop them.
-            if keeps_own {
-                let dir = std::path::absolute(inner.data_dir.join(SKIPPED).join(channel.as_str()))?;
+            if archives_skipped {
+                let dir = std::path::absolute(ledgers.data_dir.join(SKIPPED).join(channel.as_str()))?;
                 let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);
                 for dir in written.context("cannot archive the blocks that are here")? {
                     tracing::warn!(%channel, "blocks that leave the ledger are archived in {}", dir.display());
                 }
             }
-            statement::sign(&inner.keys.identity, &channel, last)
+            statement::sign(&ledgers.identity, &channel, last)
         });
         let statement = preparing.await??;
         // A source may have come back meanwhile.
-        if self.want(id).is_none_or(|now| now.next != next) {
+        if !is_still_missing() {
             return Ok(());
         }
         let begin = move |ledger: &Ledger| Ok(ledger.begin_after(&start.blocks, &statement)?);
-        self.change_ledger((id, &want.ledger), Change::NewestBlocks, begin).await?;
+        self.change_ledger(id, &missing.ledger, Change::NewestBlocks, begin).await?;
         tracing::warn!(channel = %id, next, first = last.number + 1,
             "the other orderers have pruned the next block: this node goes on at their first one");
         Ok(())
@@ -263,27 +202,11 @@ async fn ask_first_blocks(sources: Vec<Source>, next: u64) -> Vec<(Source, Optio
     join_all(asking).await.into_iter().flatten().collect()
 }
 
-/// The block from which a source has an unbroken chain.
-pub(crate) async fn first_of(source: &Source) -> anyhow::Result<u64> {
-    let seek = Seek { from: Position::Oldest, to: Position::Newest, content: Content::HeadersWithSignatures };
-    let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
-    let block = timeout(ANSWER_TIMEOUT, blocks.next()).await??;
-    Ok(block.and_then(|block| block.header).context("no block")?.number)
-}
-
-/// Succeeds if the source has neither pruned one of these blocks nor still to get it.
-pub(crate) async fn has_blocks(source: &Source, numbers: Range<u64>) -> anyhow::Result<()> {
-    ensure!(first_of(source).await? <= numbers.start, "it is pruned");
-    let last = numbers.end.saturating_sub(1);
-    let seek = Seek::range(last, last).with_content(Content::HeadersWithSignatures);
-    the_one(&mut source.open(seek, ANSWER_TIMEOUT).await?).await.map(drop)
-}
-
 async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyhow::Result<Start> {
     let mut kept = KeptBlocks::below(first);
     let mut blocks = source.open(Seek::range(first - 1, first - 1), ANSWER_TIMEOUT).await?;
     loop {
-        kept.push(the_one(&mut blocks).await?)?;
+        kept.push(single_block(&mut blocks).await?)?;
         let Some(number) = kept.wanted() else { break };
         blocks.seek(Seek::range(number, number)).await?;
     }
@@ -291,32 +214,14 @@ async fn fetch(source: &Source, id: &ChannelId, first: u64, known: Tip) -> anyho
     spawn_blocking(move || kept.verify(&id, known)).await?
 }
 
-/// Succeeds if this source has the blocks that need confirmation.
-pub(crate) async fn confirm(source: &Source, start: &Start) -> anyhow::Result<()> {
-    let seek = |number| Seek::range(number, number).with_content(Content::HeadersWithSignatures);
-    // The first of them is block 0.
-    let mut blocks = source.open(seek(0), ANSWER_TIMEOUT).await?;
-    for tip in &start.to_confirm {
-        if tip.number > 0 {
-            blocks.seek(seek(tip.number)).await?;
-        }
-        ensure!(start.agrees_with(tip, &the_one(&mut blocks).await?), "it has another block {}", tip.number);
-    }
-    Ok(())
-}
-
 /// Bounds the memory for unverified blocks, however many channels wait.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
-/// The same for a ledger whose archive may take hours, which the small ones do not wait for. Two large archives would each
-/// count on the same free space.
+/// Serialises the ledgers whose archives may take hours, so that small ledgers do not wait for them. Two large archives
+/// at once would each count on the same free space.
 static ONE_ARCHIVE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 const SMALL_LEDGER_BYTES: u64 = 64 << 20;
-
-/// How long a source may take for one answer, and at first for all kept blocks.
-pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
-pub(crate) const FETCH_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The folder for the blocks that a ledger held before its fast-forward.
 const SKIPPED: &str = "skipped";

@@ -1,39 +1,47 @@
-//! Manages the ledger folders of this node's channels.
+//! The ledgers of this process's channels: opening, repairing, pruning and removing them.
+//!
+//! [`Ledgers`] works on files and asks other orderers for blocks. It knows nothing of groups or of a channel's role:
+//! the registrar decides when a ledger needs work, and how far it may be pruned.
 
 mod archive;
 mod certificates;
 mod channel_locks;
 pub(crate) mod fast_forward;
-mod growing_timeout;
+pub(crate) mod growing_timeout;
 mod join_copy;
 pub(crate) mod kept_blocks;
-mod pruning;
+pub(crate) mod open_ledgers;
+pub(crate) mod other_orderers;
+pub mod pruning;
 mod pull;
+pub(crate) mod pull_end;
+pub(crate) mod queries;
 pub(crate) mod repair;
 mod set_aside;
 pub(crate) mod sources;
 pub(crate) mod statement;
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use block_store::ledger::{Ledger, LedgerError};
-use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
+use frontend_shim::identity::signing::SigningIdentity;
 use replica_host::disk::{presence, private};
 
-pub(crate) use self::channel_locks::ChannelLocks;
-pub use self::pruning::Disposal;
-pub(crate) use self::repair::OpenLedgers;
-use self::repair::REMEDY;
+use self::channel_locks::ChannelLocks;
+use self::open_ledgers::{OpenLedgers, REMEDY};
+use self::other_orderers::OtherOrderers;
 use super::life_lock::Work;
-use crate::channels::registrar::{Entry, Inner};
 use crate::config::group_folders;
 use crate::data_folder::join_block::JoinBlock;
 use crate::data_folder::store::JoinStore;
+use crate::data_folder::sync_dir;
+use crate::life_lock::LifeLock;
 use crate::tasks::spawn_blocking;
 
 /// What a change of a ledger's files affects.
@@ -45,39 +53,83 @@ enum Change {
     NewestBlocks,
 }
 
-impl Entry {
-    /// The ledger of a channel that is ordered or followed.
-    fn ledger(&self) -> Option<&Arc<Ledger>> {
-        match self {
-            Self::Consenter { channel, .. } => Some(&channel.ledger),
-            Self::Follower { following, .. } => Some(&following.ledger),
-            Self::HeldBack { .. } | Self::Changing { .. } | Self::Failed { .. } | Self::Removing => None,
-        }
-    }
+/// What [`Ledgers`] works with.
+pub(crate) struct LedgersSetup {
+    pub(crate) data_dir: PathBuf,
+    /// The folder that has a folder for each ledger.
+    pub(crate) ledgers_dir: PathBuf,
+    pub(crate) store: Arc<JoinStore>,
+    pub(crate) life: Arc<LifeLock>,
+    pub(crate) others: OtherOrderers,
+    /// The heights that ledgers had before a frontend's configuration named a block beyond them.
+    pub(crate) own_heights: BTreeMap<ChannelId, u64>,
+    /// Tells whether a channel is joined and not being removed.
+    pub(crate) is_joined: Box<dyn Fn(&ChannelId) -> bool + Send + Sync>,
+    /// Tells whether a ledger that opens now may pack its blocks.
+    pub(crate) packs: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-impl Inner {
-    pub(crate) fn ledger_dir(&self, id: &ChannelId) -> PathBuf {
-        self.ledgers_dir.join(id.as_str())
+/// The ledgers of all channels.
+pub(crate) struct Ledgers {
+    data_dir: PathBuf,
+    ledgers_dir: PathBuf,
+    store: Arc<JoinStore>,
+    life: Arc<LifeLock>,
+    /// Signs the statement of a pruning.
+    identity: Arc<SigningIdentity>,
+    pub(crate) others: OtherOrderers,
+    pub(crate) open_ledgers: OpenLedgers,
+    /// Keep the folder of a ledger in place. Pruning and long readings hold a channel's lock shared, and whatever deletes
+    /// the folder holds it exclusively. All take it under the lock `life`, so only a deletion ever waits.
+    pub(crate) folder_locks: ChannelLocks,
+    /// A pruning holds its channel's lock exclusively, or a second one could drop blocks that the first has to archive.
+    pub(crate) pruning_locks: ChannelLocks,
+    own_heights: Mutex<BTreeMap<ChannelId, u64>>,
+    is_joined: Box<dyn Fn(&ChannelId) -> bool + Send + Sync>,
+    packs: Box<dyn Fn() -> bool + Send + Sync>,
+}
+
+impl Ledgers {
+    pub(crate) fn new(setup: LedgersSetup) -> Self {
+        let LedgersSetup { data_dir, ledgers_dir, store, life, others, own_heights, is_joined, packs } = setup;
+        Self {
+            data_dir,
+            ledgers_dir,
+            store,
+            life,
+            identity: Arc::clone(&others.keys.identity),
+            others,
+            open_ledgers: OpenLedgers::default(),
+            folder_locks: ChannelLocks::default(),
+            pruning_locks: ChannelLocks::default(),
+            own_heights: Mutex::new(own_heights),
+            is_joined,
+            packs,
+        }
     }
 
-    /// The ledgers of the channels that are ordered or followed.
-    pub(crate) fn ledgers(&self) -> Vec<(ChannelId, Arc<Ledger>)> {
-        self.entries().iter().filter_map(|(id, entry)| Some((id.clone(), Arc::clone(entry.ledger()?)))).collect()
+    /// Why some ledger cannot be written, whatever this node's role in its channel is.
+    pub(crate) fn write_fault(&self) -> Option<String> {
+        self.open_ledgers.all().values().find_map(|ledger| ledger.write_fault())
+    }
+
+    pub(crate) fn ledger_dir(&self, id: &ChannelId) -> PathBuf {
+        self.ledgers_dir.join(id.as_str())
     }
 
     /// Changes the files of a channel's ledger on a blocking thread. The channel cannot be removed meanwhile, which
     /// would give its folder to another ledger.
     async fn change_ledger(
         &self,
-        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         kind: Change,
         change: impl FnOnce(&Ledger) -> anyhow::Result<()> + Send + 'static,
     ) -> anyhow::Result<()> {
         // No blocking thread waits for the `Life`, which needs such threads itself.
         let turn = self.life.hold(Work::Channel(id.clone(), "rewriting its ledger")).await;
         anyhow::ensure!(self.is_open(id, ledger), "channel {id} has been removed meanwhile");
-        let in_use = self.folders.of(id).read_owned().await;
+        let in_use = self.folder_locks.of(id).read_owned().await;
         let (locks, ledger) = ((in_use, (kind == Change::NewestBlocks).then_some(turn)), Arc::clone(ledger));
         let changing = spawn_blocking(move || {
             let _locks = locks;
@@ -88,8 +140,7 @@ impl Inner {
 
     /// Is this still the ledger in the folder of a joined channel?
     fn is_open(&self, id: &ChannelId, ledger: &Arc<Ledger>) -> bool {
-        let is_joined = self.entries().get(id).is_some_and(|entry| !matches!(entry, Entry::Removing));
-        is_joined && self.open_ledgers.all().get(id).is_some_and(|open| Arc::ptr_eq(open, ledger))
+        (self.is_joined)(id) && self.open_ledgers.all().get(id).is_some_and(|open| Arc::ptr_eq(open, ledger))
     }
 
     /// Opens the ledger of a channel with every block that is intact. The others are repaired in the background.
@@ -109,12 +160,12 @@ impl Inner {
             }
             error => anyhow::anyhow!("{error}; {REMEDY}"),
         })?;
-        let ledger = Arc::new(if self.hosting.level() >= Level::COMPACT { ledger.with_packing() } else { ledger });
+        let ledger = Arc::new(if (self.packs)() { ledger.with_packing() } else { ledger });
         self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
         Ok(ledger)
     }
 
-    /// Lets go of a ledger. It closes with its last reader.
+    /// Drops this node's reference to a ledger. The ledger closes when its last reader is done.
     pub(crate) fn close_ledger(&self, id: &ChannelId) {
         let ledger = self.open_ledgers.all().remove(id);
         drop(ledger);
@@ -203,7 +254,7 @@ impl Inner {
         let to = unused_name(&folder, id);
         std::fs::rename(from, &to).with_context(|| format!("cannot move {} aside", from.display()))?;
         // After a loss of power the ledger must be in its new place, and only there: it would block its name.
-        folder.ancestors().take(2).chain(from.parent()).try_for_each(crate::commands::migration::sync_dir)?;
+        folder.ancestors().take(2).chain(from.parent()).try_for_each(sync_dir)?;
         Ok(to)
     }
 }
@@ -244,5 +295,5 @@ fn unused_name(dir: &Path, id: &ChannelId) -> PathBuf {
 /// Where ledgers are moved before they are deleted.
 const REMOVED: &str = "removed";
 
-/// Where they stay.
+/// Where the ledgers of removed channels stay until the operator discards them.
 const SET_ASIDE: &str = "set-aside";

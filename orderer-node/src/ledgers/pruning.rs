@@ -1,4 +1,4 @@
-//! Prunes the ledger of a channel, as far as that harms nothing (docs/internals/pruning.md#what-must-stay).
+//! Drops the old blocks of a ledger, and archives them first unless the operator says otherwise.
 
 use std::ops::Range;
 use std::os::unix::fs::MetadataExt as _;
@@ -6,25 +6,19 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use block_store::consenter_history::consenter_spans;
 use block_store::ledger::{Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
-use channel_life::pruning::{self, Needs};
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::BlockData;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
-use mod_smart::GroupId;
 use prost::Message as _;
-use tokio::time::Instant;
 
-use super::fast_forward::has_blocks;
+use super::queries::has_blocks;
 use super::{Change, archive, kept_blocks, statement};
-use crate::channels::registrar::{Entry, Inner, Registrar};
-use crate::groups::hosting::HostedGroup;
-use crate::life_lock::{Patience, Work};
+use crate::channels::registrar::Ledgers;
 use crate::tasks::spawn_blocking;
 
 /// What becomes of the blocks that a pruning drops.
@@ -50,48 +44,49 @@ impl<'a> Withdrawal<'a> {
 
 impl Drop for Withdrawal<'_> {
     fn drop(&mut self) {
-        self.0.offer_from(0);
+        self.offer_from(0);
     }
 }
 
 /// The highest block that a ledger may begin with.
-struct Limit {
-    first: u64,
-    /// Why no higher one.
-    why: String,
+pub(crate) struct Limit {
+    pub(crate) first: u64,
+    /// Why the ledger may not begin with a higher block, for the operator.
+    pub(crate) why: String,
 }
 
-impl Registrar {
-    /// Drops the blocks of a channel below `first`. Returns what was done, for the operator.
-    pub(crate) async fn prune(&self, id: ChannelId, first: u64, disposal: Disposal) -> anyhow::Result<String> {
-        // A pruning that has begun has no time limit, so none begins while the node's changes are held up.
-        let work = Work::Channel(id.clone(), "beginning its pruning");
-        drop(Patience::Since(Instant::now()).lock(&self.0.life, work).await.map_err(anyhow::Error::msg)?);
-        let _turn = self.0.prunings.of(&id).write_owned().await;
-        let held = self.0.held(&id);
-        let (config, ledger) = held.with_context(|| format!("this node neither orders nor follows a channel {id}"))?;
-        ensure!(first > ledger.first(), "the ledger of channel {id} begins at block {} already", ledger.first());
-        let limit = self.0.limit(&id, &ledger).await?;
+impl Ledgers {
+    /// Drops the blocks of a channel below `first`. Returns what was done, for the operator. The caller holds the
+    /// channel's lock in `pruning_locks`.
+    pub(crate) async fn prune_below(
+        self: &Arc<Self>,
+        id: &ChannelId,
+        config: &ChannelConfig,
+        ledger: &Arc<Ledger>,
+        first: u64,
+        limit: &Limit,
+        disposal: Disposal,
+    ) -> anyhow::Result<String> {
         ensure!(
             first <= limit.first,
             "channel {id} cannot be pruned below block {first}: {}. The highest possible number is {}",
             limit.why,
             limit.first
         );
-        // Before the question: one of the addresses may lead to this node, and another node may be asking just now.
-        let _withdrawal = (!matches!(disposal, Disposal::Archive(_))).then(|| Withdrawal::below(first, &ledger));
+        // Before the others are asked: one of the addresses may lead to this node, and another node may be asking just now.
+        let _withdrawal = (!matches!(disposal, Disposal::Archive(_))).then(|| Withdrawal::below(first, ledger));
         let archive = match disposal {
             Disposal::Archive(Some(named)) => Some(named),
-            Disposal::Archive(None) => Some(archive::own_folder(&self.0.ledgers_dir)?.join(id.as_str())),
-            Disposal::Discard => self.0.check_kept_elsewhere(&config, ledger.first()..first).await.map(|()| None)?,
+            Disposal::Archive(None) => Some(archive::own_folder(&self.ledgers_dir)?.join(id.as_str())),
+            Disposal::Discard => self.check_kept_elsewhere(config, ledger.first()..first).await.map(|()| None)?,
             Disposal::DiscardLastCopy => None,
         };
         let (bytes, mut report) = (ledger.bytes(), String::new());
-        let verify = self.0.prune(&id, &ledger, first, archive.clone()).await?;
+        let verify = self.prune(id, ledger, first, archive.clone()).await?;
         if let Some((dir, arguments)) = archive.zip(verify) {
             report =
                 format!("the archive is written to {}; check it with: channel verify {arguments}\n", dir.display());
-            if are_on_one_disk(&dir, &self.0.ledger_dir(&id)) {
+            if are_on_one_disk(&dir, &self.ledger_dir(id)) {
                 report +=
                     "the archive is on the disk of the ledger, so that disk gains space only when you move it away\n";
             }
@@ -101,26 +96,18 @@ impl Registrar {
         Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed in its ledger"))
     }
 
-    /// The pruned channels, each with its first block and its statement.
-    pub(crate) fn pruned(&self) -> Vec<(ChannelId, u64, bytes::Bytes)> {
-        let pruned = |(id, ledger): (ChannelId, Arc<Ledger>)| Some((id, ledger.first(), ledger.statement()?));
-        self.0.ledgers().into_iter().filter_map(pruned).collect()
-    }
-}
-
-impl Inner {
-    /// Drops the oldest segments of a ledger, so that it stays somewhat below the bound.
+    /// Drops the oldest segments of a ledger, so that it stays somewhat below `bytes_max`. The caller holds the
+    /// channel's lock in `pruning_locks`.
     ///
     /// # Errors
-    /// It is still above the bound.
+    /// The ledger is still above the bound.
     pub(crate) async fn prune_to(
         self: &Arc<Self>,
         id: &ChannelId,
         ledger: &Arc<Ledger>,
         bytes_max: u64,
+        limit: &Limit,
     ) -> anyhow::Result<()> {
-        let _turn = self.prunings.of(id).write_owned().await;
-        let limit = self.limit(id, ledger).await?;
         // Only a whole segment frees space.
         let sizes = (bytes_max / 8 * 7..ledger.bytes()).step_by(LEDGER_SEGMENT_BYTES as usize / 2);
         let first = sizes.map(|bytes| ledger.first_within(bytes)).find(|first| *first <= limit.first);
@@ -133,7 +120,7 @@ impl Inner {
 
     /// Fails unless another orderer shows that it has these blocks.
     async fn check_kept_elsewhere(&self, config: &ChannelConfig, blocks: Range<u64>) -> anyhow::Result<()> {
-        let sources = self.other_addresses(config);
+        let sources = self.others.all_addresses(config);
         let mut answers = FuturesUnordered::new();
         for source in &sources {
             answers.push(has_blocks(source, blocks.clone()));
@@ -159,79 +146,24 @@ impl Inner {
         first: u64,
         archive: Option<PathBuf>,
     ) -> anyhow::Result<Option<String>> {
-        let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let (ledgers, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
         let preparing = spawn_blocking(move || {
             let last = read.read(first - 1)?.context("the ledger has been pruned meanwhile")?;
             let last = Tip { number: last.number, header_hash: last.header.hash() };
-            let statement = statement::sign(&inner.keys.identity, &channel, last)?;
+            let statement = statement::sign(&ledgers.identity, &channel, last)?;
             let Some(dir) = archive else { return anyhow::Ok((statement, None)) };
-            archive::check_place(&dir, &inner.ledgers_dir).context("nothing is pruned")?;
+            archive::check_place(&dir, &ledgers.ledgers_dir).context("nothing is pruned")?;
             let verify = archive::write(&read, first, &dir).context(NOT_ARCHIVED)?;
             archive::write_statement(&statement, first, &dir).context(NOT_ARCHIVED)?;
             Ok((statement, Some(verify)))
         });
         let (statement, verify) = preparing.await??;
-        self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
+        self.change_ledger(id, ledger, Change::OldBlocks, move |ledger| Ok(ledger.prune(first, &statement)?)).await?;
         tracing::info!(channel = %id, first, archived = verify.is_some(), "pruned the ledger");
         if let Some(warning) = too_much_kept(ledger) {
             tracing::warn!(channel = %id, "{warning}");
         }
         Ok(verify)
-    }
-
-    async fn limit(self: &Arc<Self>, id: &ChannelId, ledger: &Arc<Ledger>) -> anyhow::Result<Limit> {
-        let (inner, id, ledger) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
-        spawn_blocking(move || inner.find_limit(&id, &ledger)).await?
-    }
-
-    /// Reads files.
-    fn find_limit(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Limit> {
-        let is_onboarding = matches!(self.entries().get(id),
-            Some(Entry::Follower { following, .. }) if ledger.height() <= following.join_number);
-        let passing_on = if is_onboarding { None } else { self.passing_on(id, ledger)? };
-        let needs =
-            Needs { is_onboarding, mark: self.store.marked(id)?, certified: ledger.certified_height(), passing_on };
-        let nothing = |why: &str| Ok(Limit { first: ledger.first(), why: why.to_owned() });
-        let first = match needs.limit() {
-            pruning::Limit::Onboarding => return nothing("the node has not reached its join block yet"),
-            pruning::Limit::Takeover => {
-                return nothing(
-                    "the node is still taking the channel over from Fabric's orderers. Try again once the consenters have ordered a block",
-                );
-            }
-            pruning::Limit::Backlog(group, last) => {
-                let doing = if self.hosting.is_unstarted(group) {
-                    "cannot be started, and may hold"
-                } else {
-                    "is still passing on"
-                };
-                let why = format!("its former group {group} {doing} envelopes that block {last} left over");
-                return Ok(Limit { first: start_of_window(ledger, last)?, why });
-            }
-            pruning::Limit::Newest(last) => start_of_window(ledger, last)?,
-        };
-        let mut why = format!(
-            "the last {ORDERED_DIGESTS_MAX} envelopes of certified blocks must stay, because a change of consenters \
-             needs them"
-        );
-        if !self.hosting.collects() {
-            why += ", and a node without the embedded frontend collects no certificates";
-        }
-        Ok(Limit { first, why })
-    }
-
-    /// The oldest former group that passes envelopes of the channel on and whose last block is still here, with that
-    /// block.
-    fn passing_on(&self, id: &ChannelId, ledger: &Ledger) -> anyhow::Result<Option<(GroupId, u64)>> {
-        let passes_on = |hosted: Arc<HostedGroup>| self.hosting.passes_on(&hosted, id);
-        for pair in consenter_spans(ledger)?.windows(2) {
-            let (group, last) = (self.hosting.former_group(&pair[0])?.id(), pair[1].founded_at.number);
-            let has_backlog = self.hosting.is_unstarted(group) || self.hosting.find(group).is_some_and(passes_on);
-            if last >= ledger.first() && has_backlog {
-                return Ok(Some((group, last)));
-            }
-        }
-        Ok(None)
     }
 }
 
@@ -255,7 +187,7 @@ fn too_much_kept(ledger: &Ledger) -> Option<String> {
 
 /// The first of the blocks up to `last` that hold the envelopes which `TakeUpChannel` would name there, as far as the
 /// ledger has them.
-fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
+pub(crate) fn start_of_window(ledger: &Ledger, last: u64) -> anyhow::Result<u64> {
     let mut envelopes = 0;
     for number in (ledger.first()..=last).rev() {
         let Some(block) = ledger.read_if_intact(number)? else { continue };

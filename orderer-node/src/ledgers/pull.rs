@@ -21,28 +21,30 @@ use prost::Message as _;
 use tokio::time::timeout;
 
 use super::Change;
-use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT};
+use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT};
 use super::repair::{HEADER_TIME_MAX, hashes_of, verify};
-use crate::channels::registrar::Inner;
+use crate::channels::registrar::Ledgers;
 use crate::client::Seek;
 use crate::error_text::describe;
 use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
 
-impl Inner {
+impl Ledgers {
     /// Has one of these sources given all missing blocks? All are asked at once, so that a slow one delays nothing that
     /// another has.
     pub(super) async fn pull_missing(
         &self,
-        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
-        (group, taken_up_at): (&Arc<OrderingGroup>, u64),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        group: &Arc<OrderingGroup>,
+        taken_up_at: u64,
         sources: &[&Source],
     ) -> bool {
         let Some(missing @ Missing { from, .. }) = ledger.missing() else { return false };
         let mut pulls = FuturesUnordered::new();
         for &source in sources {
             tracing::info!(channel = %id, from, source = source.name(), "asking an endpoint for the blocks that the consenters lack");
-            pulls.push(self.pull_from(channel, (group, taken_up_at), missing, source).map(|end| (source.name(), end)));
+            pulls.push(self.pull_from(id, ledger, group, taken_up_at, missing, source).map(|end| (source.name(), end)));
         }
         while let Some((source, end)) = pulls.next().await {
             let Err(error) = end else {
@@ -57,8 +59,10 @@ impl Inner {
 
     async fn pull_from(
         &self,
-        channel @ (id, ledger): (&ChannelId, &Arc<Ledger>),
-        (group, taken_up_at): (&Arc<OrderingGroup>, u64),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        group: &Arc<OrderingGroup>,
+        taken_up_at: u64,
         Missing { from, tip }: Missing,
         source: &Source,
     ) -> anyhow::Result<()> {
@@ -95,7 +99,7 @@ impl Inner {
                     ledger.append(number, encoded)?;
                     Ok(ledger.certify(number, certificate)?)
                 };
-                self.change_ledger(channel, Change::OldBlocks, store).await?;
+                self.change_ledger(id, ledger, Change::OldBlocks, store).await?;
             }
         }
         Ok(())

@@ -4,16 +4,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
-use block_store::ledger::{DamageReport, Ledger, Tip};
+use block_store::ledger::{Ledger, Tip};
 use block_store::limits::LEDGER_SEGMENT_BYTES;
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
-use channel_life::life::Input;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
@@ -21,116 +20,51 @@ use fabric_proto::metadata::last_config_index;
 use futures::future::join_all;
 use prost::Message as _;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
-use super::fast_forward::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of};
 use super::kept_blocks::KeptBlocks;
+use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, single_block};
 use super::{Change, statement};
-use crate::channels::move_detection::the_one;
-use crate::channels::registrar::{Entry, Inner, Registrar};
+use crate::channels::registrar::Ledgers;
 use crate::client::{Content, Seek};
 use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
 use crate::ledgers::growing_timeout::GrowingTimeout;
 use crate::ledgers::sources::{Source, witnesses};
-use crate::tasks::{spawn, spawn_blocking};
+use crate::tasks::spawn_blocking;
 
-/// The ledger that was last opened for each channel. That of a failed channel is held nowhere else.
-#[derive(Debug, Default)]
-pub(crate) struct OpenLedgers {
-    open: Mutex<BTreeMap<ChannelId, Arc<Ledger>>>,
-    /// The channels whose ledgers were too damaged to be opened, at the last attempt.
-    too_damaged: Mutex<BTreeSet<ChannelId>>,
+/// What a repair can rely on, whatever is damaged.
+struct Trusted {
+    join: JoinBlock,
+    /// The newest configuration that is intact here.
+    config: ChannelConfig,
 }
 
-impl OpenLedgers {
-    pub(crate) fn all(&self) -> MutexGuard<'_, BTreeMap<ChannelId, Arc<Ledger>>> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(crate) fn too_damaged(&self) -> MutexGuard<'_, BTreeSet<ChannelId>> {
-        self.too_damaged.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
-impl Registrar {
-    /// Why some ledger cannot be written, whatever this node's role in its channel is.
-    pub(crate) fn write_fault(&self) -> Option<String> {
-        self.0.open_ledgers.all().values().find_map(|ledger| ledger.write_fault())
-    }
-
-    /// The damage and the repairs of each channel's ledger, whatever this node's role in it is.
-    pub(crate) fn damage(&self) -> Vec<(ChannelId, DamageReport)> {
-        let too_damaged = self.0.open_ledgers.too_damaged().clone();
-        let unopened = |id: &ChannelId, entry: &Entry| match entry {
-            Entry::Failed { why, .. } if too_damaged.contains(id) => {
-                Some(DamageReport { damage: Some(why.clone()), ..DamageReport::default() })
-            }
-            _ => None,
-        };
-        // A ledger may wait for its disk, and must not keep these locks meanwhile.
-        let entries: Vec<_> = self.0.entries().iter().map(|(id, entry)| (id.clone(), unopened(id, entry))).collect();
-        let open = self.0.open_ledgers.all().clone();
-        let report = |(id, unopened): (ChannelId, Option<DamageReport>)| {
-            let report = open.get(&id).map(|ledger| ledger.damage_report()).or(unopened)?;
-            Some((id, report))
-        };
-        entries.into_iter().filter_map(report).collect()
-    }
-}
-
-/// Ends when the ledger is whole, or closed.
-pub(crate) async fn run(registrar: Weak<Inner>, id: ChannelId, ledger: Weak<Ledger>) {
-    let mut limit = GrowingTimeout::new(FETCH_TIMEOUT);
-    for attempt in 1_u32.. {
-        limit.begin_attempt();
-        let (Some(inner), Some(ledger)) = (registrar.upgrade(), ledger.upgrade()) else { return };
-        if attempt == 1 {
-            ledger.note_obstacle("this node is repairing it".to_owned());
-        }
-        let before = ledger.damage_report();
-        let outcome = inner.repair(&id, &ledger, &limit).await;
-        let after = ledger.damage_report();
-        if (after.lost, after.repairs) != (before.lost, before.repairs) {
-            // In a new task, because this one may be aborted.
-            drop(spawn(Arc::clone(&inner).tell(Input::Repaired(id.clone()))).await);
-        }
-        let Err(error) = outcome else { return };
-        ledger.note_obstacle(format!("this node keeps trying to repair it: {}; {REMEDY}", describe(&error)));
-        if attempt.is_power_of_two() {
-            tracing::error!(channel = %id, damage = ledger.damage_report().damage, "the ledger cannot be repaired yet");
-        }
-        drop((inner, ledger));
-        sleep(PAUSE_MAX.min(Duration::from_secs(attempt.into()))).await;
-    }
-}
-
-impl Inner {
+impl Ledgers {
     /// Tries each damaged part once, and returns the first failure.
-    async fn repair(
+    pub(crate) async fn repair(
         self: &Arc<Self>,
         id: &ChannelId,
         ledger: &Arc<Ledger>,
         limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
-        let (inner, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
-        let (join, config) = spawn_blocking(move || {
-            let join = JoinBlock::decode(inner.store.read(&channel)?).map_err(anyhow::Error::msg)?;
+        let (ledgers, channel, read) = (Arc::clone(self), id.clone(), Arc::clone(ledger));
+        let trusted = spawn_blocking(move || {
+            let join = JoinBlock::decode(ledgers.store.read(&channel)?).map_err(anyhow::Error::msg)?;
             let config = newest_intact_config(&read).filter(|it| it.sequence() > join.config.sequence());
             let config = config.unwrap_or_else(|| join.config.clone());
-            anyhow::Ok((join, config))
+            anyhow::Ok(Trusted { join, config })
         })
         .await??;
-        let (sources, mut outcome) = (self.other_addresses(&config), Ok(()));
+        let (sources, mut outcome) = (self.others.all_addresses(&trusted.config), Ok(()));
         if let Some(first) = ledger.first_after_repair() {
-            let repair = async |sources: Vec<Source>| {
-                self.repair_base((id, ledger), first, (&join, &config), &sources, limit).await
-            };
-            outcome = repair(self.other_orderers(&config)).await;
+            let repair =
+                async |sources: Vec<Source>| self.repair_base(id, ledger, first, &trusted, &sources, limit).await;
+            outcome = repair(self.others.usual(&trusted.config)).await;
             // Not both at once, or a faulty orderer would confirm twice.
             if outcome.is_err()
-                && self.has_other_addresses(&config)
-                && repair(self.other_consenters(&config)).await.is_ok()
+                && self.others.has_more_addresses(&trusted.config)
+                && repair(self.others.consenters(&trusted.config)).await.is_ok()
             {
                 outcome = Ok(());
             }
@@ -138,25 +72,27 @@ impl Inner {
         // Lowest first: a config block must be back before the blocks under it can be verified.
         let mut shares = TimeShares::new(sources.len());
         for run in ledger.lost() {
-            outcome = outcome.and(self.repair_run((id, ledger), run, (&sources[..], &mut shares)).await);
+            outcome = outcome.and(self.repair_run(id, ledger, run, &sources, &mut shares).await);
         }
-        outcome.and(self.change_ledger((id, ledger), Change::OldBlocks, |ledger| Ok(ledger.mend_files()?)).await)
+        outcome.and(self.change_ledger(id, ledger, Change::OldBlocks, |ledger| Ok(ledger.mend_files()?)).await)
     }
 
     async fn repair_run(
         self: &Arc<Self>,
-        of: (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         mut run: Range<u64>,
-        (sources, shares): (&[Source], &mut TimeShares),
+        sources: &[Source],
+        shares: &mut TimeShares,
     ) -> anyhow::Result<()> {
-        let Err(error) = self.fetch_run(of, &mut run, (sources, &mut *shares)).await else { return Ok(()) };
+        let Err(error) = self.fetch_run(id, ledger, &mut run, sources, shares).await else { return Ok(()) };
         // Those that have pruned the run's first blocks may still have its last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
         let mut later: BTreeSet<u64> = firsts.into_iter().flatten().collect();
         later.retain(|first| (run.start + 1..run.end).contains(first));
         for first in later {
             let mut rest = first..run.end;
-            if self.fetch_run(of, &mut rest, (sources, &mut *shares)).await.is_ok() {
+            if self.fetch_run(id, ledger, &mut rest, sources, shares).await.is_ok() {
                 break;
             }
         }
@@ -166,14 +102,16 @@ impl Inner {
     /// The sources take turns until `run` is empty, or each has failed.
     async fn fetch_run(
         self: &Arc<Self>,
-        of: (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         run: &mut Range<u64>,
-        (sources, shares): (&[Source], &mut TimeShares),
+        sources: &[Source],
+        shares: &mut TimeShares,
     ) -> anyhow::Result<()> {
         let (mut hashes, mut failures) = (Vec::new(), BTreeMap::<usize, String>::new());
         while let Some(at) = shares.next_turn(&failures) {
             let (source, since) = (&sources[at], Instant::now());
-            if let Err(error) = self.fetch_batch(of, (&mut *run, &mut hashes), source).await {
+            if let Err(error) = self.fetch_batch(id, ledger, run, &mut hashes, source).await {
                 failures.insert(at, format!("{}: {}", source.name(), describe(&error)));
             }
             shares.charge(at, since.elapsed());
@@ -190,8 +128,10 @@ impl Inner {
     /// earlier turn has: the block behind the run vouches for the last header, and each for the one before it.
     async fn fetch_batch(
         self: &Arc<Self>,
-        (id, ledger): (&ChannelId, &Arc<Ledger>),
-        (run, hashes): (&mut Range<u64>, &mut Vec<[u8; 32]>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
+        run: &mut Range<u64>,
+        hashes: &mut Vec<[u8; 32]>,
         source: &Source,
     ) -> anyhow::Result<()> {
         let (read, numbers) = (Arc::clone(ledger), run.clone());
@@ -217,7 +157,7 @@ impl Inner {
             }
         }
         let count = batch.len();
-        self.change_ledger((id, ledger), Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
+        self.change_ledger(id, ledger, Change::OldBlocks, move |ledger| Ok(ledger.mend(&batch)?)).await?;
         hashes.drain(..count);
         run.start += count as u64;
         tracing::warn!(channel = %id, from, to = run.start - 1, source = source.name(),
@@ -228,16 +168,17 @@ impl Inner {
     /// Writes what is kept below the first block anew, from what is intact here and from one source.
     async fn repair_base(
         self: &Arc<Self>,
-        (id, ledger): (&ChannelId, &Arc<Ledger>),
+        id: &ChannelId,
+        ledger: &Arc<Ledger>,
         first: u64,
-        (join, config): (&JoinBlock, &ChannelConfig),
+        Trusted { join, config }: &Trusted,
         sources: &[Source],
         limit: &GrowingTimeout,
     ) -> anyhow::Result<()> {
         let (known, mut failures) = (Tip { number: join.number, header_hash: join.header_hash }, Vec::new());
         for source in std::iter::once(None).chain(sources.iter().map(Some)) {
             let attempt = async {
-                let kept = limit.run(gather((ledger, join), first, source)).await.context("it takes too long")??;
+                let kept = limit.run(gather(ledger, join, first, source)).await.context("it takes too long")??;
                 let channel = id.clone();
                 let start = spawn_blocking(move || kept.verify(&channel, known)).await??;
                 if source.is_some() {
@@ -251,11 +192,11 @@ impl Inner {
             let _turn = ONE_AT_A_TIME.acquire().await?;
             match attempt.await {
                 Ok(start) => {
-                    let (identity, channel) = (self.keys.identity.clone(), id.clone());
+                    let (identity, channel) = (self.identity.clone(), id.clone());
                     let replace = move |ledger: &Ledger| {
                         Ok(ledger.begin_after(&start.blocks, &statement::sign(&identity, &channel, start.last)?)?)
                     };
-                    return self.change_ledger((id, ledger), Change::OldBlocks, replace).await;
+                    return self.change_ledger(id, ledger, Change::OldBlocks, replace).await;
                 }
                 Err(error) => {
                     failures.push(format!("{}: {}", source.map_or("this node", Source::name), describe(&error)))
@@ -331,7 +272,8 @@ pub(crate) fn verify(
 
 /// The blocks that a ledger keeps below `first`. The source is asked for those that are not intact here.
 async fn gather(
-    (ledger, join): (&Arc<Ledger>, &JoinBlock),
+    ledger: &Arc<Ledger>,
+    join: &JoinBlock,
     first: u64,
     source: Option<&Source>,
 ) -> anyhow::Result<KeptBlocks> {
@@ -343,7 +285,7 @@ async fn gather(
             Some(encoded) => Block::decode(encoded)?,
             None => {
                 let source = source.with_context(|| format!("block {number} is lost"))?;
-                the_one(&mut source.open(Seek::range(number, number), ANSWER_TIMEOUT).await?).await?
+                single_block(&mut source.open(Seek::range(number, number), ANSWER_TIMEOUT).await?).await?
             }
         };
         kept.push(block)?;
@@ -351,7 +293,7 @@ async fn gather(
     Ok(kept)
 }
 
-/// It names the orderers to ask. Reads files.
+/// The configuration that names the orderers to ask. Reads files.
 fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
     let mut below = ledger.height();
     loop {
@@ -363,22 +305,15 @@ fn newest_intact_config(ledger: &Ledger) -> Option<ChannelConfig> {
     }
 }
 
-/// What an operator can do about damage that the node cannot repair.
-pub(crate) const REMEDY: &str = "start an orderer that has the blocks, or copy the ledger from another node or a backup \
-                                 (docs/backup-and-recovery.md#damaged-files)";
-
 /// Bounds the memory for fetched blocks, however many ledgers are damaged.
 static ONE_AT_A_TIME: Semaphore = Semaphore::const_new(1);
 
 /// After so long a repair stores what it has, and lets another source or another channel have a turn.
 const TURN_MAX: Duration = Duration::from_secs(30);
 
-/// On average. Any source has the newest headers, so one that only claims to have the old blocks could give those drop
-/// by drop, while a repair or a fast-forward waits.
+/// How long a source may take for a header, on average. Any source has the newest headers. One that only claims to have
+/// the old blocks could otherwise send the headers slowly, while a repair or a fast-forward waits.
 pub(crate) const HEADER_TIME_MAX: Duration = Duration::from_millis(50);
-
-/// The pause between attempts grows up to this.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 #[cfg(test)]
 mod tests {

@@ -9,29 +9,29 @@ use replica_host::disk::presence;
 use tokio::time::Instant;
 
 use super::{REMOVED, SET_ASIDE, delete_later};
-use crate::channels::registrar::{Inner, Registrar};
-use crate::life_lock::{Patience, Work};
+use crate::channels::registrar::Ledgers;
+use crate::life_lock::Work;
+use crate::life_lock::deadline::Deadline;
 use crate::tasks::spawn_blocking;
 
-impl Registrar {
-    /// Their folders. Reads a folder.
-    pub(crate) fn ledgers_aside(&self) -> Vec<String> {
-        self.0.ledgers_aside().unwrap_or_default().iter().map(|(_, folder)| folder.display().to_string()).collect()
+impl Ledgers {
+    /// The folders of the ledgers that were set aside. Reads a folder.
+    pub(crate) fn folders_set_aside(&self) -> Vec<String> {
+        self.list_set_aside().unwrap_or_default().iter().map(|(_, folder)| folder.display().to_string()).collect()
     }
 
     /// Deletes the ledgers of this name that were set aside. Returns what was done, for the operator.
-    pub(crate) async fn discard(&self, id: ChannelId) -> anyhow::Result<String> {
+    pub(crate) async fn discard(self: &Arc<Self>, id: ChannelId) -> anyhow::Result<String> {
         let work = Work::Channel(id.clone(), "discarding the blocks that were set aside");
-        let _turn = Patience::Since(Instant::now()).lock(&self.0.life, work).await.map_err(anyhow::Error::msg)?;
-        let inner = Arc::clone(&self.0);
-        spawn_blocking(move || inner.discard(&id)).await?
+        let _turn =
+            Deadline::AfterRequestAt(Instant::now()).lock(&self.life, work).await.map_err(anyhow::Error::msg)?;
+        let ledgers = Arc::clone(self);
+        spawn_blocking(move || ledgers.delete_set_aside(&id)).await?
     }
-}
 
-impl Inner {
-    fn discard(&self, id: &ChannelId) -> anyhow::Result<String> {
+    fn delete_set_aside(&self, id: &ChannelId) -> anyhow::Result<String> {
         let mut report = Vec::new();
-        for (_, folder) in self.ledgers_aside()?.into_iter().filter(|(channel, _)| channel == id) {
+        for (_, folder) in self.list_set_aside()?.into_iter().filter(|(channel, _)| channel == id) {
             delete_later(vec![self.move_ledger(&folder, id, REMOVED)?]);
             tracing::info!(channel = %id, "the blocks in {} are discarded", folder.display());
             report.push(format!("{} is being deleted", folder.display()));
@@ -41,7 +41,7 @@ impl Inner {
     }
 
     /// Each folder `<channel>.<number>`, with its channel. A name may itself end with a dot and digits.
-    fn ledgers_aside(&self) -> anyhow::Result<Vec<(ChannelId, PathBuf)>> {
+    fn list_set_aside(&self) -> anyhow::Result<Vec<(ChannelId, PathBuf)>> {
         let all = self.data_dir.join(SET_ASIDE);
         let ledger = |name: String| {
             let (channel, _) = name.rsplit_once('.').filter(|(_, number)| number.parse::<u64>().is_ok())?;

@@ -11,13 +11,13 @@ use crate::life_lock::{Held, LifeLock, REMEDY, Work};
 
 /// How long the caller of a change waits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Patience {
-    Unlimited,
+pub(crate) enum Deadline {
+    Never,
     /// For a request that came at this time, and whose sender waits for the answer.
-    Since(Instant),
+    AfterRequestAt(Instant),
 }
 
-impl Patience {
+impl Deadline {
     /// Waits for the turn. A change that does not get it is dropped, so that it cannot take effect hours later.
     pub(crate) async fn lock<T>(self, life: &LifeLock<T>, work: Work) -> Result<Held<T>, String> {
         self.wait(TURN_WAIT_MAX, life.hold(work)).await.ok_or_else(|| {
@@ -43,8 +43,8 @@ impl Patience {
 
     async fn wait<T>(self, limit: Duration, awaited: impl Future<Output = T>) -> Option<T> {
         match self {
-            Self::Unlimited => Some(awaited.await),
-            Self::Since(asked) => timeout_at(asked + limit, awaited).await.ok(),
+            Self::Never => Some(awaited.await),
+            Self::AfterRequestAt(asked) => timeout_at(asked + limit, awaited).await.ok(),
         }
     }
 }
@@ -71,15 +71,15 @@ mod tests {
     use crate::tasks::spawn;
 
     /// Counts a change that takes so long once it has the turn.
-    async fn change(patience: Patience, changes: &Arc<LifeLock<u32>>, takes: Duration) -> Result<(), String> {
+    async fn change(deadline: Deadline, changes: &Arc<LifeLock<u32>>, takes: Duration) -> Result<(), String> {
         let shared = Arc::clone(changes);
         let changing = spawn(async move {
-            let mut count = patience.lock(&shared, Work::Node("counting")).await?;
+            let mut count = deadline.lock(&shared, Work::Node("counting")).await?;
             sleep(takes).await;
             *count += 1;
             Ok::<(), String>(())
         });
-        patience.outcome(changes, changing, "Count").await?
+        deadline.outcome(changes, changing, "Count").await?
     }
 
     #[tokio::test(start_paused = true)]
@@ -87,7 +87,7 @@ mod tests {
         let (changes, limits) = (Arc::new(LifeLock::new(0)), HttpLimits::default());
         for answer in ["goes on", "was not begun"] {
             let asked = Instant::now();
-            let why = change(Patience::Since(asked), &changes, HANG).await.unwrap_err();
+            let why = change(Deadline::AfterRequestAt(asked), &changes, HANG).await.unwrap_err();
             assert!(why.contains(answer) && why.contains("counting has taken"), "{why}");
             assert!(limits.read_time_max + asked.elapsed() < limits.write_time_max);
         }
@@ -97,8 +97,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_caller_without_a_limit_outwaits_a_hang() {
         let changes = Arc::new(LifeLock::new(0));
-        change(Patience::Since(Instant::now()), &changes, HANG).await.unwrap_err();
-        change(Patience::Unlimited, &changes, HANG).await.unwrap();
+        change(Deadline::AfterRequestAt(Instant::now()), &changes, HANG).await.unwrap_err();
+        change(Deadline::Never, &changes, HANG).await.unwrap();
         assert_eq!(*changes.hold(Work::Node("reading")).await, 2);
     }
 

@@ -3,7 +3,7 @@
 //! Work that waits for a disk or a token under it holds up the changes of all channels. Nobody gets the lock without
 //! naming the work, so the node can always say what they wait for.
 
-mod deadline;
+pub(crate) mod deadline;
 
 use std::fmt;
 use std::ops::{Deref, DerefMut};
@@ -17,7 +17,6 @@ use mod_smart::GroupId;
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::{Instant, sleep};
 
-pub(crate) use crate::life_lock::deadline::Patience;
 use crate::runtime::begin_start_step;
 
 #[derive(Debug)]
@@ -62,7 +61,7 @@ impl<T> LifeLock<T> {
         self.current.load_full().map(|begun| begun.to_string())
     }
 
-    /// The same with its consequence and the remedy, if it has lasted too long.
+    /// A warning with the consequence and the remedy, if the holder's work has lasted too long.
     pub(crate) fn hold_up(&self) -> Option<String> {
         self.overdue().map(|begun| begun.warning())
     }

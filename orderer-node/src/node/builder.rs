@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use replica_host::net::descriptors;
 use tokio_util::sync::CancellationToken;
 
-use super::Node;
+use super::{Node, services};
 use crate::channels::registrar::Registrar;
 use crate::config::Config;
 use crate::disk_space::Disks;
@@ -41,11 +41,11 @@ impl NodeBuilder {
     }
 
     /// Starts the node for a caller that handles signals and faults itself. The node then serves until `shutdown`.
-    pub async fn start(self, faults: Faults, shutdown: CancellationToken) -> anyhow::Result<Registrar> {
+    pub async fn start(self, faults: Faults, shutdown: CancellationToken) -> anyhow::Result<Arc<Registrar>> {
         watch_start(self.open(faults, shutdown)).await
     }
 
-    fn open(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Registrar>> {
+    fn open(self, faults: Faults, shutdown: CancellationToken) -> BoxFuture<'static, anyhow::Result<Arc<Registrar>>> {
         Box::pin(async move {
             let Self { config, log } = self;
             let stamp = Stamp::read(&config.data_dir)?;
@@ -73,7 +73,7 @@ impl NodeBuilder {
         let starting = watch_start(async move {
             // That may be the space that the node is about to wait for.
             empty_removed(&self.config.data_dir);
-            Disks::of(&self.config).wait_for_room_answering(self.config.operations.as_ref()).await;
+            services::wait_for_room(&Disks::of(&self.config), self.config.operations.as_ref()).await;
             self.open(faults, shutdown).await
         });
         let serving = async {

@@ -58,7 +58,7 @@ async fn accept_clients(
 }
 
 /// The acceptor of external frontends and of block readers.
-pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiver<Accepted>) {
+pub(super) fn frontend_acceptor(registrar: Arc<Registrar>) -> (Acceptor, mpsc::Receiver<Accepted>) {
     let classify = move |certificate: &CertificateDer<'static>| {
         priority::of_certificate(&registrar.hosting().session_hosts(), certificate)
     };
@@ -67,7 +67,7 @@ pub(super) fn frontend_acceptor(registrar: Registrar) -> (Acceptor, mpsc::Receiv
 
 /// Serves the sessions of frontends in other processes. The first group is tried for each; its hello names the right
 /// one.
-pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Registrar) {
+pub(super) async fn serve_frontends(mut accepted: mpsc::Receiver<Accepted>, registrar: Arc<Registrar>) {
     // Log lines about unknown peers must not crowd out those about known ones.
     let (of_strangers, of_others) = (Arc::new(LogPace::default()), Arc::new(LogPace::default()));
     while let Some(Accepted { socket, peer, certificates, standing: priority }) = accepted.recv().await {

@@ -13,17 +13,19 @@ use mod_smart::Limits;
 use replica_host::net::descriptors;
 use replica_host::tls::identity::load_certificates;
 use rustls_pki_types::CertificateDer;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::channels::administration::Administration;
-use crate::channels::participation::{self, ParticipationSettings};
+use crate::channels::participation;
 use crate::channels::registrar::Registrar;
 use crate::config::{Config, GrpcLimits, HttpListener, MetricsProvider};
-use crate::health::renewal::{Audience, Credential};
-use crate::http_server::HttpTls;
-use crate::operations::{
-    self, LogSpec, NodeObserver, Operations, Surroundings, Version, WatchedCertificate, certificate_expiry, version,
-};
+use crate::disk_space::Disks;
+use crate::health::renewal::{Audience, Credential, WatchedCertificate};
+use crate::http_server::{HttpLimits, HttpServer, HttpTls};
+use crate::operations;
+use crate::operations::{LogSpec, NodeObserver, Operations, Surroundings, Version, certificate_expiry, version};
+use crate::runtime::begin_start_step;
 use crate::status::NodeStatus;
 use crate::tasks::spawn;
 
@@ -109,18 +111,41 @@ pub(crate) fn configured(service: Service, config: &Config, msp: &LocalMsp) -> S
 /// Starts the HTTP services that are configured. Returns the source of their reports.
 pub(crate) async fn start(
     config: &Config,
+    registrar: &Arc<Registrar>,
     status: NodeStatus,
     service: Service,
     certificates: Vec<WatchedCertificate>,
     log: Arc<dyn LogSpec>,
     shutdown: &CancellationToken,
 ) -> anyhow::Result<Arc<NodeObserver>> {
-    let (registrar, channels) = (status.registrar.clone(), status.channels.clone());
-    let administration = Arc::new(Administration { registrar: registrar.clone(), service, channels });
-    administer(config, Arc::clone(&administration), shutdown.clone()).await?;
-    let observer = observer(config, status, administration, certificates)?;
-    operate(config, Arc::clone(&observer), &registrar, log, shutdown.clone()).await?;
+    let administration =
+        Administration { registrar: Arc::clone(registrar), service, channels: status.channels.clone() };
+    administer(config, Arc::new(administration), shutdown.clone()).await?;
+    let observer = observer(config, status, certificates)?;
+    operate(config, Arc::clone(&observer), registrar, log, shutdown.clone()).await?;
     Ok(observer)
+}
+
+/// Waits until the disks have enough space to start. Meanwhile the operations endpoint says why, because an orchestrator
+/// would restart a process that is silent.
+pub(crate) async fn wait_for_room(disks: &Disks, endpoint: Option<&HttpListener>) {
+    let Some(lack) = disks.lack_at_start() else { return };
+    begin_start_step("waiting for disk space");
+    let (reason, stop) = (watch::Sender::new(lack), CancellationToken::new());
+    let stopping = stop.clone().drop_guard();
+    let serving = async {
+        let endpoint = endpoint?;
+        let tls = endpoint.tls.as_ref().map(HttpTls::of).transpose().ok()?;
+        let server = HttpServer::bind(&endpoint.address.to_string(), tls.as_ref()).await.ok()?;
+        Some(server.start(operations::routes::while_waiting("disk", reason.subscribe()), HttpLimits::default(), stop))
+    };
+    // The start reports an endpoint that cannot be served.
+    let server = serving.await;
+    disks.wait_for_room(&reason).await;
+    drop(stopping);
+    if let Some(server) = server {
+        server.stopped().await;
+    }
 }
 
 /// Serves the channel participation API, if it is configured.
@@ -130,14 +155,11 @@ async fn administer(
     shutdown: CancellationToken,
 ) -> anyhow::Result<()> {
     let Some(admin) = &config.admin else { return Ok(()) };
-    let settings = ParticipationSettings {
-        is_enabled: config.participation.enabled,
-        body_bytes_max: config.participation.max_request_body_size,
-    };
+    let body_bytes_max = config.participation.max_request_body_size;
     let (address, tls) = (admin.address.to_string(), http_tls("admin", admin, &administration.registrar)?);
-    let handle = participation::serve(&address, tls.as_ref(), settings, administration, shutdown).await?;
-    tracing::info!(address = %handle.address(), is_enabled = settings.is_enabled, "serving the channel participation API");
-    if settings.is_enabled && is_open_to_network(handle.address(), tls.as_ref()) {
+    let handle = participation::serve(&address, tls.as_ref(), body_bytes_max, administration, shutdown).await?;
+    tracing::info!(address = %handle.address(), "serving the channel participation API");
+    if is_open_to_network(handle.address(), tls.as_ref()) {
         tracing::warn!(address = %handle.address(), "{OPEN_ADMIN}");
     }
     Ok(())
@@ -154,7 +176,6 @@ const OPEN_ADMIN: &str = "the listener for osnadmin has no TLS, so whoever reach
 fn observer(
     config: &Config,
     status: NodeStatus,
-    administration: Arc<Administration>,
     mut certificates: Vec<WatchedCertificate>,
 ) -> anyhow::Result<Arc<NodeObserver>> {
     for (name, listener) in [("operations", &config.operations), ("admin", &config.admin)] {
@@ -170,7 +191,7 @@ fn observer(
         disk_free_min_bytes: Surroundings::DISK_FREE_MIN_BYTES,
         certificates,
     };
-    Ok(Arc::new(NodeObserver::new(Arc::new(status), Some(administration), surroundings)))
+    Ok(Arc::new(NodeObserver::new(status, surroundings)))
 }
 
 /// Logs certificates that have expired or soon will. The metrics show this continuously.
@@ -217,7 +238,7 @@ async fn operate(
 fn http_tls(name: &'static str, listener: &HttpListener, registrar: &Registrar) -> anyhow::Result<Option<HttpTls>> {
     let Some(files) = &listener.tls else { return Ok(None) };
     let tls = HttpTls::of(files)?;
-    registrar.keep_current(Credential::Tls(Audience::Http(name), tls.identity.clone()));
+    registrar.health().renewals.keep_current(Credential::Tls(Audience::Http(name), tls.identity.clone()));
     Ok(Some(tls))
 }
 

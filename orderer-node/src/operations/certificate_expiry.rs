@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use super::WatchedCertificate;
+use crate::health::renewal::WatchedCertificate;
 
 /// Logs when each certificate expires, then warns a week before, `threshold` before, and at its expiry. Never ends.
 pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold: Duration) {

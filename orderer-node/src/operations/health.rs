@@ -6,7 +6,7 @@
 use frontend_shim::status::TokenReport;
 use serde::Serialize;
 
-use super::Snapshot;
+use super::snapshot::Snapshot;
 
 /// A failed health check.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -30,14 +30,7 @@ pub fn health(snapshot: &Snapshot) -> Vec<FailedCheck> {
         let reason = format!("no more blocks are collected: {}", channel.stopped.as_ref()?);
         Some(FailedCheck { component: format!("channel {}", channel.channel), reason })
     });
-    let hanging = snapshot.node.client_side.complaints.iter().filter(|complaint| *complaint == TokenReport::HANGS);
-    let hanging = hanging.map(|reason| FailedCheck { component: "token".to_owned(), reason: reason.clone() });
+    let hanging = snapshot.node.token.iter().filter(|token| token.hangs);
+    let hanging = hanging.map(|_| FailedCheck { component: "token".to_owned(), reason: TokenReport::HANGS.to_owned() });
     errored.chain(stopped).chain(hanging).collect()
 }
-
-/// The first digits of a group's id, which tell the groups of one node apart.
-pub(crate) fn short(group: &str) -> &str {
-    group.get(..GROUP_DIGITS).unwrap_or(group)
-}
-
-const GROUP_DIGITS: usize = 8;

@@ -57,7 +57,7 @@ impl Measurements {
             calls: status.counters.calls(),
             pools: status.counters.pools(),
             channels: status.channels.list().iter().map(|channel| ChannelMeasurements::of(channel)).collect(),
-            groups: status.registrar.hosting().list().iter().map(|group| GroupMeasurements::of(group)).collect(),
+            groups: status.health.hosting.list().iter().map(|group| GroupMeasurements::of(group)).collect(),
         }
     }
 }

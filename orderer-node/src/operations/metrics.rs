@@ -19,7 +19,7 @@ mod stages;
 mod surroundings;
 
 use self::families::Families;
-use super::Snapshot;
+use super::snapshot::Snapshot;
 
 /// All families at the moment of the snapshot, as Prometheus reads them.
 #[must_use]

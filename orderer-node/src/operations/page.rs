@@ -3,10 +3,13 @@
 use frontend_shim::status::StatusReport;
 use serde::Serialize;
 
+use super::health;
+use super::health::FailedCheck;
 use super::readiness::Question;
-use super::report::{CertificateEnd, Participation, certificate_ends, participation, rfc3339};
-use super::{Component, FailedCheck, Snapshot, health};
+use super::report::{Participation, certificate_ends, participation, rfc3339};
+use super::snapshot::Snapshot;
 use crate::disk_space::DiskSpace;
+use crate::status::{CertificateEnd, Component};
 
 /// The page: it asks for `status.json` every other second.
 pub(super) const PAGE: &str = include_str!("page.html");

@@ -6,28 +6,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use frontend_shim::status::TokenReport;
-use serde::{Deserialize, Serialize};
-
-use super::Snapshot;
-use super::health::short;
-use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
-use crate::status::{
-    BACKLOGS, FLAWED_JOURNAL, GroupReport, HOLD_UP, HUNG_DISK, NO_CHANNEL, OMISSIONS, OrderingReport, REFUSED_BY_PEERS,
-    REJOINING, SOLE_ENDPOINTS, ServiceReport,
-};
-
-/// The readiness of one part of the node.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Component {
-    /// Which part: `disk`, `changes`, `token ...`, `group ...` or `channel ...`.
-    pub component: String,
-    /// Is it ready?
-    pub ready: bool,
-    /// Why it is not ready.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub reasons: Vec<String>,
-}
+use super::snapshot::Snapshot;
+use crate::status::sections::NO_CHANNEL;
+use crate::status::{Component, GroupReport, Omission, OrderingReport, ServiceReport, short};
 
 /// What `/readyz` is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,14 +17,8 @@ pub(super) enum Question {
     Any,
     /// Does the node do its work in all its channels?
     All,
-    /// Does it in these?
+    /// Does the node do its work in these channels?
     Channels(BTreeSet<String>),
-}
-
-impl Component {
-    fn new(component: String, reasons: Vec<String>) -> Self {
-        Self { component, ready: reasons.is_empty(), reasons }
-    }
 }
 
 impl Question {
@@ -60,31 +35,31 @@ impl Question {
 
     /// The answer, and the parts that it rests on.
     pub(super) fn answer(&self, snapshot: &Snapshot) -> (bool, Vec<Component>) {
+        let node = &snapshot.node;
         let are_ready = |parts: &[Component]| parts.iter().all(|part| part.ready);
-        let (mut parts, refused) = (common_parts(snapshot), by_channel(snapshot, REFUSED_BY_PEERS));
-        // Among all omissions there may be a graver one.
+        let (mut parts, refused) = (common_parts(snapshot), &node.refused_by_peers);
+        // The question for all channels lists the omissions, which include these refusals or a graver fault.
         if *self != Self::All {
-            add_to_channels(&mut parts, refused.clone());
+            add_to_channels(&mut parts, refused.iter().map(|(id, why)| (id, why.as_str())));
         } else {
             parts.extend(changes(snapshot));
         }
         let not_joined = |part: String, why: &str| Component::new(part, vec![why.to_owned()]);
-        match (self, ServiceReport::all_in(&snapshot.node.client_side)) {
-            // Only a frontend complains so. Released deployments may wait for an empty node before they join it.
-            (Self::Any, _) if snapshot.node.client_side.complaints.iter().any(|it| it == NO_CHANNEL) => {
+        match self {
+            // A node without channels is ready: deployments may wait for an empty node before they join it to any.
+            Self::Any if node.is_frontend_without_channel() => {
                 parts.push(not_joined(CHANNELS.to_owned(), NO_CHANNEL));
             }
-            (Self::Any, Some(services)) => {
-                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&services, &refused), parts);
+            Self::Any => {
+                return (token(snapshot).is_none_or(|it| it.ready) && is_of_use(&node.services, refused), parts);
             }
             // A node that has lost its disk has no channel that could be unready.
-            (Self::All, _) if snapshot.channels.is_empty() => {
+            Self::All if snapshot.channels.is_empty() => {
                 parts.push(not_joined(CHANNELS.to_owned(), "no channel is joined"));
             }
-            // They keep no client away, but an operator from the next node.
-            (Self::All, _) => add_to_channels(&mut parts, by_channel(snapshot, OMISSIONS)),
-            (Self::Any, None) => {}
-            (Self::Channels(names), _) => {
+            // Omissions keep no client away, but they must stop a rolling restart.
+            Self::All => add_to_channels(&mut parts, node.omissions.iter().map(|(id, it)| (id, it.text()))),
+            Self::Channels(names) => {
                 let part = |name: String| {
                     let found = parts.iter().find(|part| part.component == name).cloned();
                     found.unwrap_or_else(|| not_joined(name, "it is not joined here"))
@@ -114,50 +89,36 @@ pub fn readiness(snapshot: &Snapshot) -> Vec<Component> {
 
 /// What every answer begins with.
 fn common_parts(snapshot: &Snapshot) -> Vec<Component> {
-    let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
-    let services: BTreeMap<&str, &ServiceReport> = services.iter().map(|it| (it.channel.as_str(), it)).collect();
+    let services: BTreeMap<&str, &ServiceReport> =
+        snapshot.node.services.iter().map(|it| (it.channel.as_str(), it)).collect();
     let groups = snapshot.node.groups.iter().map(|group| {
         let serves = |name: &String| services.get(name.as_str()).is_some_and(|service| service.is_serving());
         let reasons = if group.ordering.channels.iter().any(serves) { Vec::new() } else { group_reasons(group) };
         Component::new(format!("group {}", short(&group.ordering.group)), reasons)
     });
-    let joined = snapshot.channels.iter().map(|channel| channel.id.as_str());
-    let names: BTreeSet<&str> =
-        joined.chain(snapshot.node.client_side.channels.iter().map(|it| it.id.as_str())).collect();
-    let channels = names.into_iter().map(|name| {
-        let reason = services.get(name).map_or_else(|| unjudged(snapshot, name), |service| service.explanation());
-        Component::new(format!("channel {name}"), Vec::from_iter(reason))
-    });
+    let channels = services
+        .iter()
+        .map(|(name, service)| Component::new(format!("channel {name}"), Vec::from_iter(service.explanation())));
     [disk(snapshot)].into_iter().chain(token(snapshot)).chain(groups).chain(channels).collect()
 }
 
 /// For each channel, whether it would go on without this node.
 pub(super) fn needs(snapshot: &Snapshot, query: &str) -> Vec<Component> {
-    let Some(services) = ServiceReport::all_in(&snapshot.node.client_side) else {
-        return vec![Component::new(CHANNELS.to_owned(), vec!["this program does not judge them".to_owned()])];
-    };
-    // The node votes in the group of a channel that it lacks, and cannot tell whether that counts on it.
-    let omissions = by_channel(snapshot, OMISSIONS);
-    let mut needs: BTreeMap<_, _> = omissions.into_iter().map(|(id, why)| (id, Some(why))).collect();
-    let may_pause = is_set(query, "may-pause");
-    let mut sole_endpoints = by_channel(snapshot, SOLE_ENDPOINTS);
-    let mut backlogs = by_channel(snapshot, BACKLOGS);
-    for ServiceReport { channel, need, is_always_needed, .. } in services {
-        let omission = needs.remove(&channel).flatten();
-        // The node cannot tell whether the others have the same flaw, and then none of them would come back.
-        let flawed = omission.clone().filter(|omission| omission.starts_with(FLAWED_JOURNAL));
-        let rejoining = omission.filter(|omission| omission.starts_with(REJOINING));
-        let of_peers = sole_endpoints.remove(&channel).filter(|_| !may_pause);
-        let need = need.filter(|_| !(may_pause && is_always_needed));
-        let backlog = backlogs.remove(&channel);
-        needs.insert(channel, flawed.or(backlog).or(need).or(rejoining).or(of_peers));
+    let (node, may_pause) = (&snapshot.node, is_set(query, "may-pause"));
+    // The node votes in the group of a channel that it lacks, and cannot tell whether that channel counts on it.
+    let mut needs: BTreeMap<_, _> = node.omissions.iter().map(|(id, it)| (id, Some(it.text().to_owned()))).collect();
+    for ServiceReport { channel, need, is_always_needed, .. } in &node.services {
+        let (flawed, rejoining) = match node.omissions.get(channel) {
+            // The node cannot tell whether the others have the same flaw, and then none of them would come back.
+            Some(Omission::FlawedJournal(why)) => (Some(why), None),
+            Some(Omission::Rejoining(why)) => (None, Some(why)),
+            Some(Omission::Other(_)) | None => (None, None),
+        };
+        let of_peers = node.sole_endpoints.get(channel).filter(|_| !may_pause);
+        let need = need.as_ref().filter(|_| !(may_pause && *is_always_needed));
+        needs.insert(channel, flawed.or(node.backlogs.get(channel)).or(need).or(rejoining).or(of_peers).cloned());
     }
     needs.into_iter().map(|(id, need)| Component::new(format!("channel {id}"), Vec::from_iter(need))).collect()
-}
-
-fn by_channel(snapshot: &Snapshot, section: &str) -> BTreeMap<String, String> {
-    let section = snapshot.node.client_side.sections.get(section);
-    section.and_then(|it| BTreeMap::deserialize(it).ok()).unwrap_or_default()
 }
 
 /// The parts as `/readyz?all` finds them, and those that it lists only while they are unready. A StatsD server would
@@ -172,9 +133,10 @@ pub(super) fn full_readiness(snapshot: &Snapshot) -> Vec<Component> {
     parts
 }
 
-fn add_to_channels(parts: &mut Vec<Component>, reasons: BTreeMap<String, String>) {
+/// Gives each of these channels its reason, unless the channel is unready already.
+fn add_to_channels<'a>(parts: &mut Vec<Component>, reasons: impl Iterator<Item = (&'a String, &'a str)>) {
     for (channel, reason) in reasons {
-        let part = Component::new(format!("channel {channel}"), vec![reason]);
+        let part = Component::new(format!("channel {channel}"), vec![reason.to_owned()]);
         match parts.iter_mut().find(|known| known.component == part.component) {
             Some(known) if known.ready => *known = part,
             Some(_) => {}
@@ -204,19 +166,18 @@ fn disk(snapshot: &Snapshot) -> Component {
     let few = few.chain(
         few_inodes.map(|(it, what)| format!("{} inodes are free{what}, fewer than {}", it.free, it.warned_below())),
     );
-    let hang = snapshot.node.client_side.sections.get(HUNG_DISK).and_then(|it| String::deserialize(it).ok());
-    Component::new("disk".to_owned(), hang.into_iter().chain(few).collect())
+    Component::new("disk".to_owned(), snapshot.node.disk_fault.clone().into_iter().chain(few).collect())
 }
 
-/// Listed only while they are held up. That keeps no client away: the channels that need no change go on.
+/// The part for joins, removals and moves. It is listed only while they are held up.
+/// That keeps no client away: the channels that need no change go on.
 fn changes(snapshot: &Snapshot) -> Option<Component> {
-    let hold_up = String::deserialize(snapshot.node.client_side.sections.get(HOLD_UP)?).ok()?;
-    Some(Component::new(CHANGES.to_owned(), vec![hold_up]))
+    Some(Component::new(CHANGES.to_owned(), vec![snapshot.node.hold_up.clone()?]))
 }
 
 fn token(snapshot: &Snapshot) -> Option<Component> {
-    let token = TokenReport::find_in(&snapshot.node.client_side)?;
-    Some(Component::new(format!("token {}", token.label), token.failure.into_iter().collect()))
+    let token = snapshot.node.token.as_ref()?;
+    Some(Component::new(format!("token {}", token.label), Vec::from_iter(token.failure.clone())))
 }
 
 /// The state of the replica of a group that serves no channel.
@@ -251,23 +212,6 @@ fn standstill(ordering: &OrderingReport) -> Option<String> {
     let still_ms = ordering.pending_age_ms?.min(ordering.progress_age_ms.unwrap_or(u64::MAX));
     let is_overdue = u128::from(still_ms) > channel_life::serving::OVERDUE.as_millis();
     is_overdue.then(|| format!("nothing was ordered for {} s while requests wait", still_ms / 1000))
-}
-
-/// What is wrong with a channel in a snapshot that another program has made, which has no verdicts.
-fn unjudged(snapshot: &Snapshot, name: &str) -> Option<String> {
-    let info = snapshot.channels.iter().find(|channel| channel.id.as_str() == name);
-    let served = snapshot.node.client_side.channels.iter().find(|channel| channel.id == name);
-    let is_ordered_here = info.is_none_or(|info| info.relation == ConsensusRelation::Consenter);
-    let why = match (info.map(|info| info.status), served.map(|channel| channel.state.as_str())) {
-        (Some(ChannelStatus::Onboarding), _) => Some("the blocks up to the one it was joined with are being fetched"),
-        (Some(ChannelStatus::Failed), _) => Some("the last operation on it failed"),
-        (Some(ChannelStatus::Inactive), _) => Some("it is not active"),
-        (_, Some("opening")) if is_ordered_here => Some("it is not open: too few of its consenters have joined it"),
-        (_, Some("errored")) => Some("its blocks can no longer be stored or collected"),
-        (_, Some("closed")) => Some("it is closed"),
-        _ => None,
-    };
-    info.and_then(|info| snapshot.failures.get(&info.id)).cloned().or_else(|| why.map(str::to_owned))
 }
 
 /// The part that stands for the joins, removals and moves.

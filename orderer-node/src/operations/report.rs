@@ -9,12 +9,14 @@ use axum::http::{StatusCode, Uri};
 use axum::routing::get;
 use frontend_shim::status;
 use frontend_shim::status::{Reporter, StatusReport};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 use tokio::net::UnixListener;
 
+use super::readiness;
 use super::readiness::Question;
-use super::{NodeObserver, Observed as _, Snapshot, readiness};
+use super::snapshot::{NodeObserver, Observed as _, Snapshot};
 use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
+use crate::status::CertificateEnd;
 
 /// What a channel is to the node.
 #[derive(Serialize)]
@@ -24,15 +26,6 @@ pub(super) struct Participation {
     relation: ConsensusRelation,
     status: ChannelStatus,
     height: u64,
-}
-
-/// When a certificate ends.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CertificateEnd {
-    /// What it is for, and whose.
-    pub name: String,
-    /// Seconds from now; negative if it has ended.
-    pub seconds_left: i64,
 }
 
 impl Snapshot {
@@ -56,7 +49,7 @@ impl Snapshot {
 
 impl NodeObserver {
     /// Answers on the status socket for as long as the node lives, there also what these routes answer.
-    pub async fn serve_status(self: Arc<Self>, socket: UnixListener, others: Router) {
+    pub(crate) async fn serve_status(self: Arc<Self>, socket: UnixListener, others: Router) {
         let observer = Arc::clone(&self);
         let snapshots = Reporter::new(Arc::new(move || observer.snapshot()));
         let others = others.merge(Router::new().route("/readyz", get(on_readyz)).with_state(snapshots));

@@ -13,10 +13,14 @@ use frontend_shim::status::{NoReport, Reporter};
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use super::endpoint::Operations;
+use super::health::FailedCheck;
 use super::readiness::{Question, needs};
 use super::report::rfc3339;
-use super::{Component, FailedCheck, Operations, Snapshot, health, metrics, page};
+use super::snapshot::Snapshot;
+use super::{health, metrics, page};
 use crate::http_server::{read_body, require_certificate};
+use crate::status::Component;
 
 /// The endpoint as a router.
 pub fn router(operations: Operations) -> Router {

@@ -1,23 +1,18 @@
 //! A snapshot of the node, from which the operations endpoint answers.
 
-use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use fabric_channel::{Certificate, CertificateError};
-use fabric_proto::ChannelId;
+use fabric_channel::Certificate;
 use nix::sys::resource::{Resource, getrlimit};
 use replica_host::disk::presence;
-use serde::Serialize;
 
-use crate::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use crate::channels::participation::Registrar;
+use crate::channel_table::info::ChannelInfo;
 use crate::disk_space::DiskSpace;
 use crate::logging::LogCounts;
 use crate::operations::measurements::Measurements;
-use crate::status::{FrontendHistory, HUNG_DISK, NodeReport, NodeStatus};
+use crate::status::{NodeReport, NodeStatus, WatchedCertificate};
 
 /// A node at one moment.
 #[derive(Clone, Debug)]
@@ -32,8 +27,6 @@ pub struct Snapshot {
     pub measurements: Measurements,
     /// What its channels are to it. Labels of channels come from here and from the report only, never from clients.
     pub channels: Vec<ChannelInfo>,
-    /// Why channels have failed.
-    pub failures: BTreeMap<ChannelId, String>,
     /// Its own certificates.
     pub certificates: Vec<WatchedCertificate>,
     /// Those of the consenters of its channels.
@@ -48,15 +41,6 @@ pub struct Snapshot {
     pub log: LogCounts,
     /// The node is not ready with less than so many bytes free.
     pub disk_free_min_bytes: u64,
-}
-
-/// A certificate whose end matters.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct WatchedCertificate {
-    /// What it is for: `signing`, `tls`, `cluster`, `operations`, `admin`.
-    pub name: String,
-    /// When it ends, in seconds since 1970.
-    pub not_after_unix_s: i64,
 }
 
 /// A certificate in the configuration of a channel.
@@ -120,23 +104,10 @@ pub struct Surroundings {
 }
 
 /// A running node.
-pub struct NodeObserver {
-    status: Arc<NodeStatus>,
-    registrar: Option<Arc<dyn Registrar>>,
+pub(crate) struct NodeObserver {
+    status: NodeStatus,
     surroundings: Surroundings,
     started: SystemTime,
-    frontends: Mutex<FrontendHistory>,
-}
-
-impl WatchedCertificate {
-    /// Watches a certificate, given in DER.
-    ///
-    /// # Errors
-    /// It does not parse.
-    pub fn new(name: &str, der: &[u8]) -> Result<Self, CertificateError> {
-        let certificate = Certificate::from_der(der)?;
-        Ok(Self { name: name.to_owned(), not_after_unix_s: certificate.not_after_unix_s() })
-    }
 }
 
 impl Surroundings {
@@ -166,44 +137,14 @@ impl Surroundings {
 }
 
 impl NodeObserver {
-    /// Observes a node from now on. Without a registrar every channel that is served counts as one that the node is an
-    /// active consenter of.
-    #[must_use]
-    pub fn new(status: Arc<NodeStatus>, registrar: Option<Arc<dyn Registrar>>, surroundings: Surroundings) -> Self {
-        Self { status, registrar, surroundings, started: SystemTime::now(), frontends: Mutex::default() }
+    /// Observes a node from now on.
+    pub(crate) fn new(status: NodeStatus, surroundings: Surroundings) -> Self {
+        Self { status, surroundings, started: SystemTime::now() }
     }
 
     /// The certificates that the node uses.
     pub(crate) fn certificates(&self) -> Vec<WatchedCertificate> {
-        self.status.registrar.renewed(&self.surroundings.certificates)
-    }
-
-    /// Reads the frontends under the lock, or an older reading could bring back one that has ended.
-    fn frontend_history(&self) -> serde_json::Value {
-        let mut history = self.frontends.lock().unwrap_or_else(PoisonError::into_inner);
-        history.note(self.status.registrar.hosting().frontends().iter().map(|it| (it.id(), it.counters())).collect());
-        serde_json::to_value(&*history).unwrap_or_default()
-    }
-
-    fn channels(&self, node: &NodeReport) -> Vec<ChannelInfo> {
-        match &self.registrar {
-            Some(registrar) => registrar.list().iter().filter_map(|id| registrar.info(id)).collect(),
-            None => {
-                let served = node.client_side.channels.iter();
-                let info = |(id, height)| ChannelInfo {
-                    id,
-                    relation: ConsensusRelation::Consenter,
-                    status: ChannelStatus::Active,
-                    height,
-                };
-                served.filter_map(|it| Some((ChannelId::new(&it.id).ok()?, it.height))).map(info).collect()
-            }
-        }
-    }
-
-    fn failures(&self) -> BTreeMap<ChannelId, String> {
-        let Some(registrar) = &self.registrar else { return BTreeMap::new() };
-        registrar.list().into_iter().filter_map(|id| Some((id.clone(), registrar.failure(&id)?))).collect()
+        self.status.health.renewals.renewed(&self.surroundings.certificates)
     }
 
     fn consenter_certificates(&self) -> Vec<ConsenterCertificate> {
@@ -228,16 +169,13 @@ impl NodeObserver {
 
 impl Observed for NodeObserver {
     fn snapshot(&self) -> Snapshot {
-        let mut node = self.status.node_report();
-        node.client_side.sections.insert(FrontendHistory::SECTION.to_owned(), self.frontend_history());
-        if let Some(fault) = self.surroundings.disk_fault() {
-            node.client_side.sections.entry(HUNG_DISK.to_owned()).or_insert(fault.into());
-        }
+        let services = self.status.health.services();
+        let mut node = self.status.node_report(&services);
+        node.disk_fault = node.disk_fault.or_else(|| self.surroundings.disk_fault());
         Snapshot {
             time: SystemTime::now(),
             started: self.started,
-            channels: self.channels(&node),
-            failures: self.failures(),
+            channels: services.into_iter().map(|service| service.info).collect(),
             consenter_certificates: self.consenter_certificates(),
             node,
             measurements: Measurements::of(&self.status),

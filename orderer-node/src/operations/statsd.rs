@@ -12,8 +12,9 @@ use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{MissedTickBehavior, timeout};
 use tokio_util::sync::CancellationToken;
 
+use super::endpoint::Operations;
+use super::metrics;
 use super::metrics::families::{COUNT, Families, Family, Kind, SUM, Sample};
-use super::{Operations, metrics};
 use crate::config::{Statsd, StatsdNetwork};
 
 /// Sends all metrics at each interval until `stop`. A server that cannot be reached is tried again at the next; the log

@@ -14,8 +14,8 @@ use replica_host::disk::{DirDisk, Disk as _, DiskError};
 
 use super::repair::repair;
 use super::setup::Setup;
-use crate::channels::registrar::Registrar;
 use crate::config::Config;
+use crate::data_folder::store::JoinStore;
 
 /// Where the ledgers are.
 pub(super) fn ledgers_dir(config: &Config) -> PathBuf {
@@ -60,7 +60,7 @@ pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> any
 
 /// The ledger's own lock does not show a frontend that runs in this data folder with other channels.
 fn lock(config: &Config, id: &ChannelId) -> anyhow::Result<Option<DirDisk>> {
-    Registrar::lock_if_used(&own_dir(config)).map_err(|error| {
+    JoinStore::lock_if_used(&own_dir(config)).map_err(|error| {
         let kind = error.downcast_ref::<DiskError>().map(|error| error.source.kind());
         if kind != Some(std::io::ErrorKind::ResourceBusy) {
             return error;

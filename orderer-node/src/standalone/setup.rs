@@ -15,8 +15,7 @@ use replica_host::tls::identity::TlsIdentity;
 
 use super::listeners::PlannedListener;
 use crate::config::{Config, ListenOn};
-use crate::health::renewal::{Audience, Credential};
-use crate::operations::WatchedCertificate;
+use crate::health::renewal::{Audience, Credential, WatchedCertificate};
 
 /// The settings of a standalone frontend, with the content of the files that they name.
 pub(super) struct Setup {

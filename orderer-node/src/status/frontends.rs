@@ -7,31 +7,20 @@ use std::collections::BTreeMap;
 
 use frontend_shim::links::counters::FrontendCounters;
 use mod_smart::FrontendId;
-use serde::{Deserialize, Serialize};
 
 /// The frontends as they were last seen.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub(crate) struct FrontendHistory {
-    #[serde(skip)]
+#[derive(Clone, Debug, Default)]
+pub struct FrontendHistory {
     numbers: BTreeMap<FrontendId, usize>,
-    /// By their numbers. A new frontend takes the lowest that is free, which bounds the labels.
+    /// The running frontends, by their numbers. A new frontend takes the lowest that is free, which bounds the labels.
     running: Vec<Option<FrontendCounters>>,
-    /// The sums of those that have ended.
+    /// The sums of the frontends that have ended.
     ended: FrontendCounters,
 }
 
 impl FrontendHistory {
-    /// The released types of a snapshot cannot grow, so it travels as a section. No status shows that.
-    pub(crate) const SECTION: &str = "frontend_history";
-
-    /// That among these sections. A snapshot that another program has made has none, and only its `present` frontends.
-    pub(crate) fn find_in(sections: &BTreeMap<String, serde_json::Value>, present: &[FrontendCounters]) -> Self {
-        let found = sections.get(Self::SECTION).and_then(|section| Self::deserialize(section).ok());
-        found.unwrap_or_else(|| Self { running: present.iter().cloned().map(Some).collect(), ..Self::default() })
-    }
-
     /// Notes all frontends that run now. One that is missing has ended for good.
-    pub(crate) fn note(&mut self, present: Vec<(FrontendId, FrontendCounters)>) {
+    pub fn note(&mut self, present: Vec<(FrontendId, FrontendCounters)>) {
         for (id, number) in std::mem::take(&mut self.numbers) {
             if present.iter().any(|(other, _)| *other == id) {
                 self.numbers.insert(id, number);
@@ -49,7 +38,7 @@ impl FrontendHistory {
         }
     }
 
-    /// Those that run, each with its number.
+    /// The frontends that run, each with its number.
     pub(crate) fn running(&self) -> impl Iterator<Item = (usize, &FrontendCounters)> {
         self.running.iter().enumerate().filter_map(|(number, counters)| Some((number, counters.as_ref()?)))
     }
@@ -89,7 +78,6 @@ impl FrontendHistory {
 }
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
 
@@ -101,8 +89,7 @@ mod tests {
             (FrontendId([*name; 32]), counters)
         };
         history.note(names.iter().map(frontend).collect());
-        let sections = [(FrontendHistory::SECTION.to_owned(), serde_json::to_value(&*history).unwrap())];
-        FrontendHistory::find_in(&BTreeMap::from(sections), &[])
+        history.clone()
     }
 
     #[test]

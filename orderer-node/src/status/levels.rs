@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use crate::groups::hosting::HostedGroup;
 
 /// Section `levels` holds one for each running group.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct LevelReport {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LevelReport {
     /// Its id, hexadecimal.
     pub(super) group: String,
     level: u16,
@@ -19,7 +19,7 @@ pub(super) struct LevelReport {
 }
 
 /// A field is missing if the member has not announced it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 struct MemberLevels {
     id: u32,
     highest: Option<u16>,

@@ -1,44 +1,91 @@
-//! The typed parts of the status report.
+//! The status report as the process itself reads it.
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
+use block_store::ledger::Ledger;
 use fabric_proto::ChannelId;
+use frontend_shim::channels::Channels;
 use frontend_shim::channels::traffic::TrafficSnapshot;
 use frontend_shim::links::counters::FrontendCounters;
-use frontend_shim::status::StatusReport;
+use frontend_shim::status::{ClientSideReport, TokenReport};
+use replica_host::log::panics::Panics;
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
 use replica_host::net::listener::ListenerCounters;
-use replica_host::stages::{self, StageReport};
+use replica_host::stages::StageReport;
 use serde::{Deserialize, Serialize};
 
-use super::{FrontendHistory, JournalReport, OrderingReport};
+use super::damage::DiskDamage;
+use super::frontends::FrontendHistory;
+use super::journal::JournalReport;
+use super::levels::LevelReport;
+use super::ordering::OrderingReport;
+use super::round_trips::RoundTripReport;
+use super::service::ServiceReport;
 use crate::execution::application::ApplicationCounts;
 use crate::execution::catch_up::CatchUpReport;
 use crate::groups::hosting::HostedGroup;
+use crate::health::omissions::Omission;
+use crate::warning::Warning;
 
-/// What a node tells about itself at one moment.
-#[derive(Clone, Debug)]
+/// What a node or a standalone frontend tells about itself at one moment. Maps by channel have its name as their key.
+#[derive(Clone, Debug, Default)]
 pub struct NodeReport {
-    /// Version, channels and what the client side counts; and the sections that only the status tells.
-    pub client_side: StatusReport,
+    pub client_side: ClientSideReport,
+    /// Is this a standalone frontend?
+    pub is_frontend: bool,
+    /// None if the signing key is in a file.
+    pub token: Option<TokenReport>,
+    /// The verdict on each joined channel, in the order of the names.
+    pub services: Vec<ServiceReport>,
+    /// By channel, what the operator has still to do.
+    pub omissions: BTreeMap<String, Omission>,
+    /// By channel, why its peers refuse this node's TLS certificate.
+    pub refused_by_peers: BTreeMap<String, String>,
+    /// The channels whose peers can use no other endpoint than this node, each with the remedy.
+    pub sole_endpoints: BTreeMap<String, String>,
+    /// By channel, why its backlog needs this node to keep running.
+    pub backlogs: BTreeMap<String, String>,
+    pub warnings: Vec<Warning>,
+    /// Names a file that hangs or cannot be written, or a folder that the process cannot examine.
+    pub disk_fault: Option<String>,
+    /// The work for which all joins, removals and moves have had to wait too long.
+    pub hold_up: Option<String>,
+    /// None if the program does not count its panics.
+    pub panics: Option<Panics>,
+    pub pruned: Vec<PrunedReport>,
+    /// The folders of the ledgers that were set aside. They are no warnings, because every removal leaves one.
+    pub set_aside: Vec<String>,
+    pub damage: Vec<DiskDamage>,
+    /// The address that is dialled in place of each address that channels name.
+    pub address_overrides: BTreeMap<String, String>,
+    /// The overrides without effect. They are no warnings, because one may be meant for a consenter to come.
+    pub unmatched_overrides: Vec<String>,
     /// What clients do, by channel.
     pub traffic: Vec<TrafficSnapshot>,
-    /// The running groups.
+    /// How many connections of clients each limit has refused.
+    pub refused_connections: BTreeMap<&'static str, u64>,
+    /// The groups that order a channel of this node.
     pub groups: Vec<GroupReport>,
+    pub levels: Vec<LevelReport>,
+    pub round_trips: Vec<RoundTripReport>,
     /// The groups that order no channel of this node any more, by the first digits of their ids. It does not matter
     /// which of their members are up.
     pub resting: Vec<String>,
+    /// The resting groups that do not run at present.
+    pub ended_groups: Vec<String>,
     /// What waits on the disk for the new groups of channels that moved.
     pub left_over: Vec<LeftOverReport>,
-    /// Where links come in.
+    /// The links of other nodes that were refused.
     pub mesh_door: MeshAcceptorCounters,
-    /// The frontends embedded.
+    /// The frontends that have channels or belong to a running group.
     pub frontends: Vec<FrontendCounters>,
-    /// Where connections come in.
+    /// The counters of all frontends since the start. Only the metrics show them.
+    pub frontend_history: FrontendHistory,
     pub listeners: Vec<ListenerCounters>,
     /// What each stage of an envelope's path has cost the process.
     pub stages: StageReport,
+    /// The bytes of envelopes, requests and blocks that were hashed.
+    pub hashed_bytes: u64,
 }
 
 /// Spooled envelopes of a moved channel that its new group does not accept yet.
@@ -61,17 +108,18 @@ impl LeftOverReport {
 }
 
 /// A channel whose ledger is pruned.
-#[derive(Debug, Serialize, Deserialize)]
-pub(super) struct PrunedReport {
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct PrunedReport {
     pub(super) channel: String,
     pub(super) first_block: u64,
     statement: serde_json::Value,
 }
 
 impl PrunedReport {
-    pub(super) fn of((channel, first_block, statement): (ChannelId, u64, Bytes)) -> Self {
-        let statement = serde_json::from_slice(&statement).unwrap_or_default();
-        Self { channel: channel.to_string(), first_block, statement }
+    /// None if the ledger is not pruned.
+    pub(super) fn of(id: &ChannelId, ledger: &Ledger) -> Option<Self> {
+        let statement = serde_json::from_slice(&ledger.statement()?).unwrap_or_default();
+        Some(Self { channel: id.to_string(), first_block: ledger.first(), statement })
     }
 }
 
@@ -90,39 +138,14 @@ pub struct GroupReport {
     pub catch_up: CatchUpReport,
 }
 
-impl NodeReport {
-    /// The report that the status socket serves: each part a section of its own, with one entry for each group.
-    #[must_use]
-    pub fn into_status_report(self) -> StatusReport {
-        let mut report = self.client_side;
-        for channel in self.frontends.iter().flat_map(|frontend| &frontend.channels) {
-            if let Some(reason) = &channel.stopped {
-                report.complaints.push(format!("channel {}: no more blocks are collected: {reason}", channel.channel));
-            }
+impl GroupReport {
+    pub(super) fn of(hosted: &HostedGroup, channels: &Channels) -> Self {
+        Self {
+            ordering: OrderingReport::of(hosted, channels),
+            execution: *hosted.group.counts.borrow(),
+            mesh: hosted.mesh.counters(),
+            journal: JournalReport::of(&hosted.group),
+            catch_up: hosted.group.catch_up.report(),
         }
-        let sections = &mut report.sections;
-        sections.remove(FrontendHistory::SECTION);
-        let of_groups = |part: fn(&GroupReport) -> serde_json::Result<serde_json::Value>| -> Vec<serde_json::Value> {
-            self.groups.iter().filter_map(|group| part(group).ok()).collect()
-        };
-        section(sections, "ordering", &of_groups(|group| serde_json::to_value(&group.ordering)));
-        section(sections, "resting_groups", &self.resting);
-        section(sections, "left_over", &self.left_over);
-        section(sections, "execution", &of_groups(|group| serde_json::to_value(group.execution)));
-        section(sections, "mesh", &of_groups(|group| serde_json::to_value(&group.mesh)));
-        section(sections, "mesh_door", &self.mesh_door);
-        section(sections, "journal", &of_groups(|group| serde_json::to_value(&group.journal)));
-        section(sections, "block_catch_up", &of_groups(|group| serde_json::to_value(&group.catch_up)));
-        section(sections, "frontends", &self.frontends);
-        section(sections, "listeners", &self.listeners);
-        section(sections, stages::SECTION, &self.stages);
-        report
-    }
-}
-
-/// A section that cannot be written as JSON is left out: a report must not fail for one part of it.
-pub(super) fn section(sections: &mut BTreeMap<String, serde_json::Value>, name: &str, value: &impl Serialize) {
-    if let Ok(value) = serde_json::to_value(value) {
-        sections.insert(name.to_owned(), value);
     }
 }

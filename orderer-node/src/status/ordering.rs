@@ -193,3 +193,10 @@ impl RegencyChangeReport {
         Self { reason, age_ms: u64::try_from(age.as_millis()).unwrap_or(u64::MAX) }
     }
 }
+
+/// The first digits of a group's id, which tell the groups of one node apart.
+pub(crate) fn short(group: &str) -> &str {
+    group.get(..GROUP_DIGITS).unwrap_or(group)
+}
+
+const GROUP_DIGITS: usize = 8;

@@ -9,10 +9,9 @@ use crate::health::serving::Service;
 /// The verdict on one channel (docs/monitoring.md#serving).
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct ServiceReport {
+pub struct ServiceReport {
     pub(crate) channel: String,
-    /// `serving`, `moving`, `following`, `waiting` or `stuck`.
-    pub(crate) state: String,
+    pub(crate) state: ServiceState,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reason: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -26,15 +25,50 @@ pub(crate) struct ServiceReport {
     pub(crate) need: Option<String>,
     /// Would the channel go on without the node, if only the other consenters were well?
     pub(crate) lacks_others: bool,
-    /// Would it pause even then?
+    /// Would the channel pause without the node even if all others were well?
     pub(crate) is_always_needed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) peer_ahead: Option<PeerAheadReport>,
 }
 
-/// That a peer claims blocks which the consenters lack.
+/// The kind of a [`Verdict`].
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum ServiceState {
+    Serving,
+    Moving,
+    Following,
+    #[default]
+    Waiting,
+    Stuck,
+}
+
+impl ServiceState {
+    const fn of(verdict: &Verdict) -> Self {
+        match verdict {
+            Verdict::Serving => Self::Serving,
+            Verdict::Moving(_) => Self::Moving,
+            Verdict::Following => Self::Following,
+            Verdict::Waiting(_) => Self::Waiting,
+            Verdict::Stuck(_) => Self::Stuck,
+        }
+    }
+
+    /// The word in the JSON, the text and the metrics.
+    pub(crate) const fn label(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Moving => "moving",
+            Self::Following => "following",
+            Self::Waiting => "waiting",
+            Self::Stuck => "stuck",
+        }
+    }
+}
+
+/// A peer claims blocks which the consenters lack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PeerAheadReport {
+pub struct PeerAheadReport {
     pub(crate) warning: String,
     /// See [`channel_life::serving::PeerAhead::is_grave`].
     pub(crate) is_grave: bool,
@@ -46,7 +80,7 @@ impl ServiceReport {
     pub(super) fn of(Service { info, verdict, is_returning, need, peer_ahead, .. }: &Service) -> Self {
         Self {
             channel: info.id.to_string(),
-            state: verdict.state().to_owned(),
+            state: ServiceState::of(verdict),
             reason: verdict.reason().map(|reason| reason.label().to_owned()),
             cause: verdict.cause().map(str::to_owned),
             remedy: verdict.remedy().map(str::to_owned),
@@ -60,7 +94,7 @@ impl ServiceReport {
         }
     }
 
-    /// In the order of the channels' names. None if the report is not that of a running node.
+    /// The verdicts in the JSON of a report, in the order of the channels' names. None if the section is missing.
     pub(crate) fn all_in(report: &StatusReport) -> Option<Vec<Self>> {
         Vec::deserialize(report.sections.get(Self::SECTION)?).ok()
     }
@@ -71,15 +105,15 @@ impl ServiceReport {
     }
 
     pub(crate) fn is_serving(&self) -> bool {
-        self.state == Verdict::Serving.state()
+        self.state == ServiceState::Serving
     }
 
     pub(crate) fn takes_envelopes(&self) -> bool {
-        self.is_serving() || self.state == Verdict::Moving(Reason::Moving.into()).state()
+        matches!(self.state, ServiceState::Serving | ServiceState::Moving)
     }
 
     /// Do clients miss nothing here, because the node only follows the channel?
     pub(crate) fn is_of_plain_follower(&self) -> bool {
-        self.state == Verdict::Following.state() || self.reason.as_deref() == Some(Reason::NoSource.label())
+        self.state == ServiceState::Following || self.reason.as_deref() == Some(Reason::NoSource.label())
     }
 }

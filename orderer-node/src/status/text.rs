@@ -10,9 +10,13 @@ use replica_host::log::printable::printable;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::{DiskDamage, LeftOverReport, LevelReport, OrderingReport, PrunedReport, ServiceReport};
+use super::damage::DiskDamage;
+use super::levels::LevelReport;
+use super::node_report::{LeftOverReport, PrunedReport};
+use super::ordering::OrderingReport;
+use super::sections::{ADDRESS_OVERRIDES, CertificateEnd, Component, SET_ASIDE, UNMATCHED_OVERRIDES};
+use super::service::ServiceReport;
 use crate::disk_space::DiskSpace;
-use crate::operations::{CertificateEnd, Component};
 
 /// What of the section `block_catch_up` is shown.
 #[derive(Default, Deserialize)]
@@ -55,7 +59,7 @@ pub fn text(report: &StatusReport) -> String {
     for pruned in section::<PrunedReport>(report, "pruned") {
         line(&mut out, format_args!("channel {}: pruned, first block {}", pruned.channel, pruned.first_block));
     }
-    for folder in section::<String>(report, super::SET_ASIDE) {
+    for folder in section::<String>(report, SET_ASIDE) {
         line(&mut out, format_args!("blocks are set aside in {folder}; the command `discard` deletes them"));
     }
     let levels = section::<LevelReport>(report, "levels");
@@ -133,9 +137,9 @@ fn show_surroundings(out: &mut String, report: &StatusReport) {
             line(out, format_args!("disk: only {} of {} inodes free", inodes.free, inodes.total));
         }
     }
-    let overrides = report.sections.get(super::ADDRESS_OVERRIDES);
+    let overrides = report.sections.get(ADDRESS_OVERRIDES);
     let overrides = overrides.and_then(|overrides| BTreeMap::<String, String>::deserialize(overrides).ok());
-    let unmatched = section::<String>(report, super::UNMATCHED_OVERRIDES);
+    let unmatched = section::<String>(report, UNMATCHED_OVERRIDES);
     for (named, dialled) in overrides.unwrap_or_default() {
         if unmatched.contains(&named) {
             let why = "no channel that runs here names that address; spell it as the channel does";
@@ -155,8 +159,10 @@ fn show_channels(out: &mut String, report: &StatusReport) {
         line(out, format_args!("no channels"));
     }
     let verdict = |service: &ServiceReport| match &service.reason {
-        Some(reason) if *reason != service.state => format!("{} ({reason})", service.state.to_uppercase()),
-        _ => service.state.clone(),
+        Some(reason) if reason != service.state.label() => {
+            format!("{} ({reason})", service.state.label().to_uppercase())
+        }
+        _ => service.state.label().to_owned(),
     };
     for service in services.iter().filter(|it| !report.channels.iter().any(|channel| channel.id == it.channel)) {
         line(out, format_args!("channel {}: {}", service.channel, verdict(service)));
@@ -166,7 +172,7 @@ fn show_channels(out: &mut String, report: &StatusReport) {
         let waiting = if waiting > 0 { format!(", {waiting} more not certified yet") } else { String::new() };
         let service = services.iter().find(|service| service.channel == channel.id);
         // Scripts look for `open`. A channel stays that without a quorum, so any other verdict takes the word's place.
-        let is_served = service.is_some_and(|it| it.state == "serving");
+        let is_served = service.is_some_and(ServiceReport::is_serving);
         let state = service.filter(|_| !is_served).map_or_else(|| channel.state.clone(), verdict);
         line(
             out,

@@ -1,23 +1,21 @@
 //! What an operator should correct, although the channels are served.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use fabric_proto::ChannelId;
-use frontend_shim::status::StatusReport;
+use frontend_shim::status::{Counters, StatusReport};
 use mod_smart::ReplicaId;
 use replica_host::log::panics::Panics;
 use replica_host::net::listener::ListenerHandle;
 use serde::Deserialize as _;
 
-use super::NodeStatus;
-use super::node_report::section;
+use super::ordering::short;
 use crate::execution::resubmission::SPOOLED_BYTES_MAX;
 use crate::groups::hosting::HostedGroup;
-use crate::operations::health::short;
+use crate::health::serving::Service;
 use crate::warning::{Subject, Warning};
 
-/// Those of a report. Another release may give only lines, which then count for the whole node.
+/// The warnings in the JSON of a report. An earlier release gives only lines, which then count for the whole node.
 pub(crate) fn all_in(report: &StatusReport) -> Vec<Warning> {
     let details = report.sections.get(DETAILS).and_then(|it| Vec::<Warning>::deserialize(it).ok());
     details.unwrap_or_else(|| {
@@ -26,53 +24,51 @@ pub(crate) fn all_in(report: &StatusReport) -> Vec<Warning> {
     })
 }
 
-/// The sections are absent while they are empty.
-pub(super) fn add_to(sections: &mut BTreeMap<String, serde_json::Value>, warnings: &[Warning]) {
-    if !warnings.is_empty() {
-        section(sections, LINES, &warnings.iter().map(ToString::to_string).collect::<Vec<_>>());
-        section(sections, DETAILS, &warnings);
-    }
+/// Warns of members that seem to run twice, and of checkpoints that do not become stable.
+pub(super) fn of_group(hosted: &HostedGroup, checkpoint_interval: u64) -> Vec<Warning> {
+    let replica = &hosted.group.replica;
+    let delivered = replica.status.borrow().delivered.0;
+    let decisions = delivered.saturating_sub(replica.checkpoints.stable_instance().unwrap_or_default().0);
+    let texts = doubled_nodes(hosted).into_iter().chain(stalled_checkpoints(decisions, checkpoint_interval));
+    let subject = Subject::Group(short(&hosted.id().to_string()).to_owned());
+    texts.map(|text| Warning { subject: subject.clone(), text }).collect()
 }
 
-impl NodeStatus {
-    /// May read files.
-    pub(super) fn warnings<'a>(&self, groups: impl Iterator<Item = &'a HostedGroup>) -> Vec<Warning> {
-        let of_group = |hosted: &HostedGroup| {
-            let replica = &hosted.group.replica;
-            let delivered = replica.status.borrow().delivered.0;
-            let decisions = delivered.saturating_sub(replica.checkpoints.stable_instance().unwrap_or_default().0);
-            let stalled = stalled_checkpoints(decisions, self.registrar.hosting().checkpoint_interval(hosted));
-            let subject = Subject::Group(short(&hosted.id().to_string()).to_owned());
-            doubled_nodes(hosted).into_iter().chain(stalled).map(move |text| Warning { subject: subject.clone(), text })
-        };
-        let of_clients = self.shut_out().into_iter().chain(self.crowded_out());
-        self.registrar.warnings().into_iter().chain(groups.flat_map(of_group)).chain(of_clients).collect()
-    }
-
-    /// Anyone can open connections, so nothing fails for this.
-    fn crowded_out(&self) -> Option<Warning> {
-        let last = self.counters.connection_refused_within(REFUSAL_SHOWN_FOR)?;
-        Some(Warning { subject: Subject::Reach(None), text: format!("refused a connection {last}") })
-    }
-
-    /// Why connections fail, for as long as no peer has shown that the settings suit peers.
-    fn shut_out(&self) -> Vec<Warning> {
-        let anonymous: u64 = self.listeners.iter().map(ListenerHandle::anonymous_handshakes).sum();
-        let (failed, why) = self.counters.failed_handshakes();
-        let in_handshake = format!("failed in the TLS handshake, the last with `{why}`: {CHECK_LISTENER}");
-        let causes =
-            [(self.counters.tls_hellos(), WANT_TLS), (anonymous, LACK_CERTIFICATE), (failed, in_handshake.as_str())];
-        let causes =
-            causes.into_iter().filter(|(count, _)| *count >= FAILURES_MIN && !self.counters.has_admitted_peer());
-        let warning = |(count, cause): (u64, &str)| Warning {
-            subject: Subject::Reach(None),
-            text: format!("no peer has asked for blocks here since the start, and {count} connections {cause}"),
-        };
-        causes.map(warning).collect()
-    }
+/// Names the last connection that a limit has refused. Anyone can open connections, so no check fails for this.
+pub(super) fn of_refused_connection(counters: &Counters) -> Option<Warning> {
+    let last = counters.connection_refused_within(REFUSAL_SHOWN_FOR)?;
+    Some(Warning { subject: Subject::Reach(None), text: format!("refused a connection {last}") })
 }
 
-/// Also of a group that is quiescent. The backlog of a channel that is not `joined` takes nothing further.
+/// Why connections fail, for as long as no peer has shown that the settings suit peers.
+pub(super) fn of_failed_connections(counters: &Counters, listeners: &[ListenerHandle]) -> Vec<Warning> {
+    let anonymous: u64 = listeners.iter().map(ListenerHandle::anonymous_handshakes).sum();
+    let (failed, why) = counters.failed_handshakes();
+    let in_handshake = format!("failed in the TLS handshake, the last with `{why}`: {CHECK_LISTENER}");
+    let causes = [(counters.tls_hellos(), WANT_TLS), (anonymous, LACK_CERTIFICATE), (failed, in_handshake.as_str())];
+    let causes = causes.into_iter().filter(|(count, _)| *count >= FAILURES_MIN && !counters.has_admitted_peer());
+    let warning = |(count, cause): (u64, &str)| Warning {
+        subject: Subject::Reach(None),
+        text: format!("no peer has asked for blocks here since the start, and {count} connections {cause}"),
+    };
+    causes.map(warning).collect()
+}
+
+/// Warns of peers that claim blocks which the consenters lack, and of peers that ask for blocks which are pruned here.
+pub(super) fn of_peers(services: &[Service]) -> Vec<Warning> {
+    let ahead = |it: &Service| Some(Warning::of_channel(&it.info.id, it.peer_ahead.as_ref()?.to_string()));
+    let mut warnings: Vec<_> = services.iter().filter_map(ahead).collect();
+    for service in services {
+        // Another orderer may have kept the blocks, and one organisation must not fail the checks of all.
+        let subject = Subject::Reach(Some(service.info.id.to_string()));
+        warnings
+            .extend(service.peers_behind.iter().map(|it| Warning { subject: subject.clone(), text: it.to_string() }));
+    }
+    warnings
+}
+
+/// Warns of the backlogs that a group, running or quiescent, cannot pass on. A full backlog does no harm if its channel
+/// is not `joined`, because no more envelopes come for such a channel.
 pub(super) fn of_backlogs(hosted: &HostedGroup, joined: &[ChannelId]) -> Vec<Warning> {
     let (spool, group, mib) = (&hosted.spool, hosted.id().to_string(), SPOOLED_BYTES_MAX >> 20);
     let full = spool.waiting().into_keys().filter(|id| spool.index.is_full(id) && joined.contains(id));
@@ -85,11 +81,6 @@ pub(super) fn of_backlogs(hosted: &HostedGroup, joined: &[ChannelId]) -> Vec<War
         Warning::of_channel(&id, text)
     };
     full.chain(unkept).chain(stuck).map(warning).collect()
-}
-
-/// `None` if the program does not count them.
-pub(crate) fn panics_in(report: &StatusReport) -> Option<Panics> {
-    Panics::deserialize(report.sections.get(PANICS)?).ok()
 }
 
 pub(super) fn of_panics(panics: &Panics) -> Option<Warning> {
@@ -137,9 +128,8 @@ const FAILURES_MIN: u64 = 3;
 /// Longer than the two minutes that gRPC clients wait at most before they try again.
 const REFUSAL_SHOWN_FOR: Duration = Duration::from_secs(5 * 60);
 
-pub(super) const PANICS: &str = "panics";
-const LINES: &str = "warnings";
-const DETAILS: &str = "warning_details";
+pub(super) const LINES: &str = "warnings";
+pub(super) const DETAILS: &str = "warning_details";
 
 /// Twice as many as replicas leave between two checkpoints when they back off.
 const INTERVALS_MAX: u64 = 64;
@@ -149,27 +139,7 @@ const DECISIONS_MAX: u64 = 1_000_000;
 
 #[cfg(test)]
 mod tests {
-    use frontend_shim::status::CountersReport;
-
     use super::*;
-
-    #[test]
-    fn a_report_keeps_the_subject_of_a_warning_whatever_its_text_and_loses_none_without_it() {
-        let of_policy = Warning { subject: Subject::WeakPolicy("a".to_owned()), text: "weak".to_owned() };
-        let warnings = [Warning::of_node("channel b: no subject".to_owned()), of_policy];
-        let mut report = StatusReport {
-            version: String::new(),
-            complaints: Vec::new(),
-            channels: Vec::new(),
-            counters: CountersReport::default(),
-            sections: BTreeMap::new(),
-        };
-        add_to(&mut report.sections, &warnings);
-        assert_eq!(all_in(&report), warnings);
-        report.sections.remove(DETAILS);
-        let lines = ["channel b: no subject", "channel a: weak"];
-        assert_eq!(all_in(&report), lines.map(|line| Warning::of_node(line.to_owned())));
-    }
 
     #[test]
     fn checkpoints_count_as_stalled_beyond_a_back_off_and_at_an_interval_that_never_ends() {

@@ -47,7 +47,8 @@ async fn a_channel_that_is_collected_no_more_makes_the_node_unhealthy() {
 #[tokio::test]
 async fn a_token_that_hangs_makes_the_node_unhealthy() {
     let served = serve(None, true).await;
-    served.change(|snapshot| snapshot.node.client_side.complaints.push(TokenReport::HANGS.to_owned()));
+    let token = TokenReport { label: "hsm".to_owned(), failure: None, hangs: true };
+    served.change(|snapshot| snapshot.node.token = Some(token));
     let answer = get("/healthz").send(served.address).await;
     assert_eq!((answer.status, answer.json()["failed_checks"][0]["component"].as_str()), (503, Some("token")));
 }

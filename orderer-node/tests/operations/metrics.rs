@@ -3,7 +3,8 @@
 use frontend_shim::links::counters::NodeCounters;
 use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::operations::render;
-use orderer_node::status;
+use orderer_node::status::{self, Omission, Subject, Warning};
+use replica_host::log::panics::Panics;
 
 use super::exposition::Exposition;
 use super::node::{channel, well};
@@ -95,7 +96,9 @@ fn a_node_without_channels_exposes_the_same_families() {
     (bare.disk, bare.journal_disk) = (None, None);
     bare.process = None;
     bare.node.groups.clear();
+    bare.node.services.clear();
     bare.node.frontends.clear();
+    bare.node.frontend_history = status::FrontendHistory::default();
     bare.node.client_side.channels.clear();
     let bare = Exposition::parse(&render(&bare));
     assert_eq!(bare.families, exposed().families);
@@ -107,8 +110,8 @@ fn a_node_without_channels_exposes_the_same_families() {
 #[test]
 fn what_only_the_question_for_all_channels_finds_shows_in_the_metrics() {
     let mut snapshot = well();
-    let omissions = serde_json::json!({ "other": "no orderer gives it blocks", "lost": "it has not joined it" });
-    snapshot.node.client_side.sections.insert("omissions".to_owned(), omissions);
+    let omissions = [("other", "no orderer gives it blocks"), ("lost", "it has not joined it")];
+    snapshot.node.omissions = omissions.map(|(id, why)| (id.to_owned(), Omission::Other(why.to_owned()))).into();
     let exposed = Exposition::parse(&render(&snapshot));
     let ready = |channel| exposed.value(&format!("ordering_ready{{component=\"channel {channel}\"}}"));
     assert_eq!(["mychannel", "other", "lost"].map(ready), [1.0, 0.0, 0.0]);
@@ -139,6 +142,7 @@ fn a_channel_that_is_joined_and_not_served_has_a_height_and_is_not_open() {
 fn wrong_blocks_in_a_catch_up_show_in_the_metrics_and_the_status_of_a_node_without_a_frontend_too() {
     let mut snapshot = well();
     snapshot.node.frontends.clear();
+    snapshot.node.frontend_history = status::FrontendHistory::default();
     let source = |name: &str| NodeCounters { name: name.to_owned(), ..NodeCounters::default() };
     snapshot.node.groups[0].catch_up.sources =
         vec![source("node 2 at b:1"), NodeCounters { wrong_bodies: 2, ..source("node 3 at c:1") }];
@@ -156,10 +160,9 @@ fn wrong_blocks_in_a_catch_up_show_in_the_metrics_and_the_status_of_a_node_witho
 #[test]
 fn panics_have_a_counter_of_their_own_and_leave_the_other_metrics_as_they_are() {
     let mut snapshot = well();
-    let sections = &mut snapshot.node.client_side.sections;
-    sections.insert("panics".to_owned(), serde_json::json!({ "count": 3, "first_place": "a.rs:1" }));
-    sections.insert("warning_details".to_owned(), serde_json::json!([{ "subject": "bug", "text": "at a.rs:1" }]));
-    assert!(orderer_node::status::text(&snapshot.node.client_side).contains("WARNING: at a.rs:1"));
+    snapshot.node.panics = Some(Panics { count: 3, first_place: Some("a.rs:1".to_owned()) });
+    snapshot.node.warnings.push(Warning { subject: Subject::Bug, text: "at a.rs:1".to_owned() });
+    assert!(status::text(&snapshot.clone().into_status_report()).contains("WARNING: at a.rs:1"));
     let mut samples = Exposition::parse(&render(&snapshot)).samples;
     assert_eq!(samples.remove("ordering_panics"), Some(3.0));
     // So a program that does not count them does not claim to have had none.

@@ -32,13 +32,9 @@ fn the_reference_of_metrics_is_current() {
 fn with_every_series() -> Snapshot {
     let mut snapshot = well();
     let node = &mut snapshot.node;
-    let sections = [
-        ("panics", json!({"count": 0})),
-        ("traces", json!({"exported": 0, "dropped": 0})),
-        ("audit", json!([{"log": "others", "written": 0, "lost": 0}])),
-        ("service", json!([{"channel": "mychannel", "state": "serving"}])),
-    ];
-    node.client_side.sections.extend(sections.map(|(name, section)| (name.to_owned(), section)));
+    node.panics = Some(Default::default());
+    node.client_side.traces = Some(Default::default());
+    node.client_side.audit = serde_json::from_value(json!([{"log": "others", "written": 0, "lost": 0}])).unwrap();
     node.groups[0].catch_up.channels.push(ChannelReport { channel: "mychannel".to_owned(), from: 42, to: 50 });
     node.traffic[0].broadcast.push(BroadcastSnapshot {
         message_type: "ENDORSER_TRANSACTION",

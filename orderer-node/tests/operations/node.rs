@@ -7,8 +7,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::traffic::{CallSnapshot, Method, ProductionSnapshot};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
-use frontend_shim::status::{ChannelReport, CountersReport, StatusReport};
-use mod_smart::Epoch;
+use frontend_shim::status::{ChannelReport, ClientSideReport, CountersReport};
+use mod_smart::{Epoch, FrontendId};
 use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::disk_space::DiskSpace;
 use orderer_node::execution::application::ApplicationCounts;
@@ -17,10 +17,11 @@ use orderer_node::http_server::HttpTls;
 use orderer_node::operations;
 use orderer_node::operations::{
     ChannelMeasurements, ConsenterCertificate, GroupMeasurements, LogSpec, Measurements, Observed, Operations,
-    ProcessFigures, Snapshot, Version, WatchedCertificate,
+    ProcessFigures, Snapshot, Version,
 };
 use orderer_node::status::{
-    GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport, RegencyChangeReport,
+    FrontendHistory, GroupReport, JournalReport, MemberReport, MisbehaviourReport, NodeReport, OrderingReport,
+    RegencyChangeReport, ServiceReport, WatchedCertificate,
 };
 use replica_host::histogram::{Distribution, Histogram};
 use replica_host::mesh::{MeshAcceptorCounters, PeerCounters};
@@ -28,6 +29,7 @@ use replica_host::net::listener::ListenerCounters;
 use replica_host::replica::disk_thread::DiskFigures;
 use replica_host::replica::observation::ProtocolFigures;
 use replica_host::stages::{StageFigures, StageReport};
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 /// When every snapshot is taken.
@@ -101,7 +103,6 @@ pub fn well() -> Snapshot {
         node: report(),
         measurements: measurements(),
         channels: vec![channel("mychannel", 42), channel("other", 1)],
-        failures: std::collections::BTreeMap::new(),
         certificates: vec![
             WatchedCertificate { name: "signing".to_owned(), not_after_unix_s: end(300) },
             WatchedCertificate { name: "tls".to_owned(), not_after_unix_s: end(20) },
@@ -132,6 +133,12 @@ pub fn well() -> Snapshot {
 pub fn channel(name: &str, height: u64) -> ChannelInfo {
     let id = ChannelId::new(name).unwrap();
     ChannelInfo { id, relation: ConsensusRelation::Consenter, status: ChannelStatus::Active, height }
+}
+
+/// The verdict on a channel, from the other fields of its JSON.
+pub fn verdict(channel: &str, mut fields: serde_json::Value) -> ServiceReport {
+    fields["channel"] = channel.into();
+    serde_json::from_value(fields).unwrap()
 }
 
 /// Durations of so many milliseconds.
@@ -199,25 +206,27 @@ fn report() -> NodeReport {
         connections_opened: 7,
         connections_closed: 5,
     };
+    let mut frontend_history = FrontendHistory::default();
+    frontend_history.note(vec![(FrontendId([1; 32]), frontend())]);
     NodeReport {
-        client_side: StatusReport {
+        client_side: ClientSideReport {
             version: "1.2.3".to_owned(),
-            complaints: Vec::new(),
             channels: vec![served("mychannel", 42), served("other", 1)],
             counters,
-            sections: [].into(),
+            ..ClientSideReport::default()
         },
+        services: ["mychannel", "other"].map(|name| verdict(name, json!({ "state": "serving" }))).into(),
         traffic: frontend_shim::status::Counters::default().traffic(&frontend_shim::channels::Channels::new().unwrap()),
         groups: vec![group()],
-        left_over: Vec::new(),
-        resting: Vec::new(),
         mesh_door: MeshAcceptorCounters { strangers: 2, ..MeshAcceptorCounters::default() },
         frontends: vec![frontend()],
+        frontend_history,
         listeners: vec![ListenerCounters { accepted: 12, ..ListenerCounters::default() }],
         stages: StageReport {
             process_ns: 5_000_000_000,
             stages: vec![StageFigures { stage: "cut".to_owned(), processor_ns: 1_500_000_000, entries: 300 }],
         },
+        ..NodeReport::default()
     }
 }
 

@@ -1,16 +1,18 @@
 //! `/readyz` fails for exactly the reasons for which a part of the node is of no use.
 
-use orderer_node::channel_table::info::{ChannelStatus, ConsensusRelation};
 use orderer_node::execution::catch_up::{CatchUpReport, ChannelReport};
 use orderer_node::operations::{Snapshot, readiness};
+use orderer_node::status::{NodeReport, Omission};
 use serde_json::json;
 
-use super::node::{channel, serve, well};
+use super::node::{serve, verdict, well};
 use crate::http::get;
 
-/// The reasons after a change, each with its part.
+/// The reasons after a change, each with its part. A group gives reasons only while it serves no channel, so the
+/// snapshot has no verdicts.
 fn reasons(change: impl FnOnce(&mut Snapshot)) -> Vec<String> {
     let mut snapshot = well();
+    snapshot.node.services.clear();
     change(&mut snapshot);
     let parts = readiness(&snapshot).into_iter();
     parts.flat_map(|part| part.reasons.into_iter().map(move |reason| format!("{}: {reason}", part.component))).collect()
@@ -26,7 +28,11 @@ async fn a_node_that_is_ready_lists_its_parts_and_one_that_is_not_gives_the_reas
         "components": [ready("disk"), ready("group 01234567"), ready("channel mychannel"), ready("channel other")],
     });
     assert_eq!((answer.status, answer.json()), (200, expected));
-    served.change(|snapshot| snapshot.node.groups[0].ordering.is_silent = true);
+    served.change(|snapshot| {
+        let waiting = json!({ "state": "waiting", "reason": "no_quorum", "cause": "why", "remedy": "How" });
+        snapshot.node.services = ["mychannel", "other"].map(|name| verdict(name, waiting.clone())).into();
+        snapshot.node.groups[0].ordering.is_silent = true;
+    });
     let answer = get("/readyz").send(served.address).await;
     assert_eq!((answer.status, answer.json()["status"].as_str()), (503, Some("Service Unavailable")));
     let told = &answer.json()["components"][1];
@@ -34,6 +40,7 @@ async fn a_node_that_is_ready_lists_its_parts_and_one_that_is_not_gives_the_reas
         "component": "group 01234567", "ready": false, "reasons": ["it does not vote yet: it is new to the group, or has no journal of it"],
     });
     assert_eq!(*told, expected);
+    assert_eq!(answer.json()["components"][2]["reasons"], json!(["why. How"]));
 }
 
 #[test]
@@ -92,9 +99,8 @@ async fn a_stuck_channel_fails_the_question_of_runbooks_and_not_that_of_load_bal
         (&serving, &returning, [503, 503, 200, 503]),
         (&following, &stuck, [503, 503, 200, 503]),
     ] {
-        let mut verdicts = json!([first, second]);
-        (verdicts[0]["channel"], verdicts[1]["channel"]) = (json!("mychannel"), json!("other"));
-        served.change(|snapshot| drop(snapshot.node.client_side.sections.insert("service".to_owned(), verdicts)));
+        let verdicts = vec![verdict("mychannel", first.clone()), verdict("other", second.clone())];
+        served.change(|snapshot| snapshot.node.services = verdicts);
         for (query, status) in
             ["", "?all", "?channel=mychannel", "?channel=mychannel&channel=other"].iter().zip(expected)
         {
@@ -124,44 +130,15 @@ fn a_full_disk_is_a_reason() {
     );
 }
 
-#[test]
-fn channels_are_unready_until_they_are_open_and_followers_need_not_be() {
-    let state = |name: &'static str, relation| {
-        reasons(move |snapshot| {
-            snapshot.node.client_side.channels[0].state = name.to_owned();
-            snapshot.channels[0].relation = relation;
-        })
-    };
-    let opening = state("opening", ConsensusRelation::Consenter);
-    assert_eq!(opening, ["channel mychannel: it is not open: too few of its consenters have joined it"]);
-    assert!(state("opening", ConsensusRelation::Follower).is_empty());
-    let errored = state("errored", ConsensusRelation::Follower);
-    assert_eq!(errored, ["channel mychannel: its blocks can no longer be stored or collected"]);
-
-    let onboarding = reasons(|snapshot| {
-        let mut joined = channel("third", 3);
-        joined.status = ChannelStatus::Onboarding;
-        snapshot.channels.push(joined);
-    });
-    assert_eq!(onboarding, ["channel third: the blocks up to the one it was joined with are being fetched"]);
-    let failed = reasons(|snapshot| snapshot.channels[1].status = ChannelStatus::Failed);
-    assert_eq!(failed, ["channel other: the last operation on it failed"]);
-    let known = reasons(|snapshot| {
-        snapshot.channels[1].status = ChannelStatus::Failed;
-        snapshot.failures.insert(snapshot.channels[1].id.clone(), "it is another chain".to_owned());
-    });
-    assert_eq!(known, ["channel other: it is another chain"]);
-}
-
 #[tokio::test]
-async fn a_node_may_not_stop_during_its_readmission_to_a_former_group_but_may_as_a_follower_without_sources() {
+async fn a_node_may_not_stop_during_a_readmission_or_with_a_flawed_journal_but_may_with_another_omission() {
     let served = serve(None, true).await;
-    for (omission, status) in [("this node does not vote yet in the former group", 503), ("no orderer", 200)] {
-        served.change(|snapshot| {
-            let sections = &mut snapshot.node.client_side.sections;
-            sections.insert("service".to_owned(), json!([{ "channel": "mychannel", "state": "serving" }]));
-            sections.insert("omissions".to_owned(), json!({ "mychannel": omission }));
-        });
+    // All have the same text, so only the kind can decide.
+    let why = || "why".to_owned();
+    for (omission, status) in
+        [(Omission::Rejoining(why()), 503), (Omission::FlawedJournal(why()), 503), (Omission::Other(why()), 200)]
+    {
+        served.change(|snapshot| snapshot.node.omissions = [("mychannel".to_owned(), omission)].into());
         assert_eq!(get("/ok-to-stop").send(served.address).await.status, status);
     }
 }
@@ -170,11 +147,7 @@ async fn a_node_may_not_stop_during_its_readmission_to_a_former_group_but_may_as
 #[tokio::test]
 async fn a_node_that_serves_with_little_disk_space_keeps_its_clients() {
     let served = serve(None, true).await;
-    served.change(|snapshot| {
-        let service = json!([{ "channel": "mychannel", "state": "serving" }]);
-        snapshot.node.client_side.sections.insert("service".to_owned(), service);
-        snapshot.disk.as_mut().unwrap().free_bytes = 900 << 20;
-    });
+    served.change(|snapshot| snapshot.disk.as_mut().unwrap().free_bytes = 900 << 20);
     for (path, status) in [("/readyz", 200), ("/readyz?channel=mychannel", 200), ("/readyz?all", 503)] {
         assert_eq!(get(path).send(served.address).await.status, status, "{path}");
     }
@@ -185,12 +158,7 @@ async fn a_channel_whose_peers_refuse_the_certificate_does_not_make_a_node_ready
     let served = serve(None, true).await;
     let (one, both) = (json!({ "mychannel": "refused" }), json!({ "mychannel": "refused", "other": "refused" }));
     for (refused, of_node) in [(one, 200), (both, 503)] {
-        served.change(|snapshot| {
-            let services = ["mychannel", "other"].map(|name| json!({ "channel": name, "state": "serving" }));
-            let sections = &mut snapshot.node.client_side.sections;
-            sections.insert("service".to_owned(), json!(services));
-            sections.insert("refused_by_peers".to_owned(), refused.clone());
-        });
+        served.change(|snapshot| snapshot.node.refused_by_peers = serde_json::from_value(refused.clone()).unwrap());
         for (path, status) in [("/readyz", of_node), ("/readyz?channel=mychannel", 503)] {
             assert_eq!(get(path).send(served.address).await.status, status, "{path} with {refused}");
         }
@@ -200,20 +168,20 @@ async fn a_channel_whose_peers_refuse_the_certificate_does_not_make_a_node_ready
 #[tokio::test]
 async fn the_page_and_the_status_say_what_readyz_says() {
     let served = serve(None, true).await;
-    let of_channel = json!({ "mychannel": "why" });
-    let no_channel = "no channel is joined. Join one with osnadmin; if there were some, check data_dir and its volume";
-    for (section, complaint, expected) in [
-        (None, None, [true, true]),
-        (Some(("refused_by_peers", of_channel.clone())), None, [false, false]),
-        (None, Some(no_channel), [false, false]),
-        (Some(("omissions", of_channel)), None, [true, false]),
-        (Some(("hold_up", json!("why"))), None, [true, false]),
-    ] {
+    type Change = fn(&mut NodeReport);
+    let cases: [(Change, _); 5] = [
+        (|_| {}, [true, true]),
+        (
+            |node| node.refused_by_peers = ["mychannel", "other"].map(|id| (id.to_owned(), "why".to_owned())).into(),
+            [false, false],
+        ),
+        (|node| (node.is_frontend, node.services) = (true, Vec::new()), [false, false]),
+        (|node| node.omissions = [("mychannel".to_owned(), Omission::Other("why".to_owned()))].into(), [true, false]),
+        (|node| node.hold_up = Some("why".to_owned()), [true, false]),
+    ];
+    for (change, expected) in cases {
         let mut snapshot = well();
-        let report = &mut snapshot.node.client_side;
-        report.sections.insert("service".to_owned(), json!([{ "channel": "mychannel", "state": "serving" }]));
-        report.sections.extend(section.map(|(name, content)| (name.to_owned(), content)));
-        report.complaints.extend(complaint.map(str::to_owned));
+        change(&mut snapshot.node);
         served.change(|told| *told = snapshot.clone());
         let answer = get("/readyz").send(served.address).await;
         let (parts, page) = (answer.json()["components"].take(), get("/status.json").send(served.address).await.json());

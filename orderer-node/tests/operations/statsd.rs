@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use orderer_node::config::{Statsd, StatsdNetwork};
 use orderer_node::operations::{Observed, Operations, Snapshot, push};
-use serde_json::json;
+use orderer_node::status::Omission;
 use tokio::io::{AsyncBufReadExt as _, BufReader, Lines};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -152,9 +152,7 @@ async fn a_node_that_cannot_report_takes_back_that_its_channels_are_served() {
                 // It ends as a report that hangs does, without the wait.
                 std::panic::resume_unwind(Box::new(()));
             }
-            let (mut snapshot, service) = (well(), json!([{ "channel": "mychannel", "state": "serving" }]));
-            snapshot.node.client_side.sections.insert("service".to_owned(), service);
-            snapshot
+            well()
         }
     }
 
@@ -173,9 +171,11 @@ async fn a_part_that_is_listed_only_while_it_is_unready_does_not_stay_unready() 
     let (mut lines, _sending) = lines_of(told.clone()).await;
     // The process before this one may have left them at 0.
     wait_for(&mut lines, &["ready.changes", "ready.channels"], 1).await;
-    let troubles = [("hold_up", json!("why")), ("omissions", json!({ "lost": "why" }))];
-    told.0.lock().unwrap().node.client_side.sections.extend(troubles.map(|(name, it)| (name.to_owned(), it)));
+    let mut troubled = well();
+    troubled.node.hold_up = Some("why".to_owned());
+    troubled.node.omissions.insert("lost".to_owned(), Omission::Other("why".to_owned()));
+    *told.0.lock().unwrap() = troubled;
     wait_for(&mut lines, &["ready.changes", "ready.channel_lost"], 0).await;
-    told.0.lock().unwrap().node.client_side.sections.clear();
+    *told.0.lock().unwrap() = well();
     wait_for(&mut lines, &["ready.changes", "ready.channel_lost"], 1).await;
 }

@@ -1,11 +1,10 @@
 //! With TLS the API wants a certificate of an authority that the configuration names.
 
 use orderer_node::channels::participation;
-use orderer_node::channels::participation::ParticipationSettings;
 use orderer_node::http_server::HttpTls;
 use tokio_util::sync::CancellationToken;
 
-use super::registrar::FakeRegistrar;
+use super::registrar::{BODY_BYTES_MAX, FakeRegistrar};
 use crate::http::authority::Authority;
 use crate::http::get;
 
@@ -22,9 +21,8 @@ fn tls(authority: &Authority, client_auth_required: bool) -> HttpTls {
 async fn a_client_is_served_with_a_certificate_of_a_trusted_authority_and_not_otherwise() {
     let (authority, stranger) = (Authority::new("ours"), Authority::new("another"));
     let (registrar, stop) = (FakeRegistrar::with(&["a"]), CancellationToken::new());
-    let settings = ParticipationSettings::default();
     let tls = tls(&authority, true);
-    let served = participation::serve("127.0.0.1:0", Some(&tls), settings, registrar, stop).await.unwrap();
+    let served = participation::serve("127.0.0.1:0", Some(&tls), BODY_BYTES_MAX, registrar, stop).await.unwrap();
     let ask = |identity| {
         let (authority, address) = (&authority, served.address());
         async move { get("/participation/v1/channels").send_tls(address, authority, identity).await }
@@ -41,7 +39,7 @@ async fn tls_without_client_certificates_is_a_mistake_that_is_said_at_the_start(
     let authority = Authority::new("ours");
     let (registrar, stop) = (FakeRegistrar::with(&[]), CancellationToken::new());
     let tls = tls(&authority, false);
-    let refused = participation::serve("127.0.0.1:0", Some(&tls), ParticipationSettings::default(), registrar, stop);
+    let refused = participation::serve("127.0.0.1:0", Some(&tls), BODY_BYTES_MAX, registrar, stop);
     let text = refused.await.unwrap_err().to_string();
     assert_eq!(text, "Admin.TLS.ClientAuthRequired must be true when Admin.TLS.Enabled is");
 }

@@ -1,9 +1,9 @@
 //! The GET requests of the participation API.
 
 use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
-use orderer_node::channels::participation::{FetchError, ParticipationSettings};
+use orderer_node::channels::participation::FetchError;
 
-use super::registrar::{block, info, serve, serve_with};
+use super::registrar::{block, info, serve};
 use crate::http::{ask, get};
 
 const CHANNELS: &str = "/participation/v1/channels";
@@ -160,17 +160,4 @@ async fn other_paths_lead_nowhere_and_the_base_leads_to_the_channels() {
         assert_eq!((answer.status, answer.text()), (404, "404 page not found\n"), "{path}");
         assert_eq!(answer.header("content-type"), Some("text/plain; charset=utf-8"));
     }
-}
-
-#[tokio::test]
-async fn an_api_that_is_switched_off_says_so_on_every_path() {
-    let off = ParticipationSettings { is_enabled: false, ..ParticipationSettings::default() };
-    let served = serve_with(&["a"], off).await;
-    for (method, path) in
-        [("GET", "channels"), ("POST", "channels"), ("DELETE", "channels/a"), ("GET", ""), ("GET", "x")]
-    {
-        let answer = ask(method, &format!("/participation/v1/{path}")).send(served.address).await;
-        assert_eq!((answer.status, answer.error().as_str()), (503, "channel participation API is disabled"));
-    }
-    assert_eq!(get("/elsewhere").send(served.address).await.status, 404);
 }

@@ -7,12 +7,11 @@ use std::time::Duration;
 
 use fabric_proto::common::HeaderType;
 use orderer_node::channels::participation;
-use orderer_node::channels::participation::ParticipationSettings;
 use orderer_node::http_server::HttpTls;
 use skips::deadline::InTime as _;
 use tokio_util::sync::CancellationToken;
 
-use super::registrar::{FakeRegistrar, GENESIS, block, update_envelope};
+use super::registrar::{BODY_BYTES_MAX, FakeRegistrar, GENESIS, block, update_envelope};
 use crate::http::authority::Authority;
 
 /// `osnadmin` with the keys of an administrator.
@@ -59,8 +58,8 @@ async fn osnadmin_lists_joins_updates_fetches_and_removes() {
         time_shift: Duration::ZERO,
     };
     let (registrar, stop) = (FakeRegistrar::with(&[]), CancellationToken::new());
-    let settings = ParticipationSettings::default();
-    let served = participation::serve("127.0.0.1:0", Some(&tls), settings, registrar.clone(), stop).await.unwrap();
+    let served =
+        participation::serve("127.0.0.1:0", Some(&tls), BODY_BYTES_MAX, registrar.clone(), stop).await.unwrap();
     let osnadmin = Osnadmin {
         program: programs.join("osnadmin"),
         folder: folder.path().to_owned(),

@@ -12,11 +12,9 @@ use fabric_proto::common::{
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use orderer_node::channel_table::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
+use orderer_node::channel_table::info::{BlockChoice, ChannelInfo, ChannelStatus, ConsensusRelation};
 use orderer_node::channels::participation;
-use orderer_node::channels::participation::{
-    BlockChoice, FetchError, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError, UpdateError,
-};
+use orderer_node::channels::participation::{FetchError, JoinBlock, JoinError, Registrar, RemoveError, UpdateError};
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
@@ -139,6 +137,9 @@ pub fn update_envelope(channel: &str, header_type: HeaderType) -> Vec<u8> {
     Envelope { payload: payload.encode_to_vec().into(), signature: Bytes::new() }.encode_to_vec()
 }
 
+/// The default of `ChannelParticipation.MaxRequestBodySize`.
+pub const BODY_BYTES_MAX: usize = 1 << 20;
+
 /// The API in the clear.
 pub struct Served {
     pub address: SocketAddr,
@@ -146,11 +147,8 @@ pub struct Served {
 }
 
 pub async fn serve(names: &[&str]) -> Served {
-    serve_with(names, ParticipationSettings::default()).await
-}
-
-pub async fn serve_with(names: &[&str], settings: ParticipationSettings) -> Served {
     let registrar = FakeRegistrar::with(names);
-    let serving = participation::serve("127.0.0.1:0", None, settings, registrar.clone(), CancellationToken::new());
+    let serving =
+        participation::serve("127.0.0.1:0", None, BODY_BYTES_MAX, registrar.clone(), CancellationToken::new());
     Served { address: serving.await.unwrap().address(), registrar }
 }

@@ -21,7 +21,7 @@ async fn the_status_report_is_fetched_over_its_socket() {
     let path = dir.path().join("status");
     let (channels, counters) = (server.channels.clone(), Arc::clone(&server.counters));
     let report = Arc::new(move || {
-        let mut report = StatusReport::of(&channels, &counters);
+        let mut report = StatusReport::from(frontend_shim::status::ClientSideReport::of(&channels, &counters));
         report.sections.insert("relay".into(), serde_json::json!({ "waiting": 3 }));
         report
     });

@@ -20,9 +20,11 @@ use futures::future::join_all;
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::{Follower, NEWEST_WAIT_MAX, PullEnd};
+use super::Follower;
 use crate::client::{Content, Seek};
-use crate::commands::migration::is_ours;
+use crate::data_folder::overtaken::is_ours;
+use crate::ledgers::pull_end::PullEnd;
+use crate::ledgers::queries::NEWEST_WAIT_MAX;
 use crate::ledgers::sources::{OpenError, Source, witnesses};
 use crate::tasks::spawn_blocking;
 

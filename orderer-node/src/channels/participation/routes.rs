@@ -17,25 +17,20 @@ use fabric_proto::common::{Block, Envelope};
 use fabric_proto::{ChannelId, ChannelIdError};
 use prost::Message as _;
 
-use super::{
-    BlockChoice, FetchError, JOIN_LATER, JoinBlock, JoinError, ParticipationSettings, Registrar, RemoveError,
-    UpdateError, answer, audit, form, update_envelope,
-};
-use crate::channel_table::info::ChannelStatus;
+use super::backend::{JoinBlock, Registrar};
+use super::errors::{FetchError, JOIN_LATER, JoinError, RemoveError, UpdateError};
+use super::{answer, audit, form, update_envelope};
+use crate::channel_table::info::{BlockChoice, ChannelStatus};
 
 /// The API as a router: every path, and 404 for all others.
-pub fn router(registrar: Arc<dyn Registrar>, settings: ParticipationSettings) -> Router {
-    if !settings.is_enabled {
-        let paths = Router::new().route(BASE, any(on_disabled)).route(&format!("{BASE}{{*rest}}"), any(on_disabled));
-        return paths.fallback(on_other_path);
-    }
+pub fn router(registrar: Arc<dyn Registrar>, body_bytes_max: usize) -> Router {
     Router::new()
         .route(BASE, any(on_base))
         .route(answer::CHANNELS, any(on_channels))
         .route(&format!("{}/{{channel}}", answer::CHANNELS), any(on_channel))
         .route(&format!("{}/{{channel}}/blocks/{{block}}", answer::CHANNELS), any(on_block))
         .fallback(on_other_path)
-        .with_state(Api { registrar, body_bytes_max: settings.body_bytes_max })
+        .with_state(Api { registrar, body_bytes_max })
 }
 
 #[derive(Clone)]
@@ -51,10 +46,6 @@ impl From<Refused> for Response {
     fn from(Refused(status, text): Refused) -> Self {
         answer::refusal(status, &text)
     }
-}
-
-async fn on_disabled() -> Response {
-    answer::refusal(StatusCode::SERVICE_UNAVAILABLE, "channel participation API is disabled")
 }
 
 async fn on_other_path() -> Response {

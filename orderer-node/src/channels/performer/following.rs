@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use block_store::consenter_history::settings_named_in;
+use block_store::consenter_history::{ConsenterSpan, settings_named_in};
+use block_store::group::OrderingGroup;
 use block_store::ledger::Ledger;
 use channel_life::life::{Event, Why};
 use channel_life::notes::Mark;
@@ -16,11 +17,15 @@ use prost::Message as _;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Performer, Reporter, failure};
+use super::{Performer, failure};
+use crate::channel_table::entry::Entry;
+use crate::channel_table::following::{Following, Progress};
 use crate::channel_table::info::ConsensusRelation;
-use crate::channels::follower::{Certificates, Follower, Outcome, Progress};
-use crate::channels::registrar::{Entry, Following};
+use crate::channels::follower::{Certificates, Follower, Outcome};
+use crate::channels::registrar::Registrar;
+use crate::channels::reporter::Reporter;
 use crate::data_folder::join_block::group_of;
+use crate::data_folder::stored_settings;
 use crate::groups::relays::Relayed;
 use crate::health::fitness;
 use crate::tasks::{spawn, spawn_blocking};
@@ -28,73 +33,84 @@ use crate::tasks::{spawn, spawn_blocking};
 impl Performer<'_> {
     /// Serves the channel through the group of this span. Also returns the config sequence that names that group.
     pub(super) fn relay(&self, id: &ChannelId, at: usize) -> anyhow::Result<(Relayed, u64)> {
-        let (hosting, material, span) = (&self.inner.hosting, self.material(id)?, self.span(id, at)?);
-        let (group, served) = (span.group(hosting.settings())?, self.inner.serve(&span.config, &material.ledger)?);
+        let (hosting, surveyed, span) = (&self.registrar.hosting, self.surveyed(id)?, self.span(id, at)?);
+        let (group, served) = (span.group(hosting.settings())?, self.registrar.serve(&span.config, &surveyed.ledger)?);
         let file = FileSettings { settings: hosting.settings(), checkpoint_interval: None };
-        served.note_settings(&group, settings_named_in(material.spans.iter().take(at + 1)), file);
+        served.note_settings(&group, settings_named_in(surveyed.spans.iter().take(at + 1)), file);
         served.install_config(span.config.clone());
         tracing::info!("channel {id}: {} nodes order it now, in group {}", group.view().n(), group.id());
         Ok((hosting.relays.attach(served, group)?, span.config.sequence()))
+    }
+
+    /// The group of this span, if it has decided with this data folder under keys that this node lacks. Reads files.
+    fn group_under_other_keys(&self, span: &ConsenterSpan) -> Option<Arc<OrderingGroup>> {
+        let Registrar { hosting, keys, .. } = &**self.registrar;
+        let group = hosting.former_group(span).ok().filter(|group| keys.membership(group).is_none())?;
+        stored_settings::has_decided(hosting.dir(), group.id()).ok()?.then(|| Arc::new(group))
     }
 
     pub(super) fn follow(
         &self,
         reporter: Reporter,
         why: Why,
-        (next, attempt): (u64, usize),
+        next: u64,
+        attempt: usize,
         relay: Option<(Relayed, u64)>,
     ) -> anyhow::Result<()> {
-        let (inner, id) = (self.inner, reporter.id.clone());
-        let (material, is_taking_over) = (self.material(&id)?, Mark::is_asking(inner.store.marked(&id)?));
-        let (join, ledger, height) = (material.join.clone(), Arc::clone(&material.ledger), material.ledger.height());
+        let (registrar, id) = (self.registrar, reporter.id.clone());
+        let (surveyed, is_taking_over) = (self.surveyed(&id)?, Mark::is_asking(registrar.store.marked(&id)?));
+        let (join, ledger, height) = (surveyed.join.clone(), Arc::clone(&surveyed.ledger), surveyed.ledger.height());
         match why {
             Why::Onboarding => {}
-            Why::NoMember => inner.hosting.set_elsewhere(&id),
+            Why::NoMember => registrar.hosting.set_elsewhere(&id),
             Why::Fenced => tracing::warn!(channel = %id, height,
                 "this node has given up the channel's group in a recovery: it follows the channel until it has the recovery block"),
             Why::Left => tracing::warn!(channel = %id, height,
                 "this node has ordered later blocks of the channel with other consenters: they are fetched from those who have them"),
         }
         // Once the join block is stored, a later configuration is what made this node a follower.
-        let is_member =
-            why == Why::Onboarding && group_of(&join.config).is_ok_and(|group| inner.keys.membership(&group).is_some());
+        let is_member = why == Why::Onboarding
+            && group_of(&join.config).is_ok_and(|group| registrar.keys.membership(&group).is_some());
         let progress = Arc::new(Progress::new(&join).fenced(why == Why::Fenced));
         let following = Following {
             relation: if is_member { ConsensusRelation::Consenter } else { ConsensusRelation::Follower },
             join_number: join.number,
             ledger: Arc::clone(&ledger),
             progress: Arc::clone(&progress),
-            seat: Arc::default(),
-            deserted: material.spans.last().filter(|_| why == Why::NoMember).and_then(|span| inner.deserted(span)),
+            intended: Arc::default(),
+            group_under_other_keys: surveyed
+                .spans
+                .last()
+                .filter(|_| why == Why::NoMember)
+                .and_then(|span| self.group_under_other_keys(span)),
             is_member: Arc::new(is_member.into()),
             relayed: relay.as_ref().map(|(relayed, _)| relayed.clone()),
         };
         tracing::info!(channel = %id, relation = ?following.relation, join_block = join.number, height, "following the channel");
-        let (is_served, certificates) = (relay.is_some(), Certificates::new(inner.hosting.settings().clone()));
+        let (is_served, certificates) = (relay.is_some(), Certificates::new(registrar.hosting.settings().clone()));
         let mut tasks = Vec::new();
-        if inner.keys.may_vote {
-            tasks.push(spawn(fitness::watch_follower(reporter.inner.clone(), following.clone())));
+        if registrar.keys.may_vote {
+            tasks.push(spawn(fitness::watch_follower(Arc::downgrade(&registrar.health.fitness), following.clone())));
         }
         if is_taking_over {
             tasks.push(spawn(wait_until_continued(reporter.clone(), Arc::clone(&ledger))));
         }
         if let Some((relayed, sequence)) = relay {
-            tasks.push(spawn(inner.hosting.relays.clone().route(relayed.clone())));
+            tasks.push(spawn(registrar.hosting.relays.clone().route(relayed.clone())));
             tasks.push(spawn(wait_for_move(reporter.clone(), relayed, sequence, Arc::clone(&progress))));
         } else {
-            tasks.push(spawn(keep_trusting(inner.channels.clone(), progress.config.subscribe())));
-            let (asked, puller, ledger) = (Arc::clone(&progress), inner.puller.clone(), Arc::clone(&ledger));
-            tasks.push(spawn(async move { asked.ask_how_far(&puller, &ledger).await }));
+            tasks.push(spawn(keep_trusting(registrar.channels.clone(), progress.config.subscribe())));
+            let (asked, puller, ledger) = (Arc::clone(&progress), registrar.puller.clone(), Arc::clone(&ledger));
+            tasks.push(spawn(async move { asked.poll_tips(&puller, &ledger).await }));
         }
-        let (keys, puller) = (inner.keys.clone(), inner.puller.clone());
-        let (registrar, role) = (reporter.inner.clone(), Default::default());
+        let (keys, puller) = (registrar.keys.clone(), registrar.puller.clone());
         let is_onboarding = why == Why::Onboarding;
         let follower = Follower {
             join,
             ledger,
             next,
-            registrar,
-            role,
+            registrar: reporter.registrar.clone(),
+            role: Default::default(),
             keys,
             puller,
             progress,
@@ -105,7 +121,7 @@ impl Performer<'_> {
         };
         tasks.push(spawn(follow_to_the_end(reporter, follower)));
         let tasks = tasks.into_iter().map(AbortOnDropHandle::new).collect();
-        inner.entries().insert(id, Entry::Follower { following, _tasks: tasks });
+        registrar.table.entries_mut().insert(id, Entry::Follower { following, _tasks: tasks });
         Ok(())
     }
 }

@@ -7,13 +7,12 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 
 use super::Performer;
-use crate::channels::registrar::Entry;
-use crate::groups::hosting::HostedGroup;
+use crate::channel_table::entry::Entry;
 
 impl Performer<'_> {
     /// None while the group does not run.
     pub(super) fn look_at_name(&self, id: &ChannelId, group: GroupId) -> Option<Input> {
-        let hosted = self.inner.hosting.find(group)?;
+        let hosted = self.registrar.hosting.find(group)?;
         let rules = hosted.group.sessions.validator.rules();
         let occupant = rules.stretch(id).map(|stretch| Occupant {
             opened_at: stretch.opened_at,
@@ -29,27 +28,14 @@ impl Performer<'_> {
     }
 
     pub(super) fn hold_back(&self, id: &ChannelId, group: GroupId, readable: Option<usize>) -> anyhow::Result<()> {
-        let ledger = self.inner.opened_ledger(id)?;
+        let ledger = self.registrar.ledgers.opened_ledger(id)?;
         if let Some(span) = readable {
-            self.inner.serve(&self.span(id, span)?.config, &ledger)?;
+            self.registrar.serve(&self.span(id, span)?.config, &ledger)?;
         }
-        self.inner.entries().insert(id.clone(), Entry::HeldBack { group, height: self.inner.next_final(&ledger) });
+        self.registrar
+            .table
+            .entries_mut()
+            .insert(id.clone(), Entry::HeldBack { group, height: self.registrar.next_final(&ledger) });
         Ok(())
     }
 }
-
-/// What the closing of a chain waits for.
-pub(crate) fn awaited(hosted: &HostedGroup, id: &ChannelId) -> String {
-    let host = &hosted.group.sessions;
-    let (rules, members) = (host.validator.rules(), host.view.replicas().zip(host.group.consenters()));
-    if rules.level() < Level::GUARDED {
-        return format!("the group is at level {}", rules.level());
-    }
-    let voters = rules.closings().voters(id);
-    let missing = members.filter(|(member, _)| !voters.contains(*member)).map(|(_, it)| format!("node {}", it.id));
-    format!("not agreed yet: {}", missing.collect::<Vec<_>>().join(", "))
-}
-
-pub(super) const REFUSED: &str = "its ordering group has another chain of this name. If other nodes serve the channel, \
-                                  remove it here and join it again. If none does, keep it: this ledger may be needed for \
-                                  a recovery";

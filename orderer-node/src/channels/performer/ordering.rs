@@ -19,10 +19,13 @@ use mod_smart::GroupId;
 use tokio::sync::watch;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::{Performer, Reporter};
+use super::Performer;
+use crate::channel_table::entry::{Awaited, Entry};
+use crate::channel_table::guard_findings::FindingsCache;
 use crate::channels::move_detection;
-use crate::channels::registrar::{Entry, Inner};
-use crate::channels::takeover::{Awaited, ask_to_go_on};
+use crate::channels::registrar::Registrar;
+use crate::channels::reporter::Reporter;
+use crate::channels::takeover::ask_to_go_on;
 use crate::data_folder::join_block::signature_style;
 use crate::execution::joined::{JoinedChannel, NewestConfig};
 use crate::groups::hosting::Joining;
@@ -34,55 +37,59 @@ impl Performer<'_> {
     pub(super) async fn order(
         &mut self,
         reporter: Reporter,
-        (at, group): (usize, GroupId),
+        at: usize,
+        group: GroupId,
         opening: Opening,
         arrival: Arrival,
     ) -> anyhow::Result<()> {
-        let (inner, id) = (self.inner, reporter.id.clone());
-        let (material, span) = (self.material(&id)?, self.span(&id, at)?);
-        let configured = Some(span.group(inner.hosting.settings())?).filter(|configured| configured.id() == group);
-        let joining = inner.joining(span, configured.map_or_else(|| inner.hosting.former_group(span), Ok)?)?;
-        let vote = if opening == Opening::Vote { inner.vote(&id, &material.ledger, span, group).await? } else { None };
-        let served = inner.serve(&span.config, &material.ledger)?;
-        let named_in = settings_named_in(material.spans.iter().take(at + 1));
-        served.note_settings(&joining.group, named_in, inner.hosting.file_settings());
+        let (registrar, id) = (self.registrar, reporter.id.clone());
+        let (surveyed, span) = (self.surveyed(&id)?, self.span(&id, at)?);
+        let configured = Some(span.group(registrar.hosting.settings())?).filter(|configured| configured.id() == group);
+        let joining = registrar.joining(span, configured.map_or_else(|| registrar.hosting.former_group(span), Ok)?)?;
+        let vote =
+            if opening == Opening::Vote { registrar.vote(&id, &surveyed.ledger, span, group).await? } else { None };
+        let served = registrar.serve(&span.config, &surveyed.ledger)?;
+        let named_in = settings_named_in(surveyed.spans.iter().take(at + 1));
+        served.note_settings(&joining.group, named_in, registrar.hosting.file_settings());
         if let Some(us) = joining.group.consenter(joining.membership.me) {
-            served.note_signer(us, &inner.keys.serialised());
+            served.note_signer(us, &registrar.keys.serialised());
         }
         let channel = Arc::new(JoinedChannel {
             is_taken_over: matches!(opening, Opening::Takeover | Opening::TakenOver),
             opening: ArcSwapOption::new(vote.map(Arc::new)),
-            ..in_group(&joining, span, Arc::clone(&material.ledger), served)
+            ..in_group(&joining, span, Arc::clone(&surveyed.ledger), served)
         });
         // A member that learnt of the move from a tombstone has not been told its configuration.
         channel.on_config(span.config.clone());
         let takeover = (opening == Opening::Takeover).then(Awaited::default);
         let is_contradicted = Arc::new(AtomicBool::new(false));
-        let mut tasks = inner.watch_consenter(&reporter, &joining.group, &channel, takeover.clone(), &is_contradicted);
-        let guarded = Arc::new(guarding::Guarded::new(Arc::clone(&channel.served), inner.hosting.settings().clone()));
-        tasks.push(AbortOnDropHandle::new(spawn(guarding::log_findings(Arc::clone(&guarded)))));
+        let mut tasks =
+            registrar.watch_consenter(&reporter, &joining.group, &channel, takeover.clone(), &is_contradicted);
+        let cache = Arc::new(FindingsCache::new(Arc::clone(&channel.served), registrar.hosting.settings().clone()));
+        tasks.push(AbortOnDropHandle::new(spawn(guarding::log_findings(Arc::clone(&cache)))));
         let entry = Entry::Consenter {
             group,
             channel: Arc::clone(&channel),
             takeover,
             is_contradicted,
-            guarded,
+            guard_findings: cache,
             _tasks: tasks,
         };
-        inner.entries().insert(id.clone(), entry);
+        registrar.table.entries_mut().insert(id.clone(), entry);
         self.attach(Joining { channels: vec![(id, channel)], arrival, ..joining }).await
     }
 
-    /// A consenter tells the group its last block of the channel, which that does not know after a lost disk.
+    /// Takes the channel into a former group again. A consenter tells that group the channel's last block there, which
+    /// the group does not know after a lost disk.
     pub(super) async fn assist(&mut self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
         let span = self.span(id, at)?;
-        let mut joining = self.inner.joining(span, self.inner.hosting.former_group(span)?)?;
+        let mut joining = self.registrar.joining(span, self.registrar.hosting.former_group(span)?)?;
         joining.left_by.insert(id.clone());
-        let ordered = self.inner.ordered(id).map(|now| (Arc::clone(&now.served), now.is_taken_over));
+        let ordered = self.registrar.table.ordered(id).map(|now| (Arc::clone(&now.served), now.is_taken_over));
         let left_behind = || {
             let next = self.span(id, at + 1).ok().filter(|_| needs_those_who_leave(joining.group.view()))?;
-            let ledger = self.inner.followed(id)?;
-            Some((self.inner.channels.unlisted(next.config.clone(), ledger), false))
+            let ledger = self.registrar.table.followed(id)?;
+            Some((self.registrar.channels.unlisted(next.config.clone(), ledger), false))
         };
         if let Some((served, is_taken_over)) = ordered.or_else(left_behind) {
             let former = JoinedChannel {
@@ -95,30 +102,30 @@ impl Performer<'_> {
         if self.gathered.is_some() {
             self.attach(joining).await
         } else {
-            self.inner.hosting.attach_former(joining).await
+            self.registrar.hosting.attach_former(joining).await
         }
     }
 
     pub(super) async fn start_group(&mut self, id: &ChannelId, at: usize) -> anyhow::Result<()> {
         let span = self.span(id, at)?;
-        let joining = self.inner.joining(span, span.group(self.inner.hosting.settings())?)?;
+        let joining = self.registrar.joining(span, span.group(self.registrar.hosting.settings())?)?;
         self.attach(joining).await
     }
 
     pub(super) fn let_move(&self, id: &ChannelId, group: GroupId) {
-        self.inner.hosting.let_move(group, id);
-        if let Some(channel) = self.inner.ordered(id) {
+        self.registrar.hosting.let_move(group, id);
+        if let Some(channel) = self.registrar.table.ordered(id) {
             channel.served.level().on_moved();
             tracing::info!(channel = %id, height = channel.ledger.height(), "the channel has new consenters");
         }
     }
 
     pub(super) fn await_token(&self, reporter: Reporter) {
-        let keys = self.inner.keys.clone();
+        let keys = self.registrar.keys.clone();
         tracing::warn!(channel = %reporter.id, "the channel's ordering group starts when the token signs again");
         spawn(async move {
             tokio::time::sleep(RETRY_AFTER).await;
-            while reporter.inner.strong_count() > 0 && keys.token().is_some_and(|token| token.failure().is_some()) {
+            while reporter.registrar.strong_count() > 0 && keys.token().is_some_and(|token| token.failure().is_some()) {
                 tokio::time::sleep(RETRY_AFTER).await;
             }
             reporter.report(Event::TokenSigns);
@@ -126,7 +133,7 @@ impl Performer<'_> {
     }
 }
 
-impl Inner {
+impl Registrar {
     async fn vote(
         &self,
         id: &ChannelId,
@@ -157,23 +164,6 @@ impl Inner {
         Ok(served)
     }
 
-    pub(crate) fn ordered(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
-        match self.entries().get(id)? {
-            Entry::Consenter { channel, .. } => Some(Arc::clone(channel)),
-            _ => None,
-        }
-    }
-
-    /// The ledger of a follower that has reached its join block. Before that it may be replaced.
-    fn followed(&self, id: &ChannelId) -> Option<Arc<Ledger>> {
-        match self.entries().get(id)? {
-            Entry::Follower { following, .. } if following.ledger.height() > following.join_number => {
-                Some(Arc::clone(&following.ledger))
-            }
-            _ => None,
-        }
-    }
-
     fn watch_consenter(
         &self,
         reporter: &Reporter,
@@ -190,8 +180,9 @@ impl Inner {
         ];
         if let Some(awaited) = takeover {
             tasks.push(spawn(ask_to_go_on(
-                reporter.inner.clone(),
-                (reporter.id.clone(), group.id()),
+                reporter.registrar.clone(),
+                reporter.id.clone(),
+                group.id(),
                 joined(),
                 awaited,
             )));

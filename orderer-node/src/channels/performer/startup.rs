@@ -9,32 +9,31 @@ use fabric_proto::ChannelId;
 use tokio::sync::Semaphore;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::survey::Material;
-use super::{Performer, ends_start, failure};
+use super::{Performer, SurveyedLedger, ends_start, failure};
 use crate::data_folder::store::StoredJoins;
 use crate::ledgers::empty_removed;
 use crate::life_lock::Work;
 use crate::tasks::{spawn, spawn_blocking};
 
-type Surveyed = (ChannelId, anyhow::Result<(Survey, Material)>);
+type Surveyed = (ChannelId, anyhow::Result<(Survey, SurveyedLedger)>);
 
 impl Performer<'_> {
     /// Finishes removals, takes over what Fabric's orderer has left, and resumes the channels that are joined.
     pub(crate) async fn start(mut self, mut joins: StoredJoins) -> anyhow::Result<()> {
-        empty_removed(&self.inner.data_dir);
+        empty_removed(&self.registrar.data_dir);
         for id in &joins.removing {
             self.run(Input::ResumeRemoval(id.clone())).await?;
         }
-        let inner = Arc::clone(self.inner);
+        let registrar = Arc::clone(self.registrar);
         self.life.begin(Work::Node("taking over the chains of the orderer that was here before"));
-        let taking = spawn_blocking(move || inner.take_over(&mut joins).map(|failed| (failed, joins.joined)));
+        let taking = spawn_blocking(move || registrar.take_over(&mut joins).map(|failed| (failed, joins.joined)));
         let (failed, joined) = taking.await.context("reading the ledgers")??;
         let surveyed = self.survey_all(joined).await?;
         let mut all: Vec<_> = failed.into_iter().map(|(id, why)| (id, Found::NotTakenOver(why))).collect();
         for (id, surveyed) in surveyed {
             let found = match surveyed {
-                Ok((survey, material)) => {
-                    self.materials.insert(id.clone(), material);
+                Ok((survey, source)) => {
+                    self.surveyed_ledgers.insert(id.clone(), source);
                     Found::Joined(survey)
                 }
                 Err(error) if ends_start(&error) => return Err(error),
@@ -49,9 +48,12 @@ impl Performer<'_> {
     async fn survey_all(&mut self, joined: Vec<(ChannelId, Bytes)>) -> anyhow::Result<Vec<Surveyed>> {
         let (turns, mut surveys) = (Arc::new(Semaphore::new(SURVEYED_AT_ONCE)), Vec::new());
         for (id, block) in joined {
-            let (inner, turns, channel) = (Arc::clone(self.inner), Arc::clone(&turns), id.clone());
+            let (registrar, turns, channel) = (Arc::clone(self.registrar), Arc::clone(&turns), id.clone());
             let read = move || {
-                inner.open_joined(&channel, block).and_then(|(join, ledger)| inner.survey_checked(join, ledger))
+                registrar
+                    .ledgers
+                    .open_joined(&channel, block)
+                    .and_then(|(join, ledger)| registrar.survey_checked(join, ledger))
             };
             let survey = spawn(async move {
                 let _turn = turns.acquire().await;

@@ -13,44 +13,41 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::is_ordered_by_group;
 use prost::Message as _;
 
-use super::Performer;
-use crate::channels::registrar::Inner;
+use super::{Performer, SurveyedLedger};
+use crate::channels::registrar::Registrar;
 use crate::data_folder::join_block::JoinBlock;
 use crate::disk_space::is_lack_of_room;
 use crate::error_text::describe;
-use crate::ledgers::repair::REMEDY;
+use crate::ledgers::open_ledgers::REMEDY;
 use crate::tasks::spawn_blocking;
-
-/// What a survey was made from, for the steps that follow it.
-pub(super) struct Material {
-    pub(super) join: JoinBlock,
-    pub(super) ledger: Arc<Ledger>,
-    pub(super) spans: Vec<ConsenterSpan>,
-}
 
 impl Performer<'_> {
     pub(super) async fn survey(&mut self, id: &ChannelId) -> anyhow::Result<Survey> {
-        let (inner, channel, joining) = (Arc::clone(self.inner), id.clone(), self.joining.clone());
+        let (registrar, channel, joining) = (Arc::clone(self.registrar), id.clone(), self.joining.clone());
         let reading = spawn_blocking(move || {
-            let stored = || inner.store.read(&channel);
-            let (join, ledger) = match (joining, inner.opened_ledger(&channel)) {
-                (Some(join), ledger) => (join, ledger.or_else(|_| inner.open_ledger(&channel))?),
+            let stored = || registrar.store.read(&channel);
+            let (join, ledger) = match (joining, registrar.ledgers.opened_ledger(&channel)) {
+                (Some(join), ledger) => (join, ledger.or_else(|_| registrar.ledgers.open_ledger(&channel))?),
                 (None, Ok(ledger)) => (JoinBlock::decode(stored()?).map_err(anyhow::Error::msg)?, ledger),
                 // Its opening may be the step that has failed.
-                (None, Err(_)) => inner.open_joined(&channel, stored()?)?,
+                (None, Err(_)) => registrar.ledgers.open_joined(&channel, stored()?)?,
             };
-            inner.survey_checked(join, ledger)
+            registrar.survey_checked(join, ledger)
         });
-        let (survey, material) = reading.await.context("reading the ledger")??;
-        self.materials.insert(id.clone(), material);
+        let (survey, source) = reading.await.context("reading the ledger")??;
+        self.surveyed_ledgers.insert(id.clone(), source);
         Ok(survey)
     }
 }
 
-impl Inner {
+impl Registrar {
     /// Surveys a ledger that may be empty or damaged. What its group needs is read now, because damage that the group met
     /// while it starts would end the process.
-    pub(super) fn survey_checked(&self, join: JoinBlock, ledger: Arc<Ledger>) -> anyhow::Result<(Survey, Material)> {
+    pub(super) fn survey_checked(
+        &self,
+        join: JoinBlock,
+        ledger: Arc<Ledger>,
+    ) -> anyhow::Result<(Survey, SurveyedLedger)> {
         if join.number == 0 && ledger.read(0).is_err_and(|error| error.is_damage()) {
             ledger.mend(std::slice::from_ref(&join.encoded)).context("block 0 cannot be replaced by the join block")?;
         }
@@ -61,7 +58,7 @@ impl Inner {
             self.survey(&join, &ledger)
         };
         match check() {
-            Ok((survey, spans)) => Ok((survey, Material { join, ledger, spans })),
+            Ok((survey, spans)) => Ok((survey, SurveyedLedger { join, ledger, spans })),
             Err(error) if ledger.damage_report().damage.is_some() && !is_lack_of_room(&error) => {
                 anyhow::bail!(
                     "it needs a block that is damaged ({}). It goes on once that is repaired: {REMEDY}",
@@ -72,7 +69,7 @@ impl Inner {
         }
     }
 
-    /// Reads every config block.
+    /// Surveys an intact ledger. Reads every config block.
     pub(crate) fn survey(&self, join: &JoinBlock, ledger: &Ledger) -> anyhow::Result<(Survey, Vec<ConsenterSpan>)> {
         // The ledger may grow meanwhile, and the spans must reach as far as `next`.
         let (id, next, height) = (join.config.channel_id(), self.next_final(ledger), ledger.height());
@@ -108,7 +105,8 @@ impl Inner {
             members: group.plain_id(),
             is_member: self.keys.membership(&group).is_some(),
             has_folder: self.hosting.has_worked(group.id()),
-            has_other_orderers: span.config.consenters().len() > 1 || !self.other_orderers(&span.config).is_empty(),
+            has_other_orderers: span.config.consenters().len() > 1
+                || !self.ledgers.others.usual(&span.config).is_empty(),
             may_close: self.hosting.highest_level(configured) >= Level::GUARDED,
         })
     }

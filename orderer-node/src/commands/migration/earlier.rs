@@ -12,8 +12,7 @@ use mod_smart::GroupId;
 use prost::Message as _;
 use replica_host::disk::{presence, private};
 
-use super::is_ours;
-use crate::data_folder::overtaken::read_ledger;
+use crate::data_folder::overtaken::{is_ours, read_ledger};
 use crate::data_folder::stock::block_at;
 
 /// The groups that have run in this folder, or in one that it was exported from.

@@ -3,13 +3,15 @@
 //! Whoever orders on a chain that is too short forks it. So Fabric's orderer sees the chains only once all are whole,
 //! and from then on this node does not start.
 
-use std::fs::{self, File, TryLockError};
+use std::fs;
+use std::fs::{File, TryLockError};
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
-use block_store::fabric_ledger::{self, CHAINS, FabricChainWriter};
+use block_store::fabric_ledger;
+use block_store::fabric_ledger::{CHAINS, FabricChainWriter};
 use block_store::ledger::{Ledger, Tip};
 use block_store::verified_chain::VerifiedChain;
 use bytes::Bytes;
@@ -22,18 +24,18 @@ use frontend_shim::release::Stamp;
 use prost::Message as _;
 use replica_host::disk::{presence, private};
 
-use super::{Obstacles, Progress, bytes_in, check_space, earlier, is_ours, sync_dir};
-use crate::channels::registrar::JOINED;
+use super::{Obstacles, bytes_in, check_space, earlier};
 use crate::commands::stopped::journals::Journals;
 use crate::commands::stopped::owner::AsOwner;
 use crate::commands::stopped::{LoadedKeys, lock_even_if_exported, say};
 use crate::config::{Config, fabrics_logs};
 use crate::data_folder::export_mark::{INDEX, MADE_BY_EXPORT, UNFINISHED};
 use crate::data_folder::join_block::JoinBlock;
-use crate::data_folder::overtaken::check_ledgers;
+use crate::data_folder::overtaken::{check_ledgers, is_ours};
 use crate::data_folder::owned::{check_not_owned, check_not_owned_by_others};
-use crate::data_folder::stock::block_at;
-use crate::data_folder::{export_mark, folders};
+use crate::data_folder::stock::{ProgressPace, block_at};
+use crate::data_folder::store::JOINED;
+use crate::data_folder::{export_mark, folders, sync_dir};
 use crate::error_text::describe;
 use crate::runtime::watch_command;
 
@@ -350,7 +352,7 @@ impl<'a> Chain<'a> {
         let dir = &to.join(UNFINISHED).join(self.id.as_str());
         let mut writer = FabricChainWriter::open(dir)?;
         let mut chain = self.resume(&mut writer, to)?;
-        let (height, mut progress) = (self.ledger.certified_height(), Progress::new());
+        let (height, mut progress) = (self.ledger.certified_height(), ProgressPace::new());
         // A packed ledger needs more than this, so the disk is watched too.
         check_space(dir, self.ledger.bytes().saturating_sub(bytes_in(dir)))?;
         for number in chain.next()..height {
@@ -370,7 +372,7 @@ impl<'a> Chain<'a> {
 
     /// Reads what an earlier export has left, and returns the chain of the blocks that stay.
     fn resume(&self, writer: &mut FabricChainWriter, to: &Path) -> anyhow::Result<VerifiedChain> {
-        let (height, mut number, mut progress) = (self.ledger.certified_height(), 0, Progress::new());
+        let (height, mut number, mut progress) = (self.ledger.certified_height(), 0, ProgressPace::new());
         let mut chain = VerifiedChain::default();
         let (newest, failed) = writer.resume(|before, exported| {
             if progress.is_due() {

@@ -25,8 +25,9 @@ use crate::commands::stopped::{LoadedKeys, say};
 use crate::commands::waiting::Wait;
 use crate::config::Config;
 use crate::ledgers::sources::{Source, has_status};
+use crate::status::sections::HUNG_DISK;
 use crate::status::socket::{ShortPath, status_socket};
-use crate::status::{HUNG_DISK, OrderingReport, ServiceReport, warnings};
+use crate::status::{OrderingReport, ServiceReport, warnings};
 use crate::warning::Subject;
 
 /// The arguments of the command.

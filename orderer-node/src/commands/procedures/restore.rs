@@ -18,14 +18,12 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use fabric_proto::metadata::last_config_index;
 use frontend_shim::release::Stamp;
+use futures::TryStreamExt as _;
 use futures::future::join_all;
-use futures::{StreamExt as _, TryStreamExt as _};
 use mod_smart::{ReplicaId, Voters};
 use replica_host::disk::DirDisk;
 
 use self::files::{Backup, Groups};
-use crate::channels::move_detection::the_one;
-use crate::channels::registrar::JOINED;
 use crate::client::{Content, Position, Seek};
 use crate::commands::stopped::owner::AsOwner;
 use crate::commands::stopped::{
@@ -37,7 +35,8 @@ use crate::data_folder::export_mark::{FirstUse, check_first_use};
 use crate::data_folder::join_block::{JoinBlock, group_of};
 use crate::data_folder::overtaken::spend_outdated_marks;
 use crate::data_folder::stock;
-use crate::data_folder::store::JoinStore;
+use crate::data_folder::store::{JOINED, JoinStore};
+use crate::ledgers::queries::single_block;
 use crate::ledgers::sources::{Source, has_status};
 use crate::runtime::watch_command;
 use crate::status::socket::status_socket;
@@ -237,9 +236,9 @@ async fn naming_configs(
     let ask = async |source: Source| {
         let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::HeadersWithSignatures };
         let mut blocks = source.open(newest, ANSWER_TIMEOUT).await?;
-        let number = last_config_index(&the_one(&mut blocks).await?)?;
+        let number = last_config_index(&single_block(&mut blocks).await?)?;
         blocks.seek(Seek::range(number, number)).await?;
-        anyhow::Ok(ChannelConfig::from_block(&the_one(&mut blocks).await?)?)
+        anyhow::Ok(ChannelConfig::from_block(&single_block(&mut blocks).await?)?)
     };
     let sources = keys.puller().with_detours(config.addresses.clone()).endpoints_and_consenters(known);
     let answers = join_all(sources.into_iter().map(ask)).await;

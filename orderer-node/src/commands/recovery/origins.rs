@@ -17,8 +17,8 @@ use tokio::time::timeout;
 
 use super::exchange::{check_plain, read_file};
 use super::torn_tail::TornTail;
-use crate::channels::move_detection::the_one;
 use crate::client::{Content, DeliverClient, Position, Seek};
+use crate::ledgers::queries::single_block;
 use crate::ledgers::sources::{Source, has_status};
 
 /// Where blocks are read. None of them is verified yet.
@@ -210,7 +210,7 @@ async fn number_at(source: &Source, position: Position) -> anyhow::Result<u64> {
     let seek = Seek { from: position, to: Position::Newest, content: Content::Blocks };
     let mut blocks = source.open(seek, ANSWER_TIMEOUT).await?;
     let block = match position {
-        Position::Newest => the_one(&mut blocks).await?,
+        Position::Newest => single_block(&mut blocks).await?,
         _ => timeout(BLOCK_TIMEOUT, blocks.next()).await??.context("no block")?,
     };
     Ok(block.header.context("a block without a header")?.number)

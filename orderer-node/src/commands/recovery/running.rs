@@ -4,19 +4,20 @@
 //! if the node lacks that block. It answers 409 with the reason while the channel's ledger is not open.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
-use axum::Router;
-use axum::extract::{self, State};
+use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use axum::{Router, extract};
 use fabric_proto::ChannelId;
 use frontend_shim::status::query;
 
 use super::Request;
 use super::exchange::Exchange;
-use crate::channels::registrar::Registrar;
 use crate::error_text::describe;
+use crate::health::Health;
 use crate::status::socket::ShortPath;
 use crate::tasks::spawn_blocking;
 
@@ -49,15 +50,15 @@ pub(crate) async fn recovered_channels(request: &Request, socket: &Path) -> anyh
 }
 
 /// What the status socket answers beside the status.
-pub(crate) fn routes(registrar: Registrar) -> Router {
-    Router::new().route("/block-hash/{channel}/{number}", get(on_block_hash)).with_state(registrar)
+pub(crate) fn routes(health: Arc<Health>) -> Router {
+    Router::new().route("/block-hash/{channel}/{number}", get(on_block_hash)).with_state(health)
 }
 
 async fn on_block_hash(
-    State(registrar): State<Registrar>,
+    State(health): State<Arc<Health>>,
     extract::Path((channel, number)): extract::Path<(String, u64)>,
 ) -> (StatusCode, String) {
-    let reading = spawn_blocking(move || block_hash(&registrar, &channel, number));
+    let reading = spawn_blocking(move || block_hash(&health, &channel, number));
     match reading.await.unwrap_or_else(|error| Err(error.into())) {
         Ok(hash) => (StatusCode::OK, hash.map(hex::encode).unwrap_or_default()),
         Err(error) => (StatusCode::CONFLICT, describe(&error)),
@@ -65,13 +66,13 @@ async fn on_block_hash(
 }
 
 /// May read a file.
-fn block_hash(registrar: &Registrar, channel: &str, number: u64) -> anyhow::Result<Option<[u8; 32]>> {
+fn block_hash(health: &Health, channel: &str, number: u64) -> anyhow::Result<Option<[u8; 32]>> {
     let id = ChannelId::new(channel)?;
-    if registrar.info(&id).is_none_or(|info| info.height <= number) {
+    if health.service(&id).is_none_or(|service| service.info.height <= number) {
         return Ok(None);
     }
-    let why_not = || registrar.failure(&id).unwrap_or_else(|| "its ledger is not open yet".to_owned());
-    let (_, ledger) = registrar.held(&id).with_context(why_not)?;
+    let why_not = || health.failure(&id).unwrap_or_else(|| "its ledger is not open yet".to_owned());
+    let (_, ledger) = health.table.config_and_ledger(&id).with_context(why_not)?;
     Ok(ledger.read(number)?.map(|block| block.header.hash()))
 }
 

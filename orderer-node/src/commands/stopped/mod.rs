@@ -23,10 +23,9 @@ use replica_host::log::printable::in_one_line;
 use replica_host::tls::ALPN_FRONTEND;
 use replica_host::tls::identity::TlsIdentity;
 
-use crate::channels::registrar::JOINED;
 use crate::config::{CertificateFiles, Config};
 use crate::data_folder::join_block::{JoinBlock, OurKeys};
-use crate::data_folder::store::{JoinStore, StoredJoins};
+use crate::data_folder::store::{JOINED, JoinStore, StoredJoins};
 use crate::data_folder::{export_mark, overtaken};
 use crate::ledgers::sources::Puller;
 

@@ -31,7 +31,7 @@ fn summary(config: &Config) -> Vec<String> {
         format!("{} {:?}", config.data_dir.display(), config.journal_dir),
         format!("admin {}", http(&config.admin)),
         format!("operations {}", http(&config.operations)),
-        format!("{:?} {} {}", config.metrics, config.participation.enabled, config.log),
+        format!("{:?} {}", config.metrics, config.log),
     ]
 }
 
@@ -91,7 +91,7 @@ fn compose_files_of_the_test_network() {
             "/var/hyperledger/production/orderer None",
             "admin 0.0.0.0:7053 /var/hyperledger/orderer/tls/server.crt with clients of [/var/hyperledger/orderer/tls/ca.crt]",
             "operations orderer.example.com:9443 in the clear",
-            "Prometheus true INFO",
+            "Prometheus INFO",
         ]
     );
     assert_eq!(loaded.config.mesh_client_identity, loaded.config.mesh_identity);
@@ -136,7 +136,7 @@ fn scripts_of_nano_bash() {
             "/w/data/orderer None",
             "admin 127.0.0.1:9443 in the clear",
             "operations 127.0.0.1:8443 in the clear",
-            "Disabled true debug:cauthdsl,policies,msp,common.configtx,common.channelconfig=info",
+            "Disabled debug:cauthdsl,policies,msp,common.configtx,common.channelconfig=info",
         ]
     );
 }
@@ -186,7 +186,7 @@ fn config_maps_of_the_kubernetes_sample() {
             "admin 0.0.0.0:9443 /var/hyperledger/fabric/config/tls/tls.crt with clients of \
              [/var/hyperledger/fabric/organizations/org0-orderer1/msp/cacerts/ca.pem]",
             "operations 0.0.0.0:8443 in the clear",
-            "Disabled true INFO",
+            "Disabled INFO",
         ]
     );
 }
@@ -253,7 +253,7 @@ fn the_chart_of_bevel() {
             "/var/hyperledger/ledger None",
             "admin 0.0.0.0:7053 /var/hyperledger/admin/tls.crt with clients of [/var/hyperledger/admin/clientcacert.crt]",
             "operations 0.0.0.0:9444 in the clear",
-            "Prometheus true info",
+            "Prometheus info",
         ]
     );
     assert!(loaded.config.tls.unwrap().client_root_cas.is_empty());
@@ -315,7 +315,7 @@ fn config_maps_of_fabric_operator() {
             "/ordererdata/ledger/ibporderer None",
             "admin 0.0.0.0:9443 /certs/tls/signcerts/cert.pem with clients of [/certs/msp/tlscacerts/cacert-0.pem]",
             "operations 0.0.0.0:8443 /certs/tls/signcerts/cert.pem without clients of [/certs/msp/tlscacerts/cacert-0.pem]",
-            "Disabled true info",
+            "Disabled info",
         ]
     );
 }
@@ -372,7 +372,7 @@ fn processes_of_microfab() {
             "/opt/microfab/data/orderer/data None",
             "admin 127.0.0.1:9443 in the clear",
             "operations 0.0.0.0:2001 /opt/microfab/data/orderer/tls/cert.pem without clients of []",
-            "Prometheus true info",
+            "Prometheus info",
         ]
     );
 }

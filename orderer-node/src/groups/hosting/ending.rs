@@ -3,71 +3,22 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
-use block_store::group::OrderingGroup;
-use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use mod_smart::{GroupId, InstanceId};
 use replica_host::disk::{DirDisk, presence};
-use replica_host::mesh::MeshHandle;
-use replica_host::net::directory::Directory;
 use replica_host::replica::CHECKPOINTS;
-use replica_host::replica::task::ReplicaStatus;
 use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, Joining, Membership, Running, SPOOL_FOLDER, Trials};
+use super::hosted::{HostedGroup, holds_requests};
+use super::states::{GroupStart, Joining, PartialStart, Suspended};
+use super::{Hosting, Running, SPOOL_FOLDER};
 use crate::error_text::describe;
-use crate::execution::joined::JoinedChannels;
 use crate::groups::group::FRONTENDS;
 use crate::tasks::aside;
 
-/// What a group is started with, besides its folder.
-#[derive(Clone, Debug)]
-pub(super) struct GroupStart {
-    /// The configuration of one of its channels.
-    pub(super) config: ChannelConfig,
-    pub(super) group: OrderingGroup,
-    pub(super) membership: Membership,
-    pub(super) channels: JoinedChannels,
-    /// It alone remembers the last addresses and TLS keys of members whose channels have moved.
-    pub(super) directory: Arc<Directory>,
-    pub(super) trials: Trials,
-    /// The envelopes up to this instance have been resubmitted.
-    pub(super) settled: InstanceId,
-}
-
-/// A group that has ended and restarts on demand.
-#[derive(Debug)]
-pub(super) struct OnCall {
-    pub(super) origin: GroupStart,
-    /// It is closed, and still knows the members when they dial.
-    mesh: MeshHandle,
-    since: Instant,
-    /// Was the delay before a restart over at the last look? Otherwise a knock may be from within it.
-    is_listening: bool,
-}
-
-/// What the start of a group has begun so far.
-#[derive(Debug)]
-pub(super) struct Traces {
-    pub(super) mesh: Option<MeshHandle>,
-    /// The folders that did not exist before, as long as the replica cannot have voted.
-    pub(super) new_folders: Vec<PathBuf>,
-}
-
-impl Traces {
-    /// Before the start of the group with this folder and this journal.
-    pub(super) fn before((dir, journal): (PathBuf, PathBuf)) -> Self {
-        // The journal must be gone for good before the group's folder goes: no node starts with journals and no groups.
-        let mut new_folders = vec![journal, dir];
-        new_folders.retain(|folder| folder.try_exists().is_ok_and(|exists| !exists));
-        Self { mesh: None, new_folders }
-    }
-}
-
-/// Deletes each for good, and none after one that stays.
+/// Deletes the folders durably, one after the other, and stops at the first failure.
 fn delete_in_order(group: GroupId, folders: &[PathBuf]) {
     for folder in folders.iter().filter(|folder| presence::may_exist(folder)) {
         let sync = |parent: &Path| std::fs::File::open(parent)?.sync_all();
@@ -88,7 +39,7 @@ impl Hosting {
     /// A frontend or a reader of blocks asks for this group, or for its members under any settings.
     pub(crate) fn ask_for(&self, group: GroupId) {
         let is_meant =
-            |on_call: &&OnCall| [on_call.origin.group.id(), on_call.origin.group.plain_id()].contains(&group);
+            |on_call: &&Suspended| [on_call.origin.group.id(), on_call.origin.group.plain_id()].contains(&group);
         self.ended().values().flatten().filter(is_meant).for_each(|on_call| on_call.mesh.knock());
     }
 
@@ -97,7 +48,7 @@ impl Hosting {
         self.is_resubmitting(hosted) || hosted.spool.waiting().keys().any(is_joined)
     }
 
-    /// May some of them be of this channel?
+    /// May the group have envelopes of this channel to resubmit?
     pub(crate) fn passes_on(&self, hosted: &HostedGroup, id: &ChannelId) -> bool {
         self.is_resubmitting(hosted) || hosted.spool.waiting().contains_key(id)
     }
@@ -119,7 +70,7 @@ impl Hosting {
         let Some(Running { hosted, origin, resubmissions, .. }) = self.groups().remove(&group) else { return };
         let (origin, replica_status) = (GroupStart { settled, ..origin }, hosted.group.replica.status.clone());
         origin.channels.list().values().for_each(|channel| channel.opening.store(None));
-        let on_call = is_on_call.then(|| OnCall {
+        let on_call = is_on_call.then(|| Suspended {
             origin,
             mesh: hosted.mesh.clone(),
             since: Instant::now(),
@@ -127,7 +78,7 @@ impl Hosting {
         });
         self.ended().insert(group, on_call);
         if !is_on_call {
-            self.site.mesh_door.close(group);
+            self.common.mesh_door.close(group);
         }
         if let Some(frontend) = &hosted.frontend {
             frontend.stop().await;
@@ -147,7 +98,7 @@ impl Hosting {
 
     /// Restarts the groups that were requested since the last call, unless they ended less than `restart_delay` ago.
     pub(crate) async fn start_wanted(&self, restart_delay: Duration) {
-        let wanted = |on_call: &mut OnCall| {
+        let wanted = |on_call: &mut Suspended| {
             let was_listening = std::mem::replace(&mut on_call.is_listening, on_call.since.elapsed() >= restart_delay);
             (on_call.mesh.take_wake_request() && was_listening).then(|| {
                 (on_call.since, on_call.is_listening) = (Instant::now(), false);
@@ -168,12 +119,12 @@ impl Hosting {
     }
 
     /// Ends what a start that failed has begun. A group that was on call stays so.
-    pub(super) async fn undo_start(&self, group: GroupId, Traces { mesh, new_folders }: Traces) {
+    pub(super) async fn undo_start(&self, group: GroupId, PartialStart { mesh, new_folders }: PartialStart) {
         if let Some(mesh) = mesh {
             mesh.close();
             match self.ended().get(&group) {
-                Some(Some(on_call)) => self.site.mesh_door.open(&on_call.mesh),
-                _ => self.site.mesh_door.close(group),
+                Some(Some(on_call)) => self.common.mesh_door.open(&on_call.mesh),
+                _ => self.common.mesh_door.close(group),
             }
             drop(mesh);
             // The lock may also be another process's, which is why the start failed.
@@ -212,11 +163,6 @@ impl Hosting {
     }
 }
 
-/// The empty requests of a member that waits for its readmission in vain do not count.
-pub(crate) fn holds_requests(status: &ReplicaStatus) -> bool {
-    !status.is_silent && mod_smart::request::have_content(status.pending_requests, status.pending_bytes)
-}
-
 /// Longer than a request waits for its configuration, or a resubmission for its new group.
 const END_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -236,18 +182,18 @@ mod tests {
     fn a_failed_start_keeps_the_folder_of_its_group_while_the_journal_stays() {
         let (machine, group) = (tempfile::tempdir().unwrap(), GroupId([1; 32]));
         let [dir, journal] = ["group", "journal"].map(|name| machine.path().join(name));
-        let traces = Traces::before((dir.clone(), journal.clone()));
+        let partial = PartialStart::before(dir.clone(), journal.clone());
         fs::create_dir(&dir).unwrap();
         // Not even root can delete a file as a folder.
         fs::write(&journal, "").unwrap();
-        delete_in_order(group, &traces.new_folders);
+        delete_in_order(group, &partial.new_folders);
         assert!(dir.exists());
 
         fs::remove_file(&journal).unwrap();
         fs::create_dir(&journal).unwrap();
-        delete_in_order(group, &Traces::before((dir.clone(), journal.clone())).new_folders);
+        delete_in_order(group, &PartialStart::before(dir.clone(), journal.clone()).new_folders);
         assert!(dir.exists() && journal.exists(), "they are older than that start");
-        delete_in_order(group, &traces.new_folders);
+        delete_in_order(group, &partial.new_folders);
         assert!(!dir.exists() && !journal.exists());
     }
 }

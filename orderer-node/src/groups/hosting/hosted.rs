@@ -11,6 +11,7 @@ use fabric_proto::ChannelId;
 use mod_smart::quorum::Voters;
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::mesh::MeshHandle;
+use replica_host::replica::task::ReplicaStatus;
 use tokio::sync::oneshot;
 
 use crate::execution::hosted::Control;
@@ -37,7 +38,7 @@ pub struct HostedGroup {
     /// Envelopes of moved channels that their new groups do not accept yet.
     pub(crate) spool: Arc<resubmission::Spool>,
     pub(crate) own_requests: OwnRequests,
-    /// Did the node know of no decision of it when it started?
+    /// True if the node knew of no decision of the group when the group started.
     pub(super) may_be_new: bool,
     pub(crate) trials: Trials,
     pub(crate) read_ahead: ReadAhead,
@@ -51,7 +52,7 @@ pub struct HostedGroup {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Trials(Arc<Mutex<Vec<Weak<Trial>>>>);
 
-/// Whoever only reads its configuration does not prolong it.
+/// One trial. A reader that holds only the configuration does not prolong the trial.
 #[derive(Debug)]
 pub(crate) struct Trial(Arc<ChannelConfig>);
 
@@ -89,7 +90,7 @@ impl HostedGroup {
         embedded::linked(self.me, &self.mesh)
     }
 
-    /// Are they a quorum?
+    /// Do this member and those that are linked with it form a quorum?
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         self.group.sessions.view.is_quorum(self.reached())
@@ -148,4 +149,10 @@ impl HostedGroup {
     fn given(&self) -> MutexGuard<'_, BTreeSet<ChannelId>> {
         self.given.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Does the replica have requests to order? The empty requests of a member that waits for its readmission in vain
+/// do not count.
+pub(crate) fn holds_requests(status: &ReplicaStatus) -> bool {
+    !status.is_silent && mod_smart::request::have_content(status.pending_requests, status.pending_bytes)
 }

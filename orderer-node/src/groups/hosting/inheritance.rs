@@ -15,39 +15,24 @@ use anyhow::Context as _;
 use blockcutter::Level;
 use mod_smart::GroupId;
 use replica_host::disk::{DirDisk, Disk as _, DiskError, presence};
-use tokio::time::Instant;
 
-use super::{HostedGroup, Hosting, Running};
-use crate::channels::registrar::Registrar;
+use super::hosted::HostedGroup;
+use super::{Hosting, Running};
 use crate::keys::LevelMessage;
-use crate::life_lock::{Patience, Work};
-use crate::tasks::{spawn, spawn_blocking};
-
-impl Registrar {
-    /// Consents to a level in all groups, for good. Returns the highest level to which the operator has consented.
-    pub(crate) async fn consent_to(&self, level: Level) -> anyhow::Result<Level> {
-        anyhow::ensure!(
-            level > Level::FIRST,
-            "every group has level 1: to hold a new one there, set BFT.Ordering.Level"
-        );
-        let (patience, inner) = (Patience::Since(Instant::now()), Arc::clone(&self.0));
-        let change =
-            patience.lock(&self.0.life, Work::Node("consenting to a level")).await.map_err(anyhow::Error::msg)?;
-        // In a task, so that a consent on the disk is in force even if the operator hangs up.
-        let consenting = spawn(async move {
-            let (_change, hosting, store) = (change, &inner.hosting, Arc::clone(&inner.hosting.store));
-            let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
-            spawn_blocking(keep).await?.context("cannot store the consent")?;
-            let highest = level.max(hosting.level());
-            *hosting.consent() = Some(highest);
-            hosting.announce_levels().await;
-            anyhow::Ok(highest)
-        });
-        patience.outcome(&self.0.life, consenting, "Run the command `level`").await.map_err(anyhow::Error::msg)?
-    }
-}
+use crate::tasks::spawn_blocking;
 
 impl Hosting {
+    /// Stores the operator's consent to a level, and announces it. Returns the highest level consented to.
+    pub(crate) async fn consent_to(&self, level: Level) -> anyhow::Result<Level> {
+        let store = Arc::clone(&self.store);
+        let keep = move || store.note_consent(store.consent().map_or(level, |kept| kept.max(level)));
+        spawn_blocking(keep).await?.context("cannot store the consent")?;
+        let highest = level.max(self.level());
+        *self.consent() = Some(highest);
+        self.announce_levels().await;
+        Ok(highest)
+    }
+
     /// The highest level to which the operator has consented.
     pub(crate) fn level(&self) -> Level {
         self.consent().unwrap_or(Level::FIRST)

@@ -8,17 +8,10 @@ use fabric_proto::ChannelId;
 use mod_smart::GroupId;
 use tokio::time::Instant;
 
-use super::{Hosting, Joining};
+use super::Hosting;
+use super::states::{Joining, Unstarted};
 use crate::error_text::describe;
 use crate::tasks::aside;
-
-/// A group without channels whose last start has failed.
-#[derive(Debug)]
-pub(super) struct Unstarted {
-    pub(super) joining: Joining,
-    why: String,
-    since: Instant,
-}
 
 impl Hosting {
     /// Takes in channels that have left a group, and keeps them for another attempt if it does not start.
@@ -36,7 +29,7 @@ impl Hosting {
         attached
     }
 
-    /// Tries those again whose pause is over.
+    /// Tries again to start the groups whose pause is over.
     pub(crate) async fn start_unstarted(&self) {
         let is_due = |it: &&Unstarted| it.since.elapsed() >= RETRY_AFTER;
         let due: Vec<_> = self.unstarted().values().filter(is_due).map(|it| it.joining.clone()).collect();
@@ -57,7 +50,7 @@ impl Hosting {
         }
     }
 
-    /// A channel that was removed is owed nothing.
+    /// Forgets a removed channel, and the groups that were kept only for its sake.
     pub(crate) fn forget_in_unstarted(&self, id: &ChannelId) {
         self.unstarted().retain(|_, it| {
             it.joining.left_by.remove(id);
@@ -65,7 +58,7 @@ impl Hosting {
         });
     }
 
-    /// For a group that was on call. The channels of an earlier failure still wait for it.
+    /// Notes that a suspended group has failed to start again. The channels of an earlier failure still wait for it.
     pub(super) fn note_failed_wake(&self, mut joining: Joining, why: String) {
         if let Some(before) = self.unstarted().get(&joining.group.id()) {
             joining.add(before.joining.clone());
@@ -81,12 +74,12 @@ impl Hosting {
         }
     }
 
-    /// Such a group may hold acknowledged envelopes that nobody has passed on.
+    /// Has the last start of this group failed? Then it may hold acknowledged envelopes that nobody has passed on.
     pub(crate) fn is_unstarted(&self, group: GroupId) -> bool {
         self.find(group).is_none() && self.unstarted().contains_key(&group)
     }
 
-    /// Channels that have left such a group, each with the cause and the remedy.
+    /// The channels that have left a group which cannot be started, each with the cause and the remedy.
     pub(crate) fn failed_starts(&self) -> Vec<(ChannelId, String)> {
         let (mut failed, running) = (Vec::new(), self.groups().keys().copied().collect::<Vec<_>>());
         for (group, Unstarted { joining, why, .. }) in self.unstarted().iter().filter(|(it, _)| !running.contains(it)) {

@@ -11,16 +11,15 @@ use frontend_shim::channels::Channel;
 use frontend_shim::status::Counters;
 
 use super::vetting::{date_fault, is_valid_for, time, unix_s};
-use super::{Audience, authorities, file_of};
-use crate::channels::registrar::Inner;
+use super::{Audience, Renewals, authorities, file_of};
 
-impl Inner {
-    /// The certificate, and what follows it in its file.
+impl Renewals {
+    /// The TLS certificate that peers see, and what follows it in its file.
     pub(super) fn chain_for_peers(&self) -> Vec<Certificate> {
-        self.renewals.shown_to_peers.get().map(|(_, shown)| file_of(shown)).unwrap_or_default()
+        self.shown_to_peers.get().map(|(_, shown)| file_of(shown)).unwrap_or_default()
     }
 
-    /// The channels whose peers refuse it because its authority has expired.
+    /// The channels whose peers refuse this node's TLS certificate because its authority has expired.
     pub(crate) fn expired_authorities(&self) -> Vec<(ChannelId, String)> {
         let (shown, now) = (self.chain_for_peers(), unix_s(SystemTime::now()));
         let expired = |channel: &Arc<Channel>| {
@@ -35,7 +34,8 @@ impl Inner {
         self.channels.list().iter().filter(|_| self.hosting.collects()).filter_map(expired).collect()
     }
 
-    /// For a process that relays to these consenters. Its sessions last, so their next restart would cut it off.
+    /// Why the consenters would refuse the TLS client certificate of a process that relays to them. Its open sessions
+    /// last, so only their next restart would cut the process off.
     pub(crate) fn distrust_of_nodes(&self, config: &ChannelConfig) -> Option<String> {
         let shown = Certificate::from_der(self.hosting.mesh_identity().certificate()).ok()?;
         let is_members = config.consenters().iter().any(|it| it.client_tls_cert.spki_der() == shown.spki_der());
@@ -46,7 +46,7 @@ impl Inner {
         ))
     }
 
-    /// What makes every client refuse it, whatever address and authorities that goes by.
+    /// Why every client refuses this node's TLS certificate, whatever address and authorities the client uses.
     pub(crate) fn distrust_of_clients(&self) -> Option<String> {
         let shown = self.chain_for_peers().into_iter().next().filter(|_| self.hosting.collects())?;
         let (fault, remedy) = match date_fault(&shown, SystemTime::now()) {
@@ -63,7 +63,8 @@ impl Inner {
         self.are_all_listeners(is_unfit).then(|| NO_SERVER_USAGE.to_owned())
     }
 
-    /// The same for the peers of this channel, until one has come in: a proxy may show them another certificate.
+    /// Why the peers of this channel refuse every listener of a standalone frontend. A missing authority counts only
+    /// until a peer has connected, because a proxy may show peers another certificate.
     pub(crate) fn distrust_of_listeners(&self, config: &ChannelConfig, counters: &Counters) -> Option<String> {
         let is_foreign = |file: &[Certificate]| !file.is_empty() && !has_authority(config, file);
         self.lack_of_server_usage().or_else(|| {
@@ -73,18 +74,19 @@ impl Inner {
         })
     }
 
-    /// False at a node, and at a frontend with a Unix socket or a plain port for clients.
+    /// Does `is_so` hold for the certificates of all listeners? False at a node, and
+    /// at a frontend with a Unix socket or a plain port for clients.
     fn are_all_listeners(&self, is_so: impl Fn(&[Certificate]) -> bool) -> bool {
-        let shown = self.renewals.shown_on_tcp.get().filter(|shown| !shown.is_empty());
+        let shown = self.shown_on_tcp.get().filter(|shown| !shown.is_empty());
         shown.is_some_and(|shown| shown.iter().all(|identity| is_so(&file_of(identity))))
     }
 
     /// Beside a cluster port, a proxy may show peers another certificate than this node's.
     pub(crate) fn has_one_listener(&self) -> bool {
-        matches!(self.renewals.shown_to_peers.get(), Some((Audience::Everybody, _)))
+        matches!(self.shown_to_peers.get(), Some((Audience::Everybody, _)))
     }
 
-    /// For a certificate that the channel does not name.
+    /// Why peers refuse this node's TLS certificate, if the channel names another one for this consenter.
     pub(crate) fn distrust_of_peers(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
         let (file, address) = (self.chain_at_endpoint(config, us)?, us.address());
         let shown = file.first().filter(|shown| shown.der()[..] != us.server_tls_cert.der()[..])?;
@@ -98,8 +100,9 @@ impl Inner {
             .then(|| format!("this node's TLS certificate is not valid for {address}, so peers refuse it: {CORRECT}"))
     }
 
-    /// Also for the certificate that the channel names. An update can take its authority from several nodes at once,
-    /// and the next update must still reach them, so this takes no node from its clients.
+    /// Set if no orderer organisation has the authority of this node's TLS certificate, even if the channel names that
+    /// certificate. An update can take the authority from several nodes at once, and the next update must still reach
+    /// them. So this finding takes no node from its clients.
     pub(crate) fn lost_authority(&self, config: &ChannelConfig, us: &Consenter) -> Option<String> {
         let file = self.chain_at_endpoint(config, us).filter(|_| self.has_one_listener() && self.hosting.collects())?;
         (!has_authority(config, &file)).then(|| {

@@ -11,11 +11,15 @@ use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, ServerName};
 
 use super::authorities::path_in;
-use super::{Audience, Credential, file_of};
-use crate::channels::registrar::{Entry, Inner};
+use super::{Audience, Credential, Renewals, file_of};
+use crate::channel_table::entry::Entry;
 
 /// The certificate in use, and the one that is to replace it.
-type Change<'a> = (&'a Certificate, &'a Certificate);
+#[derive(Clone, Copy)]
+struct Change<'a> {
+    old: &'a Certificate,
+    new: &'a Certificate,
+}
 
 /// A channel of this process.
 struct Joined {
@@ -24,18 +28,20 @@ struct Joined {
     level: Option<Level>,
 }
 
-impl Inner {
+impl Renewals {
     /// The error says why the new certificate has to wait, and for what. `new_file` has a TLS certificate with what
     /// follows it.
     pub(super) fn vet(
         &self,
         credential: &Credential,
-        change: Change<'_>,
+        old: &Certificate,
+        new: &Certificate,
         new_file: &[Certificate],
         now: SystemTime,
     ) -> Result<(), String> {
+        let change = Change { old, new };
         check_dates(change, now)?;
-        let (has_new_key, new) = (change.0.spki_der() != change.1.spki_der(), change.1);
+        let has_new_key = old.spki_der() != new.spki_der();
         if has_new_key && credential.audience().is_none() {
             return Err(
                 "it has another key, which makes this node another consenter and needs a config update and a restart \
@@ -55,7 +61,7 @@ impl Inner {
                 Credential::Enrolment(msp) => {
                     let old = msp.identity().current();
                     let new = SigningIdentity::new(old.msp_id(), new.clone(), Arc::clone(old.key()));
-                    self.keys.check_renewal((&old, &new), config, level.is_some())
+                    self.keys.check_renewal(&old, &new, config, level.is_some())
                 }
                 Credential::Tls(Audience::Http(_), _) => Ok(()),
                 Credential::Tls(audience, identity) => {
@@ -76,7 +82,7 @@ impl Inner {
         let is_unsettled = |entry: &Entry| !matches!(entry, Entry::Consenter { .. } | Entry::Follower { .. });
         let is_for_links =
             matches!(credential.audience(), Some(Audience::Everybody | Audience::Members | Audience::Dialled));
-        match self.entries().iter().find(|(_, entry)| has_new_key && is_for_links && is_unsettled(entry)) {
+        match self.table.entries().iter().find(|(_, entry)| has_new_key && is_for_links && is_unsettled(entry)) {
             Some((id, _)) => {
                 Err(format!("it has another key, and channel {id} is not in service: wait, or restart the node"))
             }
@@ -86,7 +92,7 @@ impl Inner {
 
     fn channels_with_levels(&self) -> Vec<Joined> {
         let (mut ordered, mut all) = (Vec::new(), Vec::new());
-        for entry in self.entries().values() {
+        for entry in self.table.entries().values() {
             match entry {
                 Entry::Consenter { channel, .. } => ordered.push(Arc::clone(channel)),
                 Entry::Follower { following, .. } => {
@@ -117,7 +123,7 @@ pub(super) const fn time(seconds: i64) -> prost_types::Timestamp {
     prost_types::Timestamp { seconds, nanos: 0 }
 }
 
-fn check_dates((old, new): Change<'_>, now: SystemTime) -> Result<(), String> {
+fn check_dates(Change { old, new }: Change<'_>, now: SystemTime) -> Result<(), String> {
     let now = unix_s(now);
     if now < new.not_before_unix_s() {
         return Err(format!("it is valid only from {} on, and will be used then", time(new.not_before_unix_s())));
@@ -128,7 +134,7 @@ fn check_dates((old, new): Change<'_>, now: SystemTime) -> Result<(), String> {
     Ok(())
 }
 
-fn check_usage((old, new): Change<'_>, audience: Audience) -> Result<(), String> {
+fn check_usage(Change { old, new }: Change<'_>, audience: Audience) -> Result<(), String> {
     let (usage, has_it): (_, fn(&Certificate) -> bool) = match audience {
         Audience::Dialled => ("clientAuth", Certificate::may_authenticate_clients),
         _ => ("serverAuth", Certificate::may_authenticate_servers),
@@ -139,7 +145,7 @@ fn check_usage((old, new): Change<'_>, audience: Audience) -> Result<(), String>
     Ok(())
 }
 
-/// For the certificates in the old file and in the new one.
+/// Refuses a new certificate whose authority the organisation of the old one lacks. Each comes with the rest of its file.
 fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelConfig) -> Result<(), String> {
     let (Some(old_leaf), Some(new_leaf)) = (old.first(), new.first()) else { return Ok(()) };
     let organisations = || config.msps().iter().filter(|msp| config.is_orderer_msp(msp.id()));
@@ -158,7 +164,7 @@ fn check_authority(old: &[Certificate], new: &[Certificate], config: &ChannelCon
 }
 
 /// Peers and followers verify the host that the configuration names.
-fn check_names((old, new): Change<'_>, config: &ChannelConfig) -> Result<(), String> {
+fn check_names(Change { old, new }: Change<'_>, config: &ChannelConfig) -> Result<(), String> {
     let mut addresses = config.endpoints().map(str::to_owned).chain(config.consenters().iter().map(Consenter::address));
     let lost = addresses.find(|address| is_valid_for(old, address) && !is_valid_for(new, address));
     lost.map_or(Ok(()), |address| {

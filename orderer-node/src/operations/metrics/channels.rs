@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::families::{DEFAULT_BUCKETS, Families, STORE_BUCKETS, Sample};
 use crate::channel_table::info::{ChannelStatus, ConsensusRelation};
-use crate::operations::{ChannelMeasurements, Snapshot};
-use crate::status::{OrderingReport, ServiceReport};
+use crate::operations::measurements::ChannelMeasurements;
+use crate::operations::snapshot::Snapshot;
+use crate::status::OrderingReport;
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let joined = || snapshot.channels.iter();
@@ -38,13 +39,13 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Sequence of the configuration in force.",
         served().map(|channel| Sample::new(channel.config_sequence).label("channel", &channel.id)),
     );
-    let services = ServiceReport::all_in(&snapshot.node.client_side).unwrap_or_default();
+    let services = &snapshot.node.services;
     families.gauge(
         "ordering_channel_serving",
         "1 if this node serves the channel. The reason is none if it serves or follows the channel.",
         services.iter().map(|service| {
             let sample = Sample::holds(service.is_serving()).label("channel", &service.channel);
-            sample.label("state", &service.state).label("reason", service.reason.as_deref().unwrap_or("none"))
+            sample.label("state", service.state.label()).label("reason", service.reason.as_deref().unwrap_or("none"))
         }),
     );
     families.gauge(

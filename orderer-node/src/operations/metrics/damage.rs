@@ -2,17 +2,13 @@
 
 use std::collections::BTreeMap;
 
-use serde::Deserialize as _;
-
 use super::families::{Families, Sample};
-use crate::operations::Snapshot;
-use crate::operations::health::short;
-use crate::status::DiskDamage;
+use crate::operations::snapshot::Snapshot;
+use crate::status::{DiskDamage, short};
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     let report = &snapshot.node.client_side;
-    let section = report.sections.get(DiskDamage::SECTION);
-    let found = section.and_then(|section| Vec::<DiskDamage>::deserialize(section).ok()).unwrap_or_default();
+    let found = &snapshot.node.damage;
 
     // Each has a sample before anything happens, so that a counter's first step is an increase.
     let mut ledgers: BTreeMap<String, DiskDamage> =

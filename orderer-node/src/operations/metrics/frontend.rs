@@ -5,16 +5,14 @@ use frontend_shim::channels::traffic::{BroadcastSnapshot, TrafficSnapshot};
 use frontend_shim::links::counters::{FrontendCounters, NodeCounters};
 
 use super::families::{Families, Sample};
-use crate::operations::health::short;
-use crate::status::{FrontendHistory, GroupReport, NodeReport, REFUSED_CONNECTIONS};
+use crate::status::{FrontendHistory, GroupReport, NodeReport, short};
 
 pub(super) fn render(families: &mut Families, report: &NodeReport) {
     clients(families, report);
     broadcast(families, &report.traffic);
     deliver(families, &report.traffic);
-    let frontends = FrontendHistory::find_in(&report.client_side.sections, &report.frontends);
-    envelopes(families, &frontends);
-    nodes(families, &frontends, &report.groups);
+    envelopes(families, &report.frontend_history);
+    nodes(families, &report.frontend_history, &report.groups);
 }
 
 fn clients(families: &mut Families, report: &NodeReport) {
@@ -24,7 +22,7 @@ fn clients(families: &mut Families, report: &NodeReport) {
     families.counter("deliver_streams_closed", "Deliver streams that ended.", one(counters.deliver_streams_closed));
     families.counter("grpc_comm_conn_opened", "Connections of clients that began.", one(counters.connections_opened));
     families.counter("grpc_comm_conn_closed", "Connections of clients that ended.", one(counters.connections_closed));
-    let refused = |limit: &str| report.client_side.sections.get(REFUSED_CONNECTIONS)?.get(limit)?.as_u64();
+    let refused = |limit: &str| report.refused_connections.get(limit).copied();
     families.counter(
         "ordering_client_connections_refused",
         "Connections of clients that were refused, because too many were open in all or from one IP address.",

@@ -1,8 +1,7 @@
 //! Each ordering group: regency, progress, what waits, what was executed, its journal.
 
 use super::families::{Families, Sample};
-use crate::operations::health::short;
-use crate::status::{GroupReport, JournalReport, OrderingReport};
+use crate::status::{GroupReport, JournalReport, OrderingReport, short};
 
 pub(super) fn render(families: &mut Families, groups: &[GroupReport]) {
     replica_status(families, groups);

@@ -7,7 +7,8 @@ use frontend_shim::channels::traffic::BroadcastSnapshot;
 use replica_host::histogram::Distribution;
 
 use super::families::Sample;
-use crate::operations::{ChannelMeasurements, GroupMeasurements, Snapshot};
+use crate::operations::measurements::{ChannelMeasurements, GroupMeasurements};
+use crate::operations::snapshot::Snapshot;
 use crate::status::GroupReport;
 
 /// A channel of which this node is a consenter.

@@ -4,9 +4,9 @@ use std::time::UNIX_EPOCH;
 
 use super::families::{Families, Sample};
 use crate::disk_space::DiskSpace;
+use crate::operations::health;
 use crate::operations::readiness::full_readiness;
-use crate::operations::{Snapshot, health};
-use crate::status::warnings;
+use crate::operations::snapshot::Snapshot;
 use crate::warning::Subject;
 
 pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
@@ -49,8 +49,10 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
     // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others. The
     // warning of a bug does not end either, and has an alert of its own.
-    let warnings = warnings::all_in(&snapshot.node.client_side)
-        .into_iter()
+    let warnings = snapshot
+        .node
+        .warnings
+        .iter()
         .filter(|it| !matches!(it.subject, Subject::WeakPolicy(_) | Subject::Reach(_) | Subject::Bug));
     families.gauge(
         "ordering_warnings",
@@ -60,7 +62,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.counter(
         "ordering_panics",
         "Times that this process has met a bug of its own and gone on. `status` names the place of the first.",
-        warnings::panics_in(&snapshot.node.client_side).map(|panics| Sample::new(panics.count)),
+        snapshot.node.panics.as_ref().map(|panics| Sample::new(panics.count)),
     );
     let ready = full_readiness(snapshot);
     families.gauge(
@@ -93,7 +95,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Log entries written.",
         levels().map(|(level, _, written)| Sample::new(written).label("level", level)),
     );
-    let traces = snapshot.node.client_side.traces();
+    let traces = &snapshot.node.client_side.traces;
     families.counter(
         "ordering_trace_spans_exported",
         "Spans that the collector of traces has taken. Absent while traces are off.",
@@ -104,7 +106,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
         "Spans that did not fit the buffer, or that the collector did not take.",
         traces.iter().map(|it| Sample::new(it.dropped)),
     );
-    let audit = snapshot.node.client_side.audit();
+    let audit = &snapshot.node.client_side.audit;
     families.counter(
         "ordering_audit_entries_written",
         "Entries written to the audit log of administrators, or to that of others.",

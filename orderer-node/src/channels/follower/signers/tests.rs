@@ -23,7 +23,8 @@ use tokio::net::{TcpListener, TcpSocket};
 use tokio_util::sync::CancellationToken;
 
 use super::*;
-use crate::channels::follower::{Certificates, Progress};
+use crate::channel_table::following::Progress;
+use crate::channels::follower::Certificates;
 use crate::data_folder::join_block::{JoinBlock, OurKeys};
 use crate::execution::catch_up::tests::world::{World, entry};
 use crate::execution::signer::{BlockSigner, SignatureStyle};

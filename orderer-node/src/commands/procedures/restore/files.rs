@@ -1,11 +1,11 @@
 //! The files of a restore: what is taken from a backup, and what must not be run again.
 
-use std::fmt;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
+use std::{fmt, fs};
 
 use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{config_of, last_config};
@@ -14,16 +14,15 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use replica_host::disk::{OverlayDisk, presence, private};
 
-use crate::channels::registrar::JOINED;
-use crate::commands::migration::{bytes_in, check_space, sync_dir};
+use crate::commands::migration::{bytes_in, check_space};
 use crate::commands::stopped::{read_join_block, say};
 use crate::commands::waiting::tell;
 use crate::config::{Config, group_folders};
 use crate::data_folder::export_mark::is_export;
 use crate::data_folder::join_block::JoinBlock;
-use crate::data_folder::journal_folder;
 use crate::data_folder::owned::check_not_owned;
-use crate::data_folder::store::JoinStore;
+use crate::data_folder::store::{JOINED, JoinStore};
+use crate::data_folder::{journal_folder, sync_dir};
 
 /// A folder with `joined`, and maybe `ledger`.
 pub(super) struct Backup {

@@ -1,0 +1,59 @@
+//! Bounds the proposals of trials that a node reads at once.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use fabric_channel::{Certificate, ChannelConfig};
+use replica_host::tls::Spki;
+
+use crate::sessions::rights::Right;
+use crate::sessions::{Caller, rights};
+
+/// The proposals of one consenter are read and verified one at a time, and so are those of one organisation's
+/// standalone frontends. So a faulty party delays only its own, and the configurations bound the proposals in memory.
+#[derive(Debug, Default)]
+pub(crate) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Lane {
+    Own,
+    Consenter(Option<Spki>),
+    /// By the organisations that have issued the certificate, which can make any number of keys.
+    Frontends(Vec<String>),
+}
+
+impl Lanes {
+    /// None if the caller has no right in this channel.
+    pub(super) fn of(&self, caller: &Caller, config: &ChannelConfig) -> Option<Arc<tokio::sync::Mutex<()>>> {
+        let lane = match (caller, rights::right_of(caller, config)?) {
+            (Caller::Embedded, _) => Lane::Own,
+            (Caller::Tls(certificate), Right::Consenter) => Lane::Consenter(Spki::of_owner(certificate).ok()),
+            (Caller::Tls(certificate), _) => {
+                let certificate = Certificate::from_der(certificate).ok();
+                Lane::Frontends(rights::issuers(certificate.as_ref(), config).map(str::to_owned).collect())
+            }
+        };
+        let mut lanes = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        lanes.retain(|_, lane| Arc::strong_count(lane) > 1);
+        Some(Arc::clone(lanes.entry(lane).or_default()))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used)]
+mod tests {
+    use super::*;
+    use crate::execution::catch_up::tests::world::World;
+
+    #[tokio::test]
+    async fn a_frontend_holds_up_only_the_proposals_of_its_own_organisation() {
+        let (world, lanes) = (World::of_two_organizations(&[]), Lanes::default());
+        let turn_of_new_key = |organisation| {
+            let caller = Caller::Tls(world.tls_of(organisation).certificate().clone());
+            lanes.of(&caller, &world.config).unwrap().try_lock_owned()
+        };
+        let _silent = turn_of_new_key(0).unwrap();
+        assert!(turn_of_new_key(1).is_ok());
+        assert!(turn_of_new_key(0).is_err(), "more keys take no more memory");
+    }
+}
