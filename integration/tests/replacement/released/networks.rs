@@ -52,6 +52,32 @@ const LEVEL_4: Archive = Archive {
     recovered: &["checkpoint=750 delivered=857 ", "checkpoint=450 delivered=466 "],
 };
 
+const LEVEL_5: Archive = Archive {
+    folder: "ea2e13d8/",
+    name: "level5",
+    has_frontend: true,
+    nodes: 4,
+    port: 25_200,
+    channels: &[("devchannel", 335), ("devchannel2", 336)],
+    checkpoint: 0,
+    recovered: &[],
+};
+
+/// Three nodes had risen from level 4 to 5, and the fourth had not.
+const RISING: Archive = Archive {
+    folder: "ea2e13d8/",
+    name: "rising",
+    has_frontend: false,
+    nodes: 4,
+    port: 25_300,
+    channels: &[("devchannel", 33)],
+    checkpoint: 0,
+    recovered: &[],
+};
+
+/// Three nodes had moved the channel to a new group, and the fourth had not.
+const MOVING: Archive = Archive { name: "moving", port: 25_400, channels: &[("devchannel", 36)], ..RISING };
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_plain_network_opens_and_orders_past_its_next_checkpoint_on_either_level() {
@@ -86,12 +112,44 @@ async fn a_network_with_a_frontend_and_a_moved_channel_that_was_killed_opens_and
 async fn go_on_from_level_4(level: u16) {
     let network = open(&LEVEL_4, &LEVEL_4.decompress(), Some(level)).await;
     order_on(&network).await;
-    assert_status_stands(&network).await;
+    assert_status_stands(&network, "23865a62/status-json.txt").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_of_level_5_that_was_killed_opens_and_orders_on_level_6() {
+    let network = open(&LEVEL_5, &LEVEL_5.decompress(), Some(6)).await;
+    order_on(&network).await;
+    assert_status_stands(&network, "ea2e13d8/status-json.txt").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_that_was_killed_during_a_rise_of_the_level_finishes_the_rise() {
+    finish_on_level_5(&RISING).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_network_that_was_killed_during_a_move_finishes_the_move() {
+    finish_on_level_5(&MOVING).await;
+}
+
+/// The node that lagged catches up, and the network orders on.
+async fn finish_on_level_5(archive: &'static Archive) {
+    let (network, (channel, number)) = (Network::start(archive, &archive.decompress(), Some(5)), archive.channels[0]);
+    let has_finished = |status: &Value| {
+        let (channel, levels) = (&status["channels"][0], status["sections"]["levels"].as_array());
+        channel["state"] == "open"
+            && channel["certified_height"].as_u64() > Some(number)
+            && levels.is_some_and(|groups| matches!(&groups[..], [group] if group["level"] == 5))
+    };
+    wait_for(&network, "every node has the block, in one group at level 5", has_finished).await;
+    // Envelopes that waited for their block may follow the recorded one.
+    assert_recorded_block(&network, channel, number, Position::Number(number)).await;
+    order_on(&network).await;
 }
 
 /// The keys and types that `status --json` printed for node 2.
-async fn assert_status_stands(network: &Network) {
-    let (released, mut gone) = (text("23865a62/status-json.txt"), Vec::new());
+async fn assert_status_stands(network: &Network, recording: &str) {
+    let (released, mut gone) = (text(recording), Vec::new());
     let is_complete = async || {
         let mut command = Command::new(binary::orderer()?);
         command.args(["status", "--json", "--socket"]).arg(network.file("nodes/o2/status.sock"));
@@ -130,21 +188,22 @@ async fn open(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Netw
         }
     }
     for &(channel, number) in archive.channels {
-        assert_newest_block(&network, channel, number).await;
+        assert_recorded_block(&network, channel, number, Position::Newest).await;
     }
     let has_level = |status: &Value| status["sections"]["levels"][0]["level"] == level.unwrap_or(1);
     wait_for(&network, "the group has its level", has_level).await;
     network
 }
 
-async fn assert_newest_block(network: &Network, channel: &str, number: u64) {
+/// Every server delivers, at `position`, the block `number` as the release delivered it.
+async fn assert_recorded_block(network: &Network, channel: &str, number: u64, position: Position) {
     let files = [format!("expected-{channel}-{number}.block"), format!("expected-{channel}.block")];
     let expected = files.iter().find_map(|name| std::fs::read(network.file(name)).ok()).unwrap();
     let expected = Block::decode(&expected[..]).unwrap();
     assert_eq!(expected.header.as_ref().unwrap().number, number);
     for id in network.servers() {
-        let newest = Seek { from: Position::Newest, to: Position::Newest, content: Content::Blocks };
-        let found = next(&mut deliver(network, id, channel, newest).await).await;
+        let seek = Seek { from: position, to: position, content: Content::Blocks };
+        let found = next(&mut deliver(network, id, channel, seek).await).await;
         assert_same(&found, &expected, channel, id);
     }
 }

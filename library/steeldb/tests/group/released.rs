@@ -5,7 +5,7 @@ use std::process::Command;
 use skips::deadline::InTime as _;
 
 use crate::former::{self, transact};
-use crate::support::{Group, STEELDB};
+use crate::support::{Group, STEELDB, major_version, programs};
 
 /// The replicas were stopped by SIGTERM. The archive lacks PostgreSQL's folders, which a start makes anew.
 #[test]
@@ -28,6 +28,22 @@ fn replicas_go_on_from_the_folder_of_a_release() {
     group.connect().ok("CREATE TABLE v ()");
     group.restart_all();
     assert_eq!(group.connect().ok(keys), "63|1|63");
+    group.await_equal(keys);
+}
+
+/// The archive of ea2e13d8 has the replicas' clusters, which only PostgreSQL 15 can open.
+#[test]
+#[ignore = "long tier: slow"]
+fn replicas_go_on_from_the_tables_and_effects_of_a_release() {
+    if programs().and_then(|folder| major_version(&folder)) != Some(15) {
+        return skips::missing("steeldb's released tables: PostgreSQL 15 is not the installed version");
+    }
+    let mut group = Group::start_from(include_bytes!("../data/released/steeldb-ea2e13d8.tar.xz")).unwrap();
+    let keys = "SELECT count(DISTINCT k), min(k), max(k) FROM t AS t(k)";
+    assert_eq!(group.connect().ok(keys), "60|1|60");
+    group.connect().ok("INSERT INTO t VALUES (61)");
+    group.restart_all();
+    assert_eq!(group.connect().ok(keys), "61|1|61");
     group.await_equal(keys);
 }
 

@@ -43,13 +43,19 @@ impl Group {
         Self::start_after(|group| drop(group.command("init", &["--checkpoint-interval=20"]).unwrap()))
     }
 
-    /// The same on the folder in this archive.
+    /// Starts a group on the folder in this archive.
     pub fn start_from(mut archive: &[u8]) -> Option<Self> {
         Self::start_after(|group| {
             let mut tar = Vec::new();
             lzma_rs::xz_decompress(&mut archive, &mut tar).unwrap();
             tar::Archive::new(&tar[..]).unpack(&group.work).unwrap();
             fs::rename(group.work.path().join("steeldb"), group.folder()).unwrap();
+            // A replica that runs as root starts PostgreSQL as the user `postgres`.
+            let clusters = (1..=4).map(|member| group.postgres(member)).filter(|folder| folder.exists());
+            for cluster in clusters.filter(|_| nix::unistd::geteuid().is_root()) {
+                let chown = Command::new("chown").args(["-R", "postgres:"]).arg(cluster).output_in_time().unwrap();
+                assert!(chown.status.success(), "{chown:?}");
+            }
         })
     }
 
@@ -324,13 +330,13 @@ pub fn work_folder() -> TempDir {
 pub fn programs() -> Option<PathBuf> {
     let programs =
         steeldb::programs().filter(|folder| ["psql", "pgbench"].iter().all(|it| folder.join(it).exists()))?;
+    (major_version(&programs)? >= 15).then_some(programs)
+}
+
+/// The major version of the PostgreSQL in this folder of programs.
+pub fn major_version(programs: &Path) -> Option<u32> {
     let version = Command::new(programs.join("postgres")).arg("--version").output_in_time().ok()?.stdout;
-    let version = String::from_utf8_lossy(&version);
-    version
-        .split(|it: char| !it.is_ascii_digit())
-        .find_map(|it| it.parse::<u32>().ok())
-        .filter(|major| *major >= 15)?;
-    Some(programs)
+    String::from_utf8_lossy(&version).split(|it: char| !it.is_ascii_digit()).find_map(|it| it.parse().ok())
 }
 
 /// The claims of `init` end with it, and an archive has none. So another test may have one of the ports until it ends.
