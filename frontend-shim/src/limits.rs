@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-// The first release had the bounds of ledgers here.
+// Re-exported because the first release defined the limits of ledgers here.
 pub use block_store::limits::*;
 
 /// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client
@@ -12,10 +12,10 @@ pub use block_store::limits::*;
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
 
 /// Envelopes up to this length are taken whatever the channels allow, so that their clients get the usual error texts.
-/// Longer ones only up to the greatest `AbsoluteMaxBytes` of all channels. Fabric's own default is as much.
+/// Longer ones only up to the greatest `AbsoluteMaxBytes` of all channels. This is Fabric's default for that setting.
 pub const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 
-/// The identity of a member, as it is remembered. Usual ones have 1 KiB.
+/// The most bytes that are kept of a member's serialized identity. Usual ones have 1 KiB.
 pub(crate) const SIGNER_BYTES_MAX: usize = 64 << 10;
 
 /// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left
@@ -26,27 +26,27 @@ pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
 /// Health watches that one connection may have open; gRPC clients open one. They count among [`STREAMS_MAX`] too. A
-/// bound of their own for the whole process would let strangers make every client take it for unhealthy.
+/// bound of their own for the whole process would let an attacker make the process look unhealthy to every client.
 pub const HEALTH_WATCHERS_PER_CONNECTION_MAX: usize = 32;
 
 /// Bytes of long messages that are in flight, over all clients: announced and not whole, or not validated yet. Each
-/// reserves its whole length. Clients of one host have half. Of envelopes of 10 MB that is 25 at a time; the nodes
+/// reserves its whole length. Clients of one host have half. The quota holds 25 envelopes of 10 MB at a time; the nodes
 /// acknowledge 6 at a time.
 pub const MESSAGES_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// The same for messages up to [`MESSAGE_STEP_BYTES`].
+/// Bytes of short messages, up to [`MESSAGE_STEP_BYTES`] each, that are in flight over all clients.
 pub const MESSAGES_SHORT_BYTES_MAX: usize = 256 * 1024 * 1024;
 
-/// Capacity beside that for short messages that arrive in one piece. Those that are announced and never finished cannot
-/// take it.
+/// A further quota, in bytes, for short messages that arrive in one piece. Messages that are announced and never
+/// finished cannot take it.
 pub const MESSAGES_WHOLE_BYTES_MAX: usize = 64 * 1024 * 1024;
 
 /// The received bytes of messages that wait for capacity, at most [`STREAM_WINDOW_BYTES`] of each. Further messages are
 /// refused.
 pub const MESSAGES_WAITING_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// The same for one connection. What waits is not read and fills the connection's window, through which the messages
-/// that have their quota must still come.
+/// The received bytes of one connection's messages that wait for capacity. They stay unread and fill the connection's
+/// window, through which the messages that have their quota must still come.
 pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize / 4 * 3;
 
 /// A message makes progress when this many bytes arrive, or a sixteenth of it if that is more.
@@ -55,23 +55,23 @@ pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 /// How long a message may stall: 10 MB may take a quarter of an hour.
 pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The same when others need its quota: 10 MB may take more than two minutes.
+/// How long a message may stall when others need its quota: 10 MB may still take more than two minutes.
 pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection, unless the operator sets another bound. Further ones wait at
 /// the client. A gateway opens one for each transaction.
 pub const STREAMS_PER_CONNECTION_MAX: u32 = 20_000;
 
-/// Client connections that a process has open at a time, unless the operator sets another bound, and if it may open
-/// twice as many files. Idle ones are evicted for new ones.
+/// The most client connections that a process has open, unless the operator sets another bound or the limit of open
+/// files is less than twice as high. Idle connections are evicted for new ones.
 pub const CONNECTIONS_MAX: usize = 8_192;
 
 /// Streams that a process serves at a time, half of them for one host; further ones are refused as unavailable. Each
 /// costs about ten kilobytes.
 pub const STREAMS_MAX: usize = 100_000;
 
-/// How long a Broadcast stream may go without an envelope, if the operator limits the number of such streams. It is
-/// Fabric's time.
+/// How long a Broadcast stream may go without an envelope, if the operator limits the number of such streams. This is
+/// Fabric's value.
 pub const BROADCAST_IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 /// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
@@ -107,7 +107,8 @@ pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.
 pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
-/// The same as [`VALIDATION_BYTES_MAX`] for those: one of the greatest length fits, and some others beside it.
+/// Bytes of long envelopes that are being validated or wait for it. One of the greatest length fits, with some others
+/// beside it.
 pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
 /// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
@@ -124,7 +125,7 @@ pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 /// may take a change of the leader.
 pub const UPDATE_DECISION_WAIT: Duration = Duration::from_secs(13);
 
-/// Among so many of a channel's newest updates, one that is sent again is recognised.
+/// A repeated update is recognised if it is among this many of the channel's newest updates.
 pub const UPDATES_REMEMBERED: usize = 16;
 
 /// How long a new connection may stay silent before its HTTP/2 preface; Fabric's connection timeout.
@@ -140,7 +141,7 @@ pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 /// (fabric-channel/CONTRACT.md#deliver).
 pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
-/// Channels of one process.
+/// The most channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
 
 // A host has capacity for the longest message.

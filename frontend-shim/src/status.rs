@@ -23,7 +23,6 @@ use crate::traces::TraceReport;
 /// One channel in a report.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelReport {
-    /// The channel's name.
     pub id: String,
     /// `opening`, `open`, `errored` or `closed`. It stays `open` without a quorum: the section `service` says whether
     /// the channel is served.

@@ -52,7 +52,7 @@ struct Shared {
     /// A permit for each trace.
     quota: Arc<Semaphore>,
     table: Mutex<Table>,
-    /// Has a secret key, so clients can predict no id and make no two envelopes collide.
+    /// A hasher with a secret key, so that clients can neither predict an id nor make two envelopes collide.
     hasher: RandomState,
     draws: AtomicU64,
     report: Mutex<TraceReport>,
@@ -64,7 +64,7 @@ struct Shared {
 pub struct TraceReport {
     /// Spans that the collector has taken since the start.
     pub exported: u64,
-    /// Spans that it has not taken, or that found no capacity.
+    /// Spans that the collector has not taken, or that found no capacity.
     pub dropped: u64,
     /// Why the last export failed.
     pub failure: Option<String>,
@@ -140,13 +140,14 @@ impl Tracer {
         BlockKey { channel: self.0.hasher.hash_one(channel.as_str()), number }
     }
 
-    /// A mark ends with a signature, which tells it from all others without a pass over the envelope.
+    /// The table's key for an envelope. Only the length and the end of `mark` are hashed: it ends with a signature,
+    /// which is unique enough.
     fn envelope_key(&self, channel: &ChannelId, mark: &[u8]) -> EnvelopeKey {
         let end = &mark[mark.len().saturating_sub(MARK_END_BYTES)..];
         EnvelopeKey(self.0.hasher.hash_one((channel.as_str(), mark.len(), end)))
     }
 
-    /// Never 0, which is no valid id.
+    /// A random number for an id. Never 0, which is no valid id.
     fn random(&self) -> u64 {
         self.0.hasher.hash_one(self.0.draws.fetch_add(1, Ordering::Relaxed)).max(1)
     }
@@ -188,20 +189,21 @@ impl CallTracer {
 /// too.
 pub(crate) struct OpenTrace {
     tracer: Tracer,
-    /// `None` only while this is dropped.
+    /// The trace. `None` only during the drop.
     trace: Option<Box<Trace>>,
     envelope: Option<EnvelopeKey>,
 }
 
 impl OpenTrace {
-    /// There is capacity to validate the envelope. Returns where to say what it is.
+    /// Records that there is capacity to validate the envelope. Returns the slot for its channel, id and type.
     pub(crate) fn on_ready(&mut self) -> Option<SubjectSlot> {
         let trace = self.trace.as_mut()?;
         trace.reach(Stage::Ready, Instant::now());
         Some(Arc::clone(&trace.subject))
     }
 
-    /// `mark` finds the envelope in a block: its canonical bytes, or the signature of a config update.
+    /// Records that the envelope is admitted. `mark` identifies it in a block: its canonical bytes, or the signature of
+    /// a config update.
     pub(crate) fn on_admitted(&mut self, channel: &ChannelId, mark: &[u8]) {
         self.envelope = Some(self.tracer.envelope_key(channel, mark));
         if let Some(trace) = &mut self.trace {
@@ -227,7 +229,7 @@ impl Drop for OpenTrace {
     }
 }
 
-/// All traces together, from the arrival of an envelope to the end of its export.
+/// The memory of all traces together, from the arrival of an envelope to the end of its export.
 const QUOTA_BYTES: usize = 32 << 20;
 const TRACES_MAX: usize = QUOTA_BYTES / TRACE_BYTES_MAX;
 const MARK_END_BYTES: usize = 64;

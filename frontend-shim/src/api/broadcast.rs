@@ -8,7 +8,7 @@
 //! read its answers. An envelope that waits for capacity is validated as soon as it gets it, even if the client reads
 //! no answers, so no client can hold quota that others need.
 //!
-//! Each envelope has one deadline, from its arrival, for all of these steps. That of a configuration update is later,
+//! Each envelope has one deadline, from its arrival, for all of these steps. For a configuration update it is later,
 //! because its answer waits for its block.
 //!
 //! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes

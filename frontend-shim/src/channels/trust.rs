@@ -12,8 +12,8 @@ use replica_host::tls::trusted_clients::{Trust, TrustSource};
 use super::{Channels, raise};
 
 impl Channels {
-    /// Sets the configuration that is trusted while this channel is not served. Its consenters must reach a follower
-    /// before that becomes one of them.
+    /// Sets the configuration whose TLS clients are trusted while this channel is not served. The channel's consenters
+    /// must be able to reach a follower before it becomes a consenter.
     pub fn trust_unserved(&self, id: &ChannelId, config: Option<Arc<ChannelConfig>>) {
         let mut unserved = self.registry.unserved.lock().unwrap_or_else(PoisonError::into_inner);
         match config {

@@ -37,7 +37,7 @@ impl ChainVerifier for Roots {
         let intermediates = intermediates.iter().map(parse).collect::<Result<_, _>>()?;
         let now_unix_s = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
         let checked = check_tls_client(&self.0, (&parse(end_entity)?, intermediates), now_unix_s);
-        // These decide on the alert that the client gets.
+        // The kind of error determines the TLS alert that the client gets.
         Ok(checked.map_err(|error| match error {
             ChainError::UnknownAuthority => CertificateError::UnknownIssuer,
             ChainError::OutsideOfValidity => CertificateError::Expired,

@@ -38,48 +38,30 @@ pub struct LocalMsp {
 pub enum KeyError {
     /// A file or folder that cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Unreadable {
-        /// The file or folder.
-        path: PathBuf,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// A folder without what must be in it.
+    Unreadable { path: PathBuf, source: std::io::Error },
+    /// A folder lacks the certificate or key that must be in it.
     #[error("{}: no {what} in PEM or DER in this folder", path.display())]
-    Missing {
-        /// The folder that was searched.
-        path: PathBuf,
-        /// What is missing.
-        what: &'static str,
-    },
+    Missing { path: PathBuf, what: &'static str },
     /// A folder with more files than a local MSP has.
     #[error("{}: more than {FILES_MAX} files", path.display())]
-    TooMany {
-        /// The folder that was searched.
-        path: PathBuf,
-    },
-    /// The authorities are not those of an MSP.
+    TooMany { path: PathBuf },
+    /// The folder's authorities do not form a valid MSP.
     #[error("{}: {source}", path.display())]
-    Authorities {
-        /// The MSP folder.
-        path: PathBuf,
-        /// What is wrong with them.
-        source: MspError,
-    },
-    /// The certificate is not one of this MSP.
+    Authorities { path: PathBuf, source: MspError },
+    /// The certificate does not belong to this MSP.
     #[error("{}: {source}{}", path.display(), remedy_for(source))]
     Identity {
         /// The file of the certificate.
         path: PathBuf,
-        /// The MSP's reason.
+        /// Why the MSP does not recognise the certificate.
         source: IdentityError,
     },
-    /// The certificate is one of this MSP that it does not accept.
+    /// The certificate belongs to this MSP, but is not valid in it.
     #[error("{}: the identity is not valid: {source}", path.display())]
     Invalid {
         /// The file of the certificate.
         path: PathBuf,
-        /// The MSP's reason.
+        /// Why the MSP rejects the certificate.
         source: InvalidIdentity,
     },
     /// There are keys, but not the one of the certificate.
@@ -92,17 +74,12 @@ pub enum KeyError {
         certificate: PathBuf,
         /// The folder of keys.
         keystore: PathBuf,
-        /// How many keys of the right kind are in it.
+        /// How many usable private keys the keystore holds.
         keys: usize,
     },
     /// A file with the right kind of content that cannot be used.
     #[error("{}: {reason}", path.display())]
-    Unusable {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
+    Unusable { path: PathBuf, reason: String },
     /// The token does not sign for the certificate.
     #[error(transparent)]
     Token(#[from] TokenError),
@@ -110,17 +87,11 @@ pub enum KeyError {
 
 impl LocalMsp {
     /// Reads the folder `dir` as the local MSP of a member of `msp_id`.
-    ///
-    /// # Errors
-    /// See [`KeyError`]; the text names the file or folder.
     pub fn load(dir: &Path, msp_id: &str) -> Result<Self, KeyError> {
         Self::load_with_keystore(dir, &dir.join("keystore"), msp_id)
     }
 
     /// As [`LocalMsp::load`], with the private key in another folder.
-    ///
-    /// # Errors
-    /// See [`KeyError`]; the text names the file or folder.
     pub fn load_with_keystore(dir: &Path, keystore: &Path, msp_id: &str) -> Result<Self, KeyError> {
         Self::load_with_token(dir, keystore, None, msp_id)
     }
@@ -160,10 +131,7 @@ impl LocalMsp {
         })
     }
 
-    /// The certificate that its folder holds now. The key is not read.
-    ///
-    /// # Errors
-    /// See [`KeyError`].
+    /// Reads and validates the certificate that the MSP folder holds now. The key is not read.
     pub fn read_certificate(&self) -> Result<Certificate, KeyError> {
         valid_certificate(&self.dir, self.identity.msp_id()).map(|(_, certificate)| certificate)
     }
@@ -188,7 +156,8 @@ impl LocalMsp {
     }
 }
 
-/// A channel's MSP refuses a certificate with the same words, so they must say that the folder is meant.
+/// Advice to append to an identity error. A channel's MSP refuses a certificate in the same words, so the advice must
+/// say that the local folder is meant.
 const fn remedy_for(error: &IdentityError) -> &'static str {
     match error {
         IdentityError::Chain(ChainError::Several(_)) => {
@@ -209,7 +178,8 @@ fn valid_certificate(dir: &Path, msp_id: &str) -> Result<(PathBuf, Certificate),
     Ok((path, certificate))
 }
 
-/// The first file of `signcerts/`, by name, that holds a certificate. Of a chain, the one that is no authority's.
+/// The certificate in the first file of `signcerts/`, by name, that holds any. If the file holds a chain, this is the
+/// first certificate that is not a CA's.
 fn own_certificate(folder: &Path) -> Result<(PathBuf, Certificate), KeyError> {
     let (path, found) = parsed_files(folder, "certificate", credentials::certificates)?.swap_remove(0);
     let mut parsed: Vec<_> = found.iter().map(|der| Certificate::from_der(der)).collect();
@@ -220,7 +190,8 @@ fn own_certificate(folder: &Path) -> Result<(PathBuf, Certificate), KeyError> {
     }
 }
 
-/// What validates the certificate, in PEM. As in Fabric, only the first value of each entry counts.
+/// The CA certificates and revocation lists of an MSP folder, in PEM. As in Fabric, only the first value of each entry
+/// counts.
 struct Authorities<'a> {
     dir: &'a Path,
     roots: Vec<Bytes>,
@@ -246,8 +217,9 @@ impl<'a> Authorities<'a> {
         })
     }
 
-    /// With every certificate of every file, as a root if it has issued itself. This is the second choice, because a
-    /// bundle may hold a renewed authority beside the old one, and an identity must have exactly one chain.
+    /// A copy in which every certificate of every file counts, as a root if it is self-issued. This is only the
+    /// fallback, because a bundle may hold a renewed authority beside the old one, and an identity must have exactly
+    /// one chain.
     fn unbundled(&self) -> Self {
         let bundles = self.roots.iter().chain(&self.intermediates);
         let all = bundles.flat_map(|pem| credentials::certificates(pem).unwrap_or_default());
@@ -259,10 +231,11 @@ impl<'a> Authorities<'a> {
         Self { dir: self.dir, roots: pem(roots), intermediates: pem(intermediates), revocation_lists }
     }
 
-    /// The certificate in its sanitised form, if it is valid by rules that ask nothing of roles.
+    /// Validates the certificate without regard to roles, and returns it in its sanitised form.
     fn validate(&self, certificate: &Certificate, path: &Path, msp_id: &str) -> Result<Certificate, KeyError> {
         let pem = Bytes::from(certificate.to_pem());
-        // Whether a channel takes Ed25519 is for its capabilities to say. The rules that know it want an administrator.
+        // Each channel's capabilities decide whether it takes Ed25519. The MSP version that supports it needs an
+        // administrator, so the certificate stands in as one.
         let (version, admins) = match certificate.public_key().algorithm() {
             KeyAlgorithm::Ed25519 => (MspVersion::V3_0, vec![pem.clone()]),
             _ => (MspVersion::V1_0, Vec::new()),
@@ -284,7 +257,8 @@ impl<'a> Authorities<'a> {
     }
 }
 
-/// A list without an authority key identifier would make our own certificate invalid. Fabric's orderer starts with one.
+/// Drops revocation lists without an authority key identifier, which would make our own certificate invalid. Fabric's
+/// orderer starts with such a list.
 fn usable(dir: &Path, mut lists: Vec<Bytes>) -> Vec<Bytes> {
     if lists.extract_if(.., |list| Msp::is_unusable_revocation_list(list)).count() > 0 {
         tracing::warn!(folder = %dir.join("crls").display(), "a revocation list without an authority key identifier is ignored");
@@ -292,7 +266,8 @@ fn usable(dir: &Path, mut lists: Vec<Bytes>) -> Vec<Bytes> {
     lists
 }
 
-/// A key that cannot be read or used is named only if the certificate's is not found, because it may be that one.
+/// Finds the certificate's private key in the keystore. An unreadable or unusable file is reported only if the key is
+/// not found, because that file may be the key.
 fn find_key(keystore: &Path, certificate: &Certificate, path: &Path) -> Result<SigningKey, KeyError> {
     let (mut keys, mut unusable) = (0, None);
     for file in paths_in(keystore)? {
@@ -352,7 +327,7 @@ fn parsed_files<T>(
     Ok(found)
 }
 
-/// None unless it is a file that is small enough to hold certificates or keys.
+/// Reads a file. `None` if the path is not a regular file, or is too large to hold certificates or keys.
 fn content_of(path: &Path) -> Result<Option<Vec<u8>>, KeyError> {
     let unreadable = |source| KeyError::Unreadable { path: path.to_owned(), source };
     let metadata = std::fs::metadata(path).map_err(unreadable)?;
@@ -375,7 +350,7 @@ fn paths_in(folder: &Path) -> Result<Vec<PathBuf>, KeyError> {
     Ok(paths)
 }
 
-/// A clock before 1970 makes no certificate expired.
+/// Seconds since 1970. A clock before 1970 gives 0, so that no certificate counts as expired.
 fn now_unix_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)

@@ -33,7 +33,7 @@ pub struct SigningKey {
 
 enum Private {
     File(FileKey),
-    /// With the same key from a file, if that is still there.
+    /// A key in a token, and the same key from a file if that file still exists.
     Token(TokenKey, Option<FileKey>),
 }
 
@@ -42,16 +42,11 @@ enum Private {
 pub enum SigningKeyError {
     /// The file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Unreadable {
-        /// The path of the key file.
-        path: PathBuf,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// No private key.
+    Unreadable { path: PathBuf, source: std::io::Error },
+    /// The input holds no private key.
     #[error("no private key in PEM or DER")]
     NotPem,
-    /// A private key of another kind.
+    /// The private key is of an unsupported kind.
     #[error("the private key is not ECDSA on P-256, P-384 or P-521, nor Ed25519, nor RSA of 2048 to 8192 bits")]
     Kind,
     /// A private key that is damaged or needs a password.
@@ -61,9 +56,6 @@ pub enum SigningKeyError {
 
 impl SigningKey {
     /// Reads the first private key of a file.
-    ///
-    /// # Errors
-    /// The file cannot be read, or holds no such key.
     pub fn load(path: &Path) -> Result<Self, SigningKeyError> {
         Self::from_pem(&read(path)?)
     }
@@ -115,17 +107,16 @@ impl SigningKey {
         self
     }
 
-    /// What [`Self::with_msp_dir`] has named.
+    /// The folder of the local MSP, if [`Self::with_msp_dir`] has set it.
     #[must_use]
     pub fn msp_dir(&self) -> Option<&Path> {
         self.msp_dir.as_deref()
     }
 
     /// Signs a message. A key from a file cannot fail. A token can, and then the signature is empty: use
-    /// [`Self::try_sign`] where the key may be in one.
+    /// [`Self::try_sign`] where the key may be in a token.
     ///
-    /// # Panics
-    /// The system has no randomness or no memory left.
+    /// # Panics The system has no randomness or no memory left.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.try_sign(message).unwrap_or_default()
@@ -147,9 +138,6 @@ impl SigningKey {
 
     /// The secret that belongs to this key under a label. It is the same at every start once [`Self::keep_secret`] has
     /// succeeded. A token blocks the thread.
-    ///
-    /// # Errors
-    /// The token fails.
     pub fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
         match &self.private {
             Private::File(key) => Ok(Secret { value: key.secret(label), origin: SecretSource::Kept }),
@@ -162,7 +150,7 @@ impl SigningKey {
         }
     }
 
-    /// The secret that this key has as a file, if there is one. A token may keep another.
+    /// The secret derived from this key's file, if there is such a file. A token may keep a different secret.
     #[must_use]
     pub fn secret_of_file(&self, label: &[u8]) -> Option<[u8; 32]> {
         match &self.private {
@@ -179,7 +167,7 @@ impl SigningKey {
         self.token().map_or(Ok(()), |key| key.keep_secret(label, secret))
     }
 
-    /// The token that holds it, if any.
+    /// The token that holds this key, if any.
     #[must_use]
     pub const fn token(&self) -> Option<&TokenKey> {
         match &self.private {
@@ -266,14 +254,14 @@ impl SigningIdentity {
         self.current.send_replace((certificate, serialised));
     }
 
-    /// The identity as it was last renewed. A value never changes.
+    /// A copy of the identity with its newest certificate. The certificate of an existing copy never changes.
     #[must_use]
     pub fn current(&self) -> Self {
         let (certificate, serialised) = self.current.borrow().clone();
         Self { certificate, serialised, ..self.clone() }
     }
 
-    /// Changes at each renewal.
+    /// A receiver that is notified at each renewal of the certificate.
     #[must_use]
     pub fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.current.subscribe()
@@ -285,11 +273,8 @@ impl SigningIdentity {
         self.key.sign(message)
     }
 
-    /// Signs a block, and spares a frontend in this process its verification. That frontend still verifies what a
-    /// token has signed, or a key that is not the certificate's.
-    ///
-    /// # Errors
-    /// The token fails.
+    /// Signs a block, and records the signature so that a frontend in this process need not verify it. Signatures by a
+    /// token, or by a key that is not the certificate's, are still verified.
     pub fn sign_block(&self, preimage: &[u8]) -> Result<Vec<u8>, TokenError> {
         let signature = self.key.try_sign(preimage)?;
         if self.key.token().is_none() && self.key.is_key_of(&self.certificate) {
@@ -305,19 +290,17 @@ impl SigningIdentity {
         &self.serialised
     }
 
-    /// The MSP it belongs to.
     #[must_use]
     pub fn msp_id(&self) -> &str {
         &self.msp_id
     }
 
-    /// Its certificate, sanitised.
+    /// The identity's certificate, in its sanitised form.
     #[must_use]
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// Its private key.
     #[must_use]
     pub const fn key(&self) -> &Arc<SigningKey> {
         &self.key

@@ -7,7 +7,8 @@ use fabric_proto::ChannelId;
 
 use crate::admission::order::Order;
 
-/// What the frontend knows of the chains in its group.
+/// The sequence base of each channel name in the frontend's group. It tells a chain from earlier chains of the same
+/// name.
 #[derive(Debug, Default)]
 pub(crate) struct Chains {
     /// What requests add to the config sequences of each name, where that is not 0.
@@ -15,14 +16,14 @@ pub(crate) struct Chains {
 }
 
 impl Chains {
-    /// The order as a request names it.
+    /// Adds the channel's base to the order's config sequence, as a request must name it.
     pub(crate) fn name(&self, channel: &ChannelId, mut order: Order) -> Order {
         let (Order::Envelope { sequence, .. } | Order::Config { sequence, .. }) = &mut order;
         *sequence = sequence.saturating_add(self.base(channel));
         order
     }
 
-    /// Bases only grow.
+    /// Raises the channel's sequence base to `base`. A lower value is ignored.
     pub(crate) fn raise_base(&self, channel: &ChannelId, base: u64) {
         if base > self.base(channel) {
             self.bases.rcu(|known| {

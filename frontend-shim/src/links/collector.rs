@@ -5,8 +5,9 @@
 //! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
 //! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
 //!
-//! Blocks are stored on a blocking thread. On a busy machine the way there and back takes longer than the work, so the
-//! collector goes there itself, and stays while further blocks are ready. It never waits for one there.
+//! Blocks are stored on a blocking thread. On a busy machine the trip to that thread and back takes longer than the
+//! work. So the whole collector moves there, and stays while further blocks are ready. It never waits for a block on
+//! that thread.
 
 mod assembly;
 mod error;
@@ -51,7 +52,7 @@ pub(crate) struct Collector {
     number: u64,
     phase: Phase,
     silence: Silence,
-    /// What had come from each node when the search for a body began, or at its last deadline.
+    /// The bytes received from each node when the search for a body began, or at the search's last deadline.
     received_bytes: Vec<u64>,
     /// Size of recent bodies, leaning towards the large ones.
     usual_body_bytes: usize,
@@ -92,13 +93,13 @@ struct Ready {
     body: Body,
 }
 
-/// Where the body of a block is. It has not been compared with the certified header yet.
+/// Where the body of a block is. The body has not been compared with the certified header yet.
 enum Body {
     /// In the ledger, from the node that shares it or from before a restart.
     Stored,
-    /// The node that shares the ledger has signed it, and not decided it yet.
+    /// The node that shares the ledger has signed the block, but not decided it yet.
     Tentative(Bytes),
-    /// A node has pushed it.
+    /// A node has pushed the body.
     Pushed { replica: ReplicaId, body: Bytes, found: Instant },
 }
 
@@ -109,7 +110,7 @@ impl Collector {
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
         let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
-        // The channel may have been added with an older one: its first.
+        // The channel may have been added with an older configuration, that of its first block.
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
@@ -147,7 +148,7 @@ impl Collector {
         }
     }
 
-    /// Ends when the channel moves.
+    /// Collects and stores blocks until the channel moves to another group.
     async fn collect(mut self, stop: &CancellationToken) -> Result<(), CollectorError> {
         let mut heights = self.channel.ledger().watch();
         let last = loop {
@@ -176,7 +177,7 @@ impl Collector {
             }
         };
         tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
-        // The channel's host learns that from the new configuration alone.
+        // Install the last configuration: only from that does the channel's host learn of the move.
         let config = loop {
             match config_of(self.channel.ledger(), last) {
                 Ok(config) => break config,
@@ -187,7 +188,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Pauses after an error that may pass, and returns any other.
+    /// Logs a transient error and pauses. Returns any other error.
     async fn outlast(&mut self, error: CollectorError) -> Result<(), CollectorError> {
         if !error.may_pass() {
             return Err(error);
@@ -215,8 +216,8 @@ impl Collector {
         }
     }
 
-    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect
-    /// then.
+    /// Skips the blocks that are certified already. A node that fetches blocks into the shared ledger stores their
+    /// certificates too.
     fn skip_certified(&mut self) -> Result<(), CollectorError> {
         let number = self.channel.ledger().certified_height();
         if number <= self.number {
@@ -260,8 +261,8 @@ impl Collector {
         Ok(body.map(|body| Ready { certified, body }))
     }
 
-    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
-    /// the node has signed.
+    /// The body of the block as the node that shares the ledger has signed it tentatively. This is needed only if the
+    /// block is certified before that node has decided and stored it.
     fn tentative_body(&self, certified: &Certified<Signed>) -> Option<Body> {
         let hash = certified.header_hash(self.number);
         let blocks = self.channel.tentative().from(self.number);
@@ -285,8 +286,8 @@ impl Collector {
         body
     }
 
-    /// The work of one trip to a blocking thread. Clients see each block as soon as it is stored, and after an error the
-    /// collector stands at the block that has failed.
+    /// Stores ready blocks, in one trip to a blocking thread. Clients see each block as soon as it is stored. After an
+    /// error, the collector's next block is the one that has failed.
     fn store_while_ready(&mut self, mut ready: Ready, stop: &CancellationToken) -> Result<(), CollectorError> {
         let (until, mut bytes) = (self.number + TRIP_BLOCKS_MAX, 0);
         while self.store(&ready)? {
@@ -321,7 +322,7 @@ impl Collector {
 
     fn certify_stored(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
         let (ledger, number) = (self.channel.ledger(), self.number);
-        // The node may just have gone on at the start of a pruned ledger.
+        // The block may be gone: the node may just have fast-forwarded to the start of a pruned ledger.
         if ledger.read_unless_pruned(number)?.is_some_and(|it| it.header.hash() != certified.header_hash(number)) {
             return Err(CollectorError::Diverged(number));
         }
@@ -383,7 +384,7 @@ impl Collector {
         Ok(stored)
     }
 
-    /// A config block governs the blocks after it.
+    /// Switches to the configuration of config block `number`, which governs the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
         let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
         self.verifier = verifier;
@@ -420,7 +421,7 @@ fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehav
     inbox.complain(&inbox.nodes()[replica.index()], number, misbehaviour, what);
 }
 
-/// The nodes from which much has come since these counts, which are brought up to date.
+/// The nodes that have sent at least `BUSY_BYTES_MIN` since the counts in `received_bytes`. Updates those counts.
 fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     let counted = inbox.nodes().iter().zip(received_bytes).filter_map(|(node, bytes)| {
         let before = std::mem::replace(bytes, node.received_bytes());
@@ -429,11 +430,12 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     counted.collect()
 }
 
-/// What the slowest usable link carries in the shortest timeout.
+/// A node is busy sending if this many bytes have come from it: what the slowest usable link carries in the shortest
+/// timeout.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
 
-/// A trip ends after so many blocks, or with the block that reaches so many bytes. Nodes get their credit between
-/// trips, so both are a small part of the window.
+/// A trip to the blocking thread ends after `TRIP_BLOCKS_MAX` blocks, or with the block that reaches `TRIP_BYTES`.
+/// Nodes get their credit between trips, so both are a small part of the window.
 const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
 const TRIP_BYTES: usize = WINDOW_BYTES / 8;
 

@@ -50,21 +50,21 @@ pub struct FrontendCounters {
 /// What a frontend has seen of one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeCounters {
-    /// Its replica number.
+    /// The node's replica number.
     pub replica: u16,
-    /// Its name in log lines.
+    /// The node's name in log lines.
     pub name: String,
-    /// Is there a session with it?
+    /// Whether the frontend has a session with the node.
     pub connected: bool,
     /// Whether frames wait that the node has not read.
     pub lagging: bool,
     /// Sessions so far.
     pub sessions: u64,
-    /// Requests it acknowledged.
+    /// Requests that the node has acknowledged.
     pub held: u64,
-    /// Requests it was too loaded to take.
+    /// Requests that the node was too loaded to take.
     pub overloaded: u64,
-    /// Blocks it pushed.
+    /// Blocks that the node has pushed.
     pub pushes: u64,
     /// See [`Misbehaviour::WrongSignature`].
     pub wrong_signatures: u64,
@@ -85,7 +85,6 @@ pub struct NodeCounters {
 /// How far the collector of a channel has come.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelCounters {
-    /// The channel's name.
     pub channel: String,
     /// Blocks certified by this collector since it started.
     pub certified: u64,
@@ -128,19 +127,18 @@ impl NodeRecord {
         }
     }
 
-    /// The replica that this record is about.
     #[must_use]
     pub const fn replica(&self) -> ReplicaId {
         self.replica
     }
 
-    /// Its name in log lines.
+    /// The node's name in log lines.
     #[must_use]
     pub fn name(&self) -> &str {
         &self.name
     }
 
-    /// Counts a misbehaviour, and names the node in the log unless it was named for the same just now.
+    /// Counts a misbehaviour, and logs it unless the same kind was logged for this node within `REPORT_INTERVAL`.
     pub fn complain(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
         let count = self.misbehaviour_counts[misbehaviour as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if self.is_due(misbehaviour) {

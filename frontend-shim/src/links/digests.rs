@@ -1,6 +1,7 @@
-//! The digests of the envelopes in recent requests, from whoever hashed them first to their execution.
+//! A cache of the envelope digests of recent requests. Whoever hashes the envelopes first fills it, and their execution
+//! reads it.
 //!
-//! An entry depends only on the request that its key is the digest of, so a miss costs time and nothing else.
+//! An entry is keyed by its request's digest and depends only on that request, so a miss costs time and nothing else.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -28,7 +29,8 @@ impl RequestDigests {
         self.entries().by_request.get(request).cloned()
     }
 
-    /// The same for the request with these commands. Hashes the envelopes that are not `known`, by their positions.
+    /// The digests of the ordinary envelopes of the request with these commands. On a miss, hashes each envelope whose
+    /// position in `known` has no digest.
     #[must_use]
     pub fn of(&self, request: Digest, commands: &[Command], known: &[Option<EnvelopeDigest>]) -> Arc<[EnvelopeDigest]> {
         self.get(&request).unwrap_or_else(|| {
@@ -60,12 +62,12 @@ impl RequestDigests {
     }
 }
 
-/// The key stands twice, in tables that are up to half empty.
+/// The memory of one entry. Its key is stored twice, in tables that are up to half empty.
 const fn weight(digests: &[EnvelopeDigest]) -> usize {
     size_of_val(digests) + 6 * size_of::<Digest>()
 }
 
-/// More envelopes than a group has in flight.
+/// The size of the cache, enough for more envelopes than a group has in flight.
 const REQUEST_DIGESTS_BYTES_MAX: usize = 2 << 20;
 
 #[cfg(test)]

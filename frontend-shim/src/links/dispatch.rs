@@ -1,6 +1,6 @@
 //! Runs the [`Dispatcher`] of a frontend inside a member, between its clients, its relay and its node.
 //!
-//! Callers take a lock and do the work themselves, so an envelope passes no further task. One task keeps the time.
+//! Callers take a lock and do the work themselves, so an envelope passes no further task. One task runs the timer.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -30,7 +30,7 @@ pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 /// Gives the arguments of [`Dispatcher::on_progress`].
 type ProgressOf = Box<dyn Fn() -> (InstanceId, InstanceId) + Send + Sync>;
 
-/// What a node tells its own frontend about the envelopes of its group.
+/// The shared handle to a frontend's [`Dispatcher`], through which its node reports requests and decisions.
 pub struct Dispatch {
     me: ReplicaId,
     nodes: Vec<Arc<NodeHandle>>,
@@ -38,9 +38,9 @@ pub struct Dispatch {
     forwarded: Vec<Arc<Semaphore>>,
     queue: Queue,
     progress: OnceLock<ProgressOf>,
-    /// `None` unless the frontend runs.
+    /// The dispatcher and its timer. `None` unless the frontend runs.
     state: Mutex<Option<State>>,
-    /// Tells the timer of an earlier deadline.
+    /// Wakes the timer when a deadline comes up that is earlier than the armed one.
     earlier: Notify,
     started: Instant,
     /// Until which second after the start the frontend follows the group's requests.
@@ -77,13 +77,13 @@ impl Dispatch {
         }
     }
 
-    /// Until this is called, it ignores what it is told.
+    /// Starts the dispatcher. Reports that come before this call are ignored.
     pub(crate) fn begin(&self, leader: LeaderOf) {
         let state = State { dispatcher: Dispatcher::new(self.me, self.nodes.len()), leader, armed: None };
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
-    /// See [`Dispatcher::on_progress`]. Without this, our node is never taken to lag.
+    /// Sets the source for [`Dispatcher::on_progress`]. Without one, our node is never taken to lag.
     pub fn follow_progress(&self, progress: impl Fn() -> (InstanceId, InstanceId) + Send + Sync + 'static) {
         drop(self.progress.set(Box::new(progress)));
     }
@@ -107,8 +107,8 @@ impl Dispatch {
         self.queue.digests()
     }
 
-    /// Like [`Self::on_request`], from a node that has decoded the body. `all` has the digests of its ordinary
-    /// envelopes, or none if it is this frontend's own.
+    /// Like [`Self::on_request`], for a node that has decoded the body. `all` has the digests of the request's ordinary
+    /// envelopes, or is empty if the request is this frontend's own.
     pub fn on_commands(&self, request: &Sealed<Request>, commands: &[Command], mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
@@ -139,7 +139,7 @@ impl Dispatch {
         self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
     }
 
-    /// See [`GroupState::tell_restored`].
+    /// Reports a restored state: see [`frontend_client::executed::tell_restored`].
     pub fn on_restored(&self, state: &GroupState) {
         self.with(|dispatcher, _, outlet| frontend_client::executed::tell_restored(state, dispatcher, outlet));
     }
@@ -183,13 +183,14 @@ impl Dispatch {
         })
     }
 
-    /// The request of this frontend that a reference in the session with its own node stands for.
+    /// Takes the request of this frontend that `reference` stands for. The session with its own node carries only such
+    /// references.
     #[must_use]
     pub fn take_own(&self, reference: &Abridged) -> Option<Arrived> {
         self.queue.hand_off().take(reference.digest()).map(Arrived::from)
     }
 
-    /// Our node calls [`Self::take_own`].
+    /// From now on, passes requests to our own node by reference. The node gets them from [`Self::take_own`].
     pub(crate) fn hand_off_requests(&self) {
         self.queue.hand_off().open_to(self.me);
     }
@@ -209,7 +210,7 @@ impl Dispatch {
         });
     }
 
-    /// The group's state has this base for a name.
+    /// Records the sequence base that the group's state has for this channel.
     pub fn on_base(&self, channel: &ChannelId, base: u64) {
         self.with(|dispatcher, _, _| dispatcher.on_base(channel, base));
         self.queue.chains().raise_base(channel, base);
@@ -225,7 +226,7 @@ impl Dispatch {
         self.with(|dispatcher, now, outlet| dispatcher.flush(now, outlet));
     }
 
-    /// Keeps the time until `stop`. Waiting clients then learn that the frontend has closed.
+    /// Runs the dispatcher's timer until `stop`. Waiting clients then learn that the frontend has closed.
     pub(crate) async fn run(self: Arc<Self>, stop: CancellationToken) {
         stop.run_until_cancelled(async {
             loop {
@@ -277,7 +278,7 @@ impl Dispatch {
         self.active_until.store((self.started.elapsed() + ACTIVE_FOR).as_secs(), Ordering::Relaxed);
     }
 
-    /// A full outbox loses the message, which costs only time.
+    /// Sends a hint to a member that takes hints. If its outbox is full the hint is lost, which costs only time.
     fn send(&self, to: ReplicaId, message: &Hint) {
         if let Some(node) = self.nodes.get(to.index()).filter(|node| node.cooperates()) {
             let _ = node.send(message.encode());
@@ -322,7 +323,8 @@ impl Outlet<Waiting> for Exits<'_> {
     }
 }
 
-/// Longer than any envelope waits, and than the pauses of a client that sends now and then.
+/// How long the frontend follows the group's requests after its last envelope. Longer than any envelope waits, and than
+/// the pauses of a client that sends now and then.
 const ACTIVE_FOR: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

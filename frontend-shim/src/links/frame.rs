@@ -36,7 +36,6 @@ pub enum ToNode {
     Submit(Bytes),
     /// Requests pushes of a channel's blocks from `from` on, below `until`.
     Subscribe {
-        /// The channel whose blocks are meant.
         channel: ChannelId,
         /// The first block wanted; counts in the first subscription only.
         from: u64,
@@ -44,17 +43,9 @@ pub enum ToNode {
         until: u64,
     },
     /// Stops the pushes of a channel. The next subscription to it begins anew.
-    Unsubscribe {
-        /// The channel whose blocks are meant.
-        channel: ChannelId,
-    },
+    Unsubscribe { channel: ChannelId },
     /// Requests a block again, with its body. A node that lacks it does nothing.
-    FetchBlock {
-        /// The channel whose blocks are meant.
-        channel: ChannelId,
-        /// The number of the block.
-        number: u64,
-    },
+    FetchBlock { channel: ChannelId, number: u64 },
     /// A liveness probe, answered by [`ToFrontend::Pong`] with the same number.
     Ping(u64),
     /// In the place of a Hello: the caller is no frontend and only reads blocks, see [`block_store::fetch`].
@@ -66,7 +57,7 @@ pub enum ToNode {
 pub struct Read {
     /// [`VERSION`] of the caller.
     pub version: u16,
-    /// The ordering group whose blocks it wants.
+    /// The ordering group whose blocks the reader wants.
     pub group: GroupId,
 }
 
@@ -75,11 +66,11 @@ pub struct Read {
 pub struct Hello {
     /// [`VERSION`] of the caller.
     pub version: u16,
-    /// The ordering group it means.
+    /// The ordering group that the frontend wants a session with.
     pub group: GroupId,
     /// The frontend's key, certified by its TLS identity.
     pub credential: Credential,
-    /// Does it want the bodies of blocks?
+    /// Whether the frontend wants the bodies of blocks.
     pub bodies: Bodies,
     /// The group's parameters as the frontend has them.
     pub terms: Box<HandshakeParameters>,
@@ -109,20 +100,19 @@ pub enum ToFrontend {
 pub struct Welcome {
     /// [`VERSION`] of the node.
     pub version: u16,
-    /// Its place in the view.
+    /// The node's place in the view.
     pub replica: ReplicaId,
-    /// The channels of the group that are open at it.
+    /// The channels of the group that are open at the node.
     pub channels: Vec<Opened>,
 }
 
 /// A channel that takes envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// The channel's name.
     pub channel: ChannelId,
-    /// Header hash of the block it began with here (block 0): two channels of one name are not the same channel.
+    /// The header hash of the channel's block 0 at this node. Two channels of one name may be different chains.
     pub genesis: [u8; 32],
-    /// Number of its blocks at this node.
+    /// The number of the channel's blocks at this node.
     pub height: u64,
 }
 

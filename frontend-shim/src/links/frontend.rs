@@ -57,11 +57,11 @@ pub struct FrontendSetup {
     pub group: OrderingGroup,
     /// How each node is reached; one that is missing counts as down.
     pub nodes: Vec<NodeEndpoint>,
-    /// Our certificate: shown to the nodes, and vouches for the frontend's key.
+    /// The frontend's TLS identity. It is shown to the nodes, and certifies the key that seals requests.
     pub identity: TlsIdentity,
     /// The identity that the nodes check against each channel's `Readers`.
     pub enrolment: SigningIdentity,
-    /// How the bodies of blocks come.
+    /// Whether the bodies of blocks are pushed, or come from a shared ledger.
     pub bodies: Bodies,
     /// Width of a session's window: `session_window` of the group's `mod_smart::Limits`.
     pub session_window: u64,
@@ -70,9 +70,9 @@ pub struct FrontendSetup {
 /// One node, and how it is reached.
 #[derive(Debug)]
 pub struct NodeEndpoint {
-    /// Its place in the view.
+    /// The node's place in the view.
     pub replica: ReplicaId,
-    /// How the frontend connects to it.
+    /// How the frontend connects to the node.
     pub address: NodeAddress,
 }
 
@@ -97,7 +97,7 @@ impl NodeAddress {
 /// Why a frontend or one of its channels cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum FrontendError {
-    /// Its key or credential cannot be made.
+    /// The frontend's key or credential cannot be made.
     #[error(transparent)]
     Key(#[from] KeyError),
     /// A node that is no member of the group, or named twice.
@@ -108,12 +108,7 @@ pub enum FrontendError {
     Exists(ChannelId),
     /// The ledger of a channel does not fit the channel.
     #[error("channel {channel}: {reason}")]
-    Channel {
-        /// The channel that was to be added.
-        channel: ChannelId,
-        /// What is wrong.
-        reason: String,
-    },
+    Channel { channel: ChannelId, reason: String },
 }
 
 /// A frontend before it runs. See [`Frontend::start`].
@@ -134,7 +129,8 @@ struct Running {
     relay: Relay,
     dispatch: OnceLock<Arc<Dispatch>>,
     own_node: OnceLock<OwnNode>,
-    /// Names the sources of envelopes so that no client can take the name of another.
+    /// The secret hasher that turns a connection and a channel into a [`Source`], so that no client can collide with
+    /// another's.
     sources: RandomState,
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
@@ -152,9 +148,6 @@ struct RunningCollector {
 
 impl Frontend {
     /// Starts a frontend without channels: links begin to connect at once. Needs a tokio runtime around it.
-    ///
-    /// # Errors
-    /// [`FrontendError`], before anything runs.
     pub fn start(setup: FrontendSetup) -> Result<FrontendHandle, FrontendError> {
         Prepared::new(setup).map(Prepared::start)
     }
@@ -167,7 +160,7 @@ pub struct MemberFrontend {
 }
 
 impl MemberFrontend {
-    /// Makes its key. Nothing runs yet.
+    /// Makes the frontend's key and tasks. Nothing runs yet.
     pub fn prepare(setup: FrontendSetup, me: ReplicaId) -> Result<Self, FrontendError> {
         let prepared = Prepared::new(setup)?;
         Ok(Self { dispatch: prepared.handle.0.new_dispatch(me), prepared })
@@ -179,12 +172,13 @@ impl MemberFrontend {
         Arc::clone(&self.dispatch)
     }
 
-    /// Tells it how to begin another session with its own node, which gives none once the group has ended.
+    /// Sets how to open another session with the frontend's own node. `connect` returns `None` once the group has
+    /// ended.
     pub fn reconnect_by(&self, connect: impl Fn() -> Option<DuplexStream> + Send + Sync + 'static) {
         drop(self.prepared.own_session.set(Box::new(connect)));
     }
 
-    /// Starts it. It shares requests with the frontends of the other members.
+    /// Starts the frontend, which shares requests with the frontends of the other members.
     #[must_use]
     pub fn start(self, leader: LeaderOf) -> FrontendHandle {
         let running = &self.prepared.handle.0;
@@ -193,7 +187,7 @@ impl MemberFrontend {
         self.prepared.start()
     }
 
-    /// Starts it in a node that reports nothing.
+    /// Starts the frontend without dispatch, in a node that reports no requests or decisions.
     #[must_use]
     pub fn start_alone(self) -> FrontendHandle {
         self.prepared.start()
@@ -335,7 +329,7 @@ impl FrontendHandle {
     }
 
     /// Lets a frontend inside member `me` share requests with those of the other members. The node must report its
-    /// requests and decisions to the result. Only the first call counts.
+    /// requests and decisions to the returned [`Dispatch`]. Only the first call counts.
     #[must_use]
     pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
         let running = &self.0;
@@ -354,7 +348,7 @@ impl FrontendHandle {
         }
     }
 
-    /// The nodes with which it has a session.
+    /// The nodes with which the frontend has a session.
     #[must_use]
     pub fn sessions(&self) -> Voters {
         self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
@@ -367,7 +361,7 @@ impl FrontendHandle {
         nodes.map(|(consenter, node)| (consenter.id, self.0.subscriptions.claim(node, id))).collect()
     }
 
-    /// Do the nodes keep ignoring its requests for this channel?
+    /// Whether the nodes keep ignoring this frontend's requests for the channel.
     #[must_use]
     pub fn is_blocked(&self, id: &ChannelId) -> bool {
         self.0.relay.is_blocked(id)
@@ -383,7 +377,7 @@ impl FrontendHandle {
         drop(self.0.own_node.set(connect));
     }
 
-    /// Does it serve any channel?
+    /// Whether the frontend serves no channel.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.0.collectors().is_empty()
@@ -465,7 +459,7 @@ impl FrontendHandle {
 impl_submit!(FrontendHandle);
 
 impl FrontendHandle {
-    /// Takes the envelopes of its channels.
+    /// Passes an envelope to the dispatcher, or else straight to the relay.
     fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
         let order = relay.queue().chains().name(channel, order);
@@ -512,7 +506,8 @@ impl FrontendHandle {
 }
 
 impl Running {
-    /// Nothing replaces such a task, so after a panic the channels are errored, and the process asks for a restart.
+    /// Spawns a task of the frontend. Nothing replaces a task that panics, so its channels are marked as errored, and
+    /// the process asks for a restart.
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         let subscriptions = Arc::clone(&self.subscriptions);
         self.tasks.spawn(async move {
@@ -541,7 +536,7 @@ impl Running {
 /// How soon a frontend that waits for its nodes looks again.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// What each link needs to connect. Every node at most once, every one of them a member.
+/// The transport of each link. Fails if a node is named twice, or is no member.
 fn transports(
     endpoints: Vec<NodeEndpoint>,
     identity: &TlsIdentity,

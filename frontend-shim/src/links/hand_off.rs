@@ -29,12 +29,13 @@ struct Waiting {
 }
 
 impl HandOff {
-    /// This node takes requests so from now on.
+    /// From now on, requests for this node are handed over by reference.
     pub(crate) fn open_to(&self, node: ReplicaId) {
         self.0.node.get_or_init(|| node);
     }
 
-    /// Keeps a request for this node if it is ours, and returns the frame that stands for it.
+    /// If `node` is the node in this process, keeps the request for it and returns the frame that refers to the
+    /// request.
     pub(crate) fn put(&self, node: ReplicaId, request: &Sealed<Request>) -> Option<Bytes> {
         self.0.node.get().filter(|ours| **ours == node)?;
         let mut waiting = self.waiting();
@@ -44,7 +45,7 @@ impl HandOff {
         Some(Hint::Abridged(Abridged::new(request, Bytes::new())).encode())
     }
 
-    /// Takes a request. The references to earlier ones were lost.
+    /// Takes the request with this digest. Earlier requests are dropped, because their references must have been lost.
     pub(crate) fn take(&self, digest: Digest) -> Option<Sealed<Request>> {
         let mut waiting = self.waiting();
         let earlier = waiting.oldest_first.iter().position(|request| request.digest() == digest)?;

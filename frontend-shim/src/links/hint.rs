@@ -22,7 +22,7 @@ pub const COOPERATES: u8 = 140;
 pub enum Hint {
     /// To the leader: the body of a request, whose envelopes it should put into one of its own.
     Forward(Bytes),
-    /// From the leader: it had this forwarded envelope already.
+    /// From the leader: it already had the forwarded envelope with this digest.
     Copy(EnvelopeDigest),
     /// To the leader: these envelopes wait at the sender.
     Announce(Vec<EnvelopeDigest>),
@@ -44,11 +44,11 @@ pub struct Abridged {
 /// A sealed request that is still to be verified, with what this process knows of its envelopes.
 #[derive(Clone, Debug)]
 pub struct Arrived {
-    /// As its frontend has sealed it, if that is correct.
+    /// The encoded request, as its frontend has sealed it if that frontend is correct.
     pub bytes: Bytes,
-    /// The same, if the frontend in this process has handed it over.
+    /// The request itself, if the frontend in this process has handed it over.
     pub sealed: Option<Sealed<Request>>,
-    /// The body that `admitted` tells of.
+    /// The body whose envelopes `admitted` describes.
     body: Bytes,
     admitted: Vec<Option<EnvelopeDigest>>,
 }
@@ -67,8 +67,9 @@ impl From<Sealed<Request>> for Arrived {
 }
 
 impl Arrived {
-    /// For the ordinary envelopes of the opened request, in their order: the digest of each that this process has
-    /// admitted. A faulty sender can hide the start of the body in the head, which would shift the positions.
+    /// For each ordinary envelope of the opened request, in order: its digest if this process has admitted it. Empty if
+    /// the opened body is not the restored one: a faulty sender can hide the start of the body in the head, which would
+    /// shift the positions.
     #[must_use]
     pub fn admitted(&self, opened: &Request) -> &[Option<EnvelopeDigest>] {
         let is_same = std::ptr::eq(&opened.body[..], &self.body[..]) || opened.body == self.body;
@@ -135,7 +136,7 @@ impl Hint {
 }
 
 impl Abridged {
-    /// `body` is that of the request, with references in it.
+    /// Abridges a request. `body` is its body with references in the place of some envelopes.
     #[must_use]
     pub fn new(request: &Sealed<Request>, body: Bytes) -> Self {
         let Request { id, body: whole } = request.value();
@@ -144,20 +145,18 @@ impl Abridged {
     }
 
     /// The bytes of the sealed request, which must then be verified like any other.
-    ///
-    /// # Errors
-    /// See [`Incomplete`].
     pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
         self.restore(|digest, _| Some((find(digest)?, false))).map(|arrived| arrived.bytes)
     }
 
-    /// The same, where `find` also tells whether this process has admitted the envelope for that channel and config
-    /// sequence.
+    /// Completes the request like [`Self::complete`]. `find` also says whether this process has admitted the envelope
+    /// for the given channel and config sequence.
     pub fn restore(
         &self,
         find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,
     ) -> Result<Arrived, Incomplete> {
-        // A request that is larger than a batch has one envelope, and that is not in this body.
+        // A request that is larger than a batch has only one envelope, which a reference replaces. So no abridged body
+        // is this long.
         if self.body.len() > 2 * BATCH_BYTES_MAX {
             return Err(Incomplete::TooLong(self.body.len()));
         }
@@ -206,7 +205,7 @@ pub fn reference(digest: &EnvelopeDigest) -> Bytes {
     [&[REFERENCE], &digest[..]].concat().into()
 }
 
-/// No envelope begins so: Protocol Buffers have no field 0.
+/// The first byte of a reference. No envelope begins with it, because Protocol Buffers have no field 0.
 const REFERENCE: u8 = 0;
 
 const FORWARD: u8 = 141;

@@ -62,7 +62,7 @@ impl Inbox {
         &self.channel
     }
 
-    /// Header hash of block 0 as it is here.
+    /// The header hash of block 0 in the local ledger.
     pub(crate) const fn genesis(&self) -> [u8; 32] {
         self.genesis
     }
@@ -103,7 +103,8 @@ impl Inbox {
         }
     }
 
-    /// Holds a block against its node. One of another chain is no fault for not fitting: ours may be the old one.
+    /// Reports a node's misbehaviour with a block. A wrong header is not held against a node that has another chain of
+    /// this name, because ours may be the old chain.
     pub(crate) fn complain(&self, node: &NodeHandle, number: u64, misbehaviour: Misbehaviour, what: &str) {
         let has_other_chain = self.has_other_chain[node.replica.index()].load(Ordering::Relaxed);
         if !(has_other_chain && matches!(misbehaviour, Misbehaviour::WrongHeader)) {
@@ -150,7 +151,7 @@ impl Inbox {
         }
     }
 
-    /// Tells the nodes how far they may push, if it is worth a frame.
+    /// Extends the credit of each node that has used a quarter of the window or more.
     pub(crate) fn extend_credit(&self) {
         let mut state = self.lock();
         let (next, until) = (state.blocks.next(), state.blocks.until());

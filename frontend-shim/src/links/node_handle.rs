@@ -29,17 +29,17 @@ pub(crate) struct NodeHandle {
     /// Rate-limits the log lines about a session that begins.
     pub(crate) session_pace: LogPace,
     is_heard: AtomicBool,
-    /// Of all its sessions.
+    /// The bytes received from the node in all sessions.
     received_bytes: AtomicU64,
-    /// Has this session been asked for heartbeats, and has one come?
+    /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether one has come.
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
-    /// Have its heartbeats failed to come for some seconds?
+    /// Whether the node's heartbeats have been missing for some seconds.
     pub(crate) is_mute: AtomicBool,
     /// Does the node take dispatch messages in this session?
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
-    /// Was its last session one of a release that sends no reports and takes no delegates?
+    /// Whether the node's last session showed a release that sends no reports and accepts no delegated TLS keys.
     is_of_earlier_release: AtomicBool,
     /// The TLS key with which the node says that it dials.
     client_key: ArcSwapOption<Bytes>,
@@ -78,11 +78,8 @@ impl NodeHandle {
     }
 
     /// Puts a frame into the session's outbox.
-    ///
-    /// # Errors
-    /// There is no session, or the outbox is full.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
-        // Pings wait behind it, and on a slow link the node would seem silent meanwhile.
+        // Pings queue behind a large frame, so on a slow link the node would seem silent without heartbeats.
         if frame.len() > LARGE_FRAME_BYTES {
             self.ask_for_heartbeats();
         }
@@ -124,7 +121,7 @@ impl NodeHandle {
         self.is_of_earlier_release.load(Ordering::Relaxed)
     }
 
-    /// An empty key is that of a node which does not say.
+    /// Records the TLS client key that the node reports. An empty key means that it reports none.
     pub(crate) fn note_client_key(&self, key: &Bytes) {
         self.client_key.store((!key.is_empty()).then(|| Arc::new(key.clone())));
     }
@@ -145,7 +142,8 @@ impl NodeHandle {
         }
     }
 
-    /// Has a node that sends heartbeats been silent since the last call? The silence of any other may be due to load.
+    /// Whether a node that sends heartbeats has been silent since the last call. False for any other node, whose
+    /// silence may be due to load.
     pub(crate) fn take_silence(&self) -> bool {
         !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
     }
@@ -198,5 +196,5 @@ impl Link for NodeHandle {
     }
 }
 
-/// Four seconds on the slowest usable link.
+/// A longer frame needs more than four seconds on the slowest usable link.
 const LARGE_FRAME_BYTES: usize = 256 << 10;

@@ -43,11 +43,11 @@ use crate::release::{Notice, RELEASE_NOTICE};
 
 /// How a node is reached.
 pub(crate) enum Transport {
-    /// By TLS over TCP, again and again.
+    /// By TLS over TCP, dialled again after each session.
     Dial {
         /// Gives the node's address and pinned key.
         directory: Arc<Directory>,
-        /// Shown to the node.
+        /// The TLS identity that is shown to the node.
         identity: TlsIdentity,
     },
     /// To the node in this process: by this stream first, and then by [`NodeLink::own_session`].
@@ -60,19 +60,21 @@ pub(crate) type OwnSession = Box<dyn Fn() -> Option<DuplexStream> + Send + Sync>
 /// The link to one node.
 pub(crate) struct NodeLink {
     pub(crate) node: Arc<NodeHandle>,
-    /// What every session begins with. It has no proof, which belongs to one connection.
+    /// The first frame of every session, without the proof, which is made for each connection.
     pub(crate) hello: Hello,
-    /// The same with the credential of the identity's delegate, which must be that of the connection.
+    /// The first frame for a connection that shows the identity's delegate. The credential must match the connection's
+    /// certificate.
     pub(crate) delegates_hello: Option<Hello>,
     /// The identity with which this frontend reads.
     pub(crate) enrolment: SigningIdentity,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// Even that session ends, if the process or its disk stands still for some seconds.
+    /// Reconnects to the node in this process. Even that session ends if the process or its disk stalls for some
+    /// seconds.
     pub(crate) own_session: Arc<OnceLock<OwnSession>>,
     /// Does this frontend run apart from the nodes, so that they report to it?
     pub(crate) is_standalone: bool,
-    /// Is it of no concern that the node is gone?
+    /// Set once the group has no channels left, so that a missing node is not worth a warning.
     pub(crate) is_quiescent: Arc<AtomicBool>,
     pub(crate) stop: CancellationToken,
 }
@@ -136,8 +138,8 @@ impl NodeLink {
                 }
             };
             if self.node.record.snapshot().sessions > sessions {
-                // Brief sessions back off by themselves: a node may end each at once, but one crash soon after a long
-                // absence is no reason to wait.
+                // Brief sessions have a backoff of their own, because a node may end each session at once. But a crash
+                // soon after a long absence must not inherit the long pause.
                 if began.elapsed() >= RECONNECT_AFTER_MAX {
                     (pause_after_session, last_logged) = (RECONNECT_AFTER_MIN, None);
                 }
@@ -170,7 +172,8 @@ impl NodeLink {
         self.session(stream, hello, release_message, renewed).await
     }
 
-    /// `None` if the token fails. The frontend inside a consenter needs no proof, so the session is tried all the same.
+    /// Signs the enrolment proof; `None` if the token fails. The session is then tried without it, because the frontend
+    /// inside a consenter needs no proof.
     async fn prove(&self, statement: Statement) -> Option<EnrolmentProof> {
         let enrolment = self.enrolment.clone();
         match spawn_blocking(move || EnrolmentProof::sign(&enrolment, &statement)).await.ok()? {
@@ -317,7 +320,7 @@ impl NodeLink {
         Ok(())
     }
 
-    /// A relay that has ended needs no events.
+    /// Passes an event to the relay. It is dropped if the relay has ended.
     async fn tell_relay(&self, event: LinkEvent) {
         drop(self.relay.send(event).await);
     }
@@ -346,7 +349,7 @@ impl NodeLink {
     }
 }
 
-/// Notes every read as a sign of life, because a large frame may hold the heartbeats up for seconds.
+/// A reader that records every read as a sign of life, because a large frame may hold up the heartbeats for seconds.
 struct Heard<'a, R> {
     reading: R,
     node: &'a NodeHandle,
@@ -407,7 +410,7 @@ impl OpenSession {
     }
 }
 
-/// A full outbox drops these frames: the node has enough to answer, and they are sent again.
+/// Queues frames that are repeated anyway. A full outbox drops them: the node then has enough to answer already.
 fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
     for frame in frames {
         let _ = outbox.push(frame);
@@ -419,5 +422,6 @@ async fn next_message<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Resu
     Ok(ToFrontend::decode(frame)?)
 }
 
-/// Long enough for one session to begin anew before the next one ends.
+/// After a renewal, the delay between the restarts of two nodes' sessions. Long enough for one to begin anew before the
+/// next ends.
 const RENEWAL_STAGGER: Duration = Duration::from_secs(1);

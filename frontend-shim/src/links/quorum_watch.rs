@@ -1,12 +1,12 @@
 //! Takes channels of type etcdraft out of service while no quorum of their nodes answers.
 //!
 //! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
-//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here that is when the nodes
-//! that were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
+//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here the outage begins when
+//! too few nodes were in reach within that time. `f` nodes cannot cause an outage: the others are a quorum.
 //!
-//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes. Those
-//! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends
-//! none is missed later, when its connections time out.
+//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes.
+//! Heartbeats wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node
+//! that sends none is missed later, when its connections time out.
 //!
 //! Peers of BFT channels compare several orderers themselves, and Fabric's orderers keep their streams open.
 
@@ -25,12 +25,13 @@ use crate::links::subscriptions::Subscriptions;
 /// Gives the members that the node in this process is linked with, itself included.
 pub(crate) type Linked = Box<dyn Fn() -> Voters + Send + Sync>;
 
-/// The watch of one frontend.
+/// The task of one frontend that watches whether a quorum of nodes answers.
 pub(crate) struct QuorumWatch {
     pub(crate) view: View,
     pub(crate) nodes: Vec<Arc<NodeHandle>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// Set in a node, whose ledger grows by the votes on these links. A frontend of its own has only its sessions.
+    /// Set inside a node, whose ledger grows by the votes on its links. A standalone frontend has only its sessions to
+    /// go by.
     pub(crate) linked: Arc<OnceLock<Linked>>,
 }
 
@@ -44,7 +45,7 @@ impl QuorumWatch {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
-            // Without a vote, the verdict on a channel of any type rests on the sessions.
+            // A standalone frontend does not vote, so its verdict on a channel of any type rests on the sessions.
             let is_judged = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
             if is_judged || timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
@@ -69,7 +70,8 @@ impl QuorumWatch {
         }
     }
 
-    /// A frontend of its own needs only the nodes that acknowledge an envelope. Its verdict tells whether it gets blocks.
+    /// Whether enough nodes are in reach: a quorum, or for a standalone frontend as many as acknowledge an envelope.
+    /// Its verdict shows separately whether it gets blocks.
     fn is_enough(&self, in_reach: Voters) -> bool {
         if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
@@ -101,5 +103,6 @@ impl QuorumWatch {
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// Long enough for TCP to send a lost heartbeat again, several times.
+/// How long a connected node must be silent to count as mute. Long enough for TCP to retransmit a lost heartbeat
+/// several times.
 const MUTE_AFTER: Duration = Duration::from_secs(5);

@@ -1,5 +1,5 @@
-//! Looks for the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel,
-//! and has them show it in a [trial](channel_life::trial).
+//! Probes the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel. For a
+//! move, it also has them prove this in a [trial](channel_life::trial).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,7 +22,7 @@ use crate::channels::Channel;
 use crate::links::node_handle::NodeHandle;
 use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
 
-/// What a frontend has of the present group.
+/// Probes the consenters of a new configuration, using the frontend's sessions with the present group.
 pub(crate) struct Lookout<'a> {
     pub(crate) group: &'a OrderingGroup,
     pub(crate) nodes: &'a [Arc<NodeHandle>],
@@ -33,8 +33,7 @@ pub(crate) struct Lookout<'a> {
 }
 
 impl Lookout<'_> {
-    /// # Errors
-    /// The consenters that are found could not order anything.
+    /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
         let coming = self.coming(next)?;
         let sightings = self.look_for_all(next).await;
@@ -44,9 +43,8 @@ impl Lookout<'_> {
         }
     }
 
-    /// # Errors
-    /// The group that this update leads to is not seen to decide and to certify. Beside an earlier release, too few of
-    /// its members are found for that.
+    /// Checks a move by a trial, in which the new group must be seen to decide and to certify. If a member runs an
+    /// earlier release there is no trial, and enough members must be in reach instead.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -79,7 +77,8 @@ impl Lookout<'_> {
         self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
-    /// Dials this node too, which nobody may have had to reach so far.
+    /// Whether every consenter of `next` answers at its address with the named key. Dials this node too, which nobody
+    /// may have had to reach so far.
     async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
@@ -102,7 +101,8 @@ impl Lookout<'_> {
             _ => return (Reply::None, None),
         };
         match trial::inquire(route, coming, next.channel_id()).await {
-            // No earlier release has this level, so a faulty member cannot skip the trial in this way.
+            // No earlier release runs at this level. Treat the reply as none, so that a faulty member cannot skip the
+            // trial.
             (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
             answer => answer,
         }
@@ -132,7 +132,7 @@ impl Lookout<'_> {
         let all_take_delegates =
             self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
-        // Many a node cannot reach its own public address.
+        // Do not dial our own node: many nodes cannot reach their own public address.
         let is_in_place = self.is_at(node.replica, &contact);
         let is_own = node.is_in_process() && is_in_place;
         let handshake = if is_own { Handshake::NamedKey } else { self.dial(&contact, vouching).await };
@@ -145,7 +145,7 @@ impl Lookout<'_> {
             None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        // Its session may just be opening and its report on the way, as after a crash or a move.
+        // Wait briefly: the node's session may just be opening and its report on the way, as after a crash or a move.
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {

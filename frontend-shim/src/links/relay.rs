@@ -43,7 +43,7 @@ use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
 use crate::links::sealing::{Entry, Ready, Sealer};
 
-/// Where clients put envelopes.
+/// The clients' side of the relay, which gives envelopes their quota and queues them.
 #[derive(Debug)]
 pub(crate) struct Relay {
     view: View,
@@ -94,7 +94,7 @@ pub(crate) struct RelayTask {
     lanes: Lanes<Waiting>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
-    /// Has the last session that there can be ended?
+    /// Whether the session with the highest possible number has ended, so that no further one can begin.
     is_shut_out: bool,
     /// A copy of [`Lanes::blocked`] for the verdicts.
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
@@ -118,9 +118,9 @@ pub(crate) struct Waiting {
 pub(crate) struct Waiter {
     /// `None` for a forwarded envelope, whose client waits at another frontend.
     done: Option<oneshot::Sender<Result<(), SubmitError>>>,
-    /// That of its request, once it is in one.
+    /// The ticket of the envelope's request, once it is in one.
     ticket: Option<Ticket>,
-    /// When its client, wherever it waits, has been told that it has timed out.
+    /// The time by which the client, at whichever frontend it waits, has been answered with a timeout.
     deadline: Instant,
     _permit: OwnedSemaphorePermit,
 }
@@ -193,12 +193,12 @@ impl Waiting {
         &self.entry.order
     }
 
-    /// Gives its client SUCCESS. Returns whether it has one at this frontend.
+    /// Answers the envelope's client with SUCCESS. Returns whether that client waits at this frontend.
     pub(crate) fn acknowledge(self, counters: &RelayCounters) -> bool {
         self.waiter.acknowledge(counters)
     }
 
-    /// Tells its client before the deadline what it would be told then.
+    /// Answers the envelope's client with a timeout now, without waiting for the deadline.
     pub(crate) fn give_up(self, counters: &RelayCounters) {
         let is_told = self.waiter.done.is_some_and(|done| done.send(Err(SubmitError::TimedOut)).is_ok());
         counters.timed_out.fetch_add(u64::from(is_told), Ordering::Relaxed);
@@ -226,7 +226,7 @@ impl Waiter {
 }
 
 impl Queue {
-    /// If the relay has ended, the clients learn that it has closed.
+    /// Queues envelopes for the relay. If the relay has ended, their clients learn that it has closed.
     pub(crate) fn push(&self, envelopes: Vec<Waiting>) {
         drop(self.waiting.send(envelopes));
     }
@@ -298,7 +298,7 @@ impl Relay {
         SUBMITTED_BYTES_MAX - self.quota.available_permits()
     }
 
-    /// Are there sessions with so many nodes that what they hold cannot be lost?
+    /// Whether the frontend has sessions with enough nodes to get an envelope acknowledged.
     pub(crate) fn is_in_reach(&self) -> bool {
         let connected = self.nodes.iter().filter(|node| node.is_connected());
         self.view.can_acknowledge(connected.map(|node| node.replica).collect())
@@ -332,7 +332,7 @@ impl Relay {
     }
 
     fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<(Waiting, Outcome), SubmitError> {
-        // Too few nodes to hold it: the client does better with another orderer than with waiting for this one.
+        // Too few nodes could store the envelope, so the client should try another orderer instead of waiting.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
         }
@@ -391,7 +391,7 @@ impl RelayTask {
         }
     }
 
-    /// When a session may begin next, which numbers anew what was sent.
+    /// The earliest time at which a new session may begin. A new session renumbers the requests that were sent.
     fn renumbering(&self, now: Instant) -> Option<Instant> {
         self.sessions.due().into_iter().chain(self.table.gives_up_at(Waiter::deadline, now)).min()
     }
@@ -409,8 +409,8 @@ impl RelayTask {
         }
     }
 
-    /// Nothing above the last number is ever open again in this group, so another session would be refused like this
-    /// one.
+    /// Schedules a new session after the nodes have ended ours. After the highest session number the group would refuse
+    /// any further session too, so that is only logged.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
@@ -430,7 +430,7 @@ impl RelayTask {
 
     fn give_up_if_due(&mut self, now: Instant) {
         let Some(dropped) = self.table.give_up(Waiter::deadline, session_of_now(), now) else { return };
-        // A blocked channel loses a probe every few seconds, and its verdict has said so.
+        // A blocked channel drops a probe every few seconds, and its verdict reports that already. So do not warn then.
         if !dropped.is_empty() && self.blocked.load().is_empty() {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
         }
@@ -504,7 +504,8 @@ fn ticket_of(waiters: &[Waiter]) -> Option<Ticket> {
     waiters.first()?.ticket
 }
 
-/// The first envelope always fits: admission keeps it within the bounds of a request's body.
+/// Whether the envelope fits into the batch. The first always does: admission keeps it within the bounds of a request's
+/// body.
 fn fits(batch: &RequestBatchBuilder, next: &Entry) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX

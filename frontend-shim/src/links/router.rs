@@ -24,7 +24,7 @@ struct Shared {
     routes: ArcSwap<BTreeMap<ChannelId, Route>>,
     // Held while the table is changed; submitters never wait for it.
     change: Mutex<()>,
-    /// Grows with every change.
+    /// A counter that grows with every change of the routes.
     revision: watch::Sender<u64>,
     /// Bytes of envelopes that may wait for a channel to arrive.
     quota: Semaphore,
@@ -33,7 +33,7 @@ struct Shared {
 #[derive(Clone)]
 enum Route {
     Open(Arc<dyn Submit>),
-    /// Between two groups.
+    /// The channel is between two groups, so its envelopes wait.
     Moving,
 }
 
@@ -49,7 +49,6 @@ impl Default for Router {
 }
 
 impl Router {
-    /// A table without channels.
     #[must_use]
     pub fn new() -> Self {
         Self::default()

@@ -1,4 +1,4 @@
-//! Builds and seals requests beside the relay's task, which then only numbers and sends them.
+//! Builds and seals requests outside the relay's task, which then only numbers and sends them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -31,9 +31,9 @@ pub(super) struct Sealer {
 pub(super) struct Entry {
     pub(super) channel: ChannelId,
     pub(super) order: Order,
-    /// If it came through the dispatcher.
+    /// The envelope's digest, if it came through the dispatcher.
     pub(super) digest: Option<EnvelopeDigest>,
-    /// If it was gathered into a batch already: the nodes that have it from its client.
+    /// If the dispatcher has gathered the envelope into a batch: the nodes that have it from its client.
     pub(super) gathered: Option<Voters>,
 }
 
@@ -41,7 +41,7 @@ pub(super) struct Entry {
 pub(super) struct Ready<W> {
     pub(super) frame: Bytes,
     pub(super) request: Sealed<Request>,
-    /// Shorter frames, for the nodes that have some of its envelopes.
+    /// Shorter frames, for the nodes that have some of the request's envelopes.
     pub(super) abridged: BTreeMap<ReplicaId, Bytes>,
     pub(super) waiters: W,
 }
@@ -94,5 +94,6 @@ fn abridged_body(entries: &[Entry], node: ReplicaId) -> Bytes {
     batch.finish()
 }
 
-/// Sealing so much takes about 0.2 ms, which is too little for a trip to another thread.
+/// The largest request that is sealed on an async task. It takes about 0.2 ms, too little for a trip to a blocking
+/// thread.
 const SEALED_IN_TASK_BYTES_MAX: usize = 256 << 10;

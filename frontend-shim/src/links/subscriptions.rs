@@ -28,7 +28,7 @@ use crate::links::node_handle::NodeHandle;
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
-    /// None in a node, whose own replica tells of them.
+    /// The sequence bases to update from the nodes' reports. `None` inside a node, whose own replica supplies them.
     chains: Option<Arc<Chains>>,
     state: Mutex<State>,
 }
@@ -45,10 +45,11 @@ struct State {
     were_open: BTreeSet<ChannelId>,
     /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
-    /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
-    /// known.
+    /// For each replica, the latest report of its session. An empty report if the node sends none, and `None` until
+    /// that is known.
     reports: Vec<Option<FrontendReport>>,
-    /// The tips of those reports. They are kept apart, because they change all the time.
+    /// For each replica, the tips from its latest report. They are kept apart from `reports`, because they change all
+    /// the time.
     tips: Vec<BTreeMap<ChannelId, Tip>>,
 }
 
@@ -128,7 +129,7 @@ impl Subscriptions {
         }
     }
 
-    /// A node's session begins with all that is open at it.
+    /// Replaces the list of a node's open channels with the one from its Welcome.
     pub(crate) fn on_welcome(&self, node: &NodeHandle, channels: Vec<Opened>) {
         self.lock().opened[node.replica.index()].clear();
         for opened in channels {
@@ -144,14 +145,14 @@ impl Subscriptions {
         }
     }
 
-    /// Does this name need a new session, whose Welcome leaves out the channels that are gone? The bound differs from
-    /// node to node, so that the sessions do not end together.
+    /// Whether a node has reported so many channels that one more needs a new session, whose Welcome leaves out those
+    /// that are gone. The bound differs from node to node, so that the sessions do not end together.
     pub(crate) fn is_outgrown(&self, node: &NodeHandle, id: &ChannelId) -> bool {
         let (state, at) = (self.lock(), node.replica.index());
         state.opened[at].len() >= CHANNELS_MAX / 2 + at && !state.opened[at].contains_key(id)
     }
 
-    /// Gives the channel's inbox, if it is one of ours that began with the same block.
+    /// Records that a channel is open at a node. Returns its inbox, if we have the channel with the same genesis block.
     fn note_opened(&self, node: &NodeHandle, opened: Opened) -> Option<Arc<Inbox>> {
         let mut state = self.lock();
         state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
@@ -173,14 +174,14 @@ impl Subscriptions {
         }
     }
 
-    /// A node that sends no report counts as serving all that is open at it.
+    /// Records that a node sends no reports. Such a node counts as serving every channel that is open at it.
     pub(crate) fn expect_no_report(&self, node: &NodeHandle) {
         if self.lock().reports[node.replica.index()].is_none() {
             self.on_report(node, Some(FrontendReport::default()));
         }
     }
 
-    /// Tells a channel what the nodes say of it.
+    /// Updates a channel from the nodes' reports: its signers, its sequence base, and whether it is open and served.
     fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
         let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
         for node in inbox.nodes() {
@@ -218,7 +219,7 @@ impl Subscriptions {
         }
     }
 
-    /// The other nodes, by their consenter ids.
+    /// Names the nodes that are not in `nodes`, by their consenter ids.
     pub(crate) fn names_outside(&self, nodes: Voters) -> String {
         let others = self.group.view().replicas().filter(|node| !nodes.contains(*node));
         let names = others.filter_map(|node| Some(format!("node {}", self.group.consenter(node)?.id)));
@@ -244,7 +245,7 @@ impl Subscriptions {
         self.level(&self.lock())
     }
 
-    /// One of its channels.
+    /// The subscribed channel of this name.
     pub(crate) fn channel(&self, id: &ChannelId) -> Option<Arc<Channel>> {
         Some(Arc::clone(self.lock().inboxes.get(id)?.channel()))
     }

@@ -23,7 +23,8 @@ pub type OwnNode = Arc<dyn Fn() -> DuplexStream + Send + Sync>;
 
 /// How a member is reached.
 pub enum Route<'a> {
-    /// At this contact, by its key or a delegate of the enrolment key, with our identity.
+    /// Dial this contact with our TLS identity. The member must show its TLS key, or a key delegated by the given
+    /// enrolment key.
     Dial(Contact, Option<Spki>, &'a TlsIdentity),
     /// Inside this process.
     Own(&'a OwnNode),
@@ -35,7 +36,7 @@ pub struct Line {
     writer: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
-/// Asks a member of a group what it has of it.
+/// Asks a future member of `group` for its standing in that group and channel.
 pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<Line>) {
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
@@ -53,11 +54,11 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Has the members try the group, and returns as soon as enough of them have seen it decide. `outcomes` has those that
-/// are known without asking.
+/// Has the members try the group, and returns as soon as enough of them have seen it decide. `outcomes` has the results
+/// that are known without asking.
 ///
 /// # Errors
-/// Too few have.
+/// Too few members have seen the group decide.
 pub(crate) async fn propose(
     lines: Vec<Option<Line>>,
     mut outcomes: Vec<Option<Outcome>>,
@@ -90,7 +91,7 @@ impl Line {
         Self { reader: FrameReader::new(Box::new(reader), HELLO_FRAME_BYTES_MAX), writer: Box::new(writer) }
     }
 
-    /// None if the connection ends without an answer.
+    /// Sends a message and returns the answer. `None` if the connection ends without one.
     async fn exchange(&mut self, payload: &[u8]) -> Option<Bytes> {
         self.writer.write_all(&encode_frame(Inquiry::KIND, &[payload])).await.ok()?;
         self.writer.flush().await.ok()?;
@@ -98,8 +99,8 @@ impl Line {
     }
 }
 
-/// A node that works answers sooner.
+/// How long to wait for a node's answer. A working node answers sooner.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The inquiry and the proposal together.
+/// The longest that a trial takes, with its inquiry and its proposal.
 pub(crate) const TIME_MAX: Duration = TRIAL_TIME.saturating_add(ANSWER_TIMEOUT.saturating_mul(2));

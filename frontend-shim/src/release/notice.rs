@@ -21,9 +21,9 @@ pub const RELEASE_NOTICE: u8 = 129;
 /// A release, and the rules that it has.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// Its version, fit for a log line.
+    /// The release's version, escaped for a log line.
     pub release: String,
-    /// The last level that it knows.
+    /// The highest level that the release supports.
     pub highest: Level,
     /// From a node to a frontend: the level in force.
     pub level: Level,
@@ -72,10 +72,7 @@ impl Notice {
         encode_frame(RELEASE_NOTICE, &[&writer.finish()])
     }
 
-    /// Reads the payload of such a frame, and keeps nothing of its memory.
-    ///
-    /// # Errors
-    /// The known fields are malformed.
+    /// Decodes the payload of a notice. The result shares no memory with it.
     pub fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let (release, highest, level) = (word(&mut reader)?, Level(reader.u16()?), Level(reader.u16()?));

@@ -23,7 +23,7 @@ use super::VERSION;
 #[derive(Debug)]
 pub struct Stamp {
     dir: PathBuf,
-    /// The first release left none.
+    /// The content of the file. `None` if it is missing or damaged; the first release wrote none.
     found: Option<Written>,
 }
 
@@ -34,10 +34,10 @@ struct Written {
 }
 
 impl Stamp {
-    /// Looks at a folder before anything in it is touched. It need not exist.
+    /// Reads the stamp of a data folder, before anything in it is touched. The folder need not exist.
     ///
     /// # Errors
-    /// It is for later releases only, or cannot be read.
+    /// The folder is for later releases only, or the file cannot be read.
     pub fn read(dir: &Path) -> io::Result<Self> {
         let file = dir.join(FILE);
         let found = match std::fs::read(&file) {
@@ -71,19 +71,13 @@ impl Stamp {
         }
     }
 
-    /// Makes earlier releases refuse the folder. That is for states which they would overlook: its chains were exported,
-    /// or its groups have lost their journals.
-    ///
-    /// # Errors
-    /// The file cannot be read or written.
+    /// Makes earlier releases refuse the folder. This is for states that they would overlook: the folder's chains were
+    /// exported, or its groups have lost their journals.
     pub fn bar_earlier_releases(dir: &Path) -> anyhow::Result<()> {
         Self::read(dir)?.set_layout(LAYOUT_BARRED)
     }
 
     /// Takes [`Self::bar_earlier_releases`] back.
-    ///
-    /// # Errors
-    /// The file cannot be read or written.
     pub fn admit_earlier_releases(dir: &Path) -> anyhow::Result<()> {
         Self::read(dir)?.set_layout(LAYOUT)
     }

@@ -14,9 +14,6 @@ use hyperlocal::{UnixConnector, Uri};
 use crate::status::StatusReport;
 
 /// Asks the process that listens on the Unix socket `path` for its report.
-///
-/// # Errors
-/// [`FetchError`].
 pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {
     let (code, body) = ask(path, Method::GET, "/status").await?;
     if code != StatusCode::OK {
@@ -29,7 +26,7 @@ pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {
 /// it ran the command, `Err` if it refused.
 ///
 /// # Errors
-/// [`FetchError`]; a refusal is none.
+/// [`FetchError`]. A refused command is not an error.
 pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
     call(path, Method::POST, route).await
 }
@@ -37,7 +34,7 @@ pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, F
 /// Like [`order`], for a route that changes nothing.
 ///
 /// # Errors
-/// [`FetchError`]; a refusal is none.
+/// [`FetchError`]. A refused query is not an error.
 pub async fn query(path: &Path, route: &str) -> Result<Result<String, String>, FetchError> {
     call(path, Method::GET, route).await
 }
@@ -54,7 +51,8 @@ async fn call(path: &Path, method: Method, route: &str) -> Result<Result<String,
 
 type Answer = Result<(StatusCode, Bytes), FetchError>;
 
-/// Boxed, or each crate that asks would compile the HTTP client again. `Sync`, as the released futures are.
+/// Sends one request. The future is boxed, or each calling crate would compile the HTTP client again. It is `Sync`,
+/// because the released futures are.
 fn ask<'a>(path: &'a Path, method: Method, route: &'a str) -> Pin<Box<dyn Future<Output = Answer> + Send + Sync + 'a>> {
     Box::pin(exchange(path, method, route))
 }
@@ -85,12 +83,7 @@ async fn exchange(path: &Path, method: Method, route: &str) -> Answer {
 pub enum FetchError {
     /// No process answers on the socket.
     #[error("nobody answers on {path}: {source}")]
-    Unreachable {
-        /// The socket.
-        path: String,
-        /// What went wrong.
-        source: Box<dyn std::error::Error + Send + Sync>,
-    },
+    Unreachable { path: String, source: Box<dyn std::error::Error + Send + Sync> },
     /// An answer other than 200.
     #[error("the status request was answered with HTTP {code}{}", remedy(*.0), code = .0)]
     Answer(u16),
@@ -105,7 +98,7 @@ pub enum FetchError {
 /// Longest report a client of ours reads.
 const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Longer than the process itself waits for a report.
+/// How long a query may take. Longer than the process itself waits for a report.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(30);
 
 const fn remedy(code: u16) -> &'static str {

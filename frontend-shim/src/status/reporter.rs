@@ -23,7 +23,7 @@ pub struct Reporter<T> {
 pub struct NoReport;
 
 impl<T: Send + 'static> Reporter<T> {
-    /// `make` may block.
+    /// A reporter that calls `make` on a blocking thread, so `make` may block.
     #[must_use]
     pub fn new(make: Arc<dyn Fn() -> T + Send + Sync>) -> Self {
         Self { make, turns: Arc::new(Semaphore::new(AT_ONCE_MAX)) }

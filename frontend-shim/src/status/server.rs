@@ -28,7 +28,7 @@ pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
 /// The user at the other end of a connection. Further routes find it among the extensions of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerUser(
-    /// Its id, if the system tells.
+    /// The user's id, if the operating system reports it.
     pub Option<u32>,
 );
 
@@ -37,7 +37,7 @@ impl PeerUser {
         Self(stream.peer_cred().ok().map(|credentials| credentials.uid()))
     }
 
-    /// Is it root, or the user that runs this process?
+    /// Whether the peer is root, or the user that runs this process.
     #[must_use]
     pub fn is_owner_or_root(self) -> bool {
         self.0.is_some_and(|user| user == 0 || user == geteuid().as_raw())
@@ -45,22 +45,16 @@ impl PeerUser {
 }
 
 /// Answers status requests on `listener` until it fails. Ends when its task is dropped.
-///
-/// # Errors
-/// The listener has failed.
 pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()> {
     serve_with(listener, report, Router::new()).await
 }
 
 /// Like [`serve`], with further routes of the process.
-///
-/// # Errors
-/// The listener has failed.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
     serve_boxed(listener, report, others).await
 }
 
-/// Boxed, or each crate that serves would compile the HTTP server again.
+/// Runs the server. The future is boxed, or each calling crate would compile the HTTP server again.
 fn serve_boxed(listener: UnixListener, report: MakeReport, others: Router) -> BoxFuture<'static, io::Result<()>> {
     let router = Router::new()
         .route("/status", get(on_status))

@@ -10,7 +10,7 @@ use crate::status::StatusReport;
 pub struct TokenReport {
     /// The label of the token.
     pub label: String,
-    /// Why it does not sign.
+    /// Why the token does not sign, if it does not.
     pub failure: Option<String>,
 }
 

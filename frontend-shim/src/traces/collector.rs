@@ -27,13 +27,13 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 pub(super) struct Collector {
     /// `host:port`.
     pub(super) address: String,
-    /// With the path of an export.
+    /// The collector's URL, including the path for exports.
     pub(super) url: Uri,
     pub(super) protocol: Protocol,
     pub(super) tls: Option<Arc<ClientConfig>>,
-    /// They may hold secrets.
+    /// The headers of each request. They may hold secrets.
     pub(super) headers: HeaderMap,
-    /// For one export, with its connecting and its repeats.
+    /// The time for one export, including connecting and retries.
     pub(super) timeout: Duration,
 }
 
@@ -48,8 +48,8 @@ pub(super) struct Connection {
     _tasks: DropGuard,
 }
 
-/// Runs the tasks of one connection until that is dropped. Left alone, those of HTTP/2 keep the socket and its buffers
-/// until their last frames are written, and a collector may never read them.
+/// Runs the tasks of one connection until the connection is dropped. Otherwise HTTP/2's tasks would keep the socket and
+/// its buffers until their last frames are written, and a collector may never read them.
 #[derive(Clone, Default)]
 struct Tasks(CancellationToken);
 
@@ -59,8 +59,8 @@ enum Sender {
 }
 
 impl Collector {
-    /// Sends an encoded request, and gives the encoded response. A connection is kept only after a success.
-    /// As OTLP demands, it is sent again after a failure that may pass, with growing pauses, until the timeout.
+    /// Sends an encoded request, and returns the encoded response. The connection is kept only after a success. As OTLP
+    /// demands, the request is retried after a transient failure, with growing pauses, until the timeout.
     pub(super) async fn export(&self, kept: &mut Option<Connection>, message: Vec<u8>) -> anyhow::Result<Bytes> {
         let body = Bytes::from(match self.protocol {
             Protocol::Http => message,
@@ -90,7 +90,7 @@ impl Collector {
 
     async fn attempt(&self, kept: &mut Option<Connection>, body: Bytes) -> anyhow::Result<Bytes> {
         let mut open = kept.take();
-        // The collector may have closed it while it was idle.
+        // The collector may have closed the connection while it was idle.
         if let Some(connection) = &mut open
             && connection.sender.ready().await.is_err()
         {
@@ -153,7 +153,7 @@ impl Collector {
         };
         let (head, body) = response.into_parts();
         ensure!(head.status.is_success(), Refusal::of_http(head.status, &head.headers));
-        // The collector has taken the spans, or may have.
+        // Never retry an unreadable success: the collector has taken the spans, or may have.
         let unreadable = |error| Refusal { what: format!("unreadable: {error}"), retry: Retry::Never };
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(unreadable)?;
         if self.protocol == Protocol::Http {
@@ -278,7 +278,7 @@ mod tests {
         assert_eq!(error.to_string(), "the answer is HTTP 400 Bad Request");
     }
 
-    /// It is never dialled.
+    /// A gRPC collector that is never dialled.
     fn grpc_collector() -> Collector {
         Collector {
             address: String::new(),

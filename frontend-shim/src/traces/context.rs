@@ -10,12 +10,12 @@ pub(super) struct Parent {
     pub(super) trace_id: u128,
     pub(super) span_id: u64,
     pub(super) is_sampled: bool,
-    /// Opaque here.
+    /// The header `tracestate`, which is passed on unread.
     pub(super) state: Option<Arc<str>>,
 }
 
 impl Parent {
-    /// `None` unless there is exactly one `traceparent`, and it is valid.
+    /// Reads the parent span from a call's metadata. `None` unless there is exactly one `traceparent`, and it is valid.
     pub(super) fn of(metadata: &HeaderMap) -> Option<Self> {
         let mut values = metadata.get_all("traceparent").iter();
         let (Some(value), None) = (values.next(), values.next()) else { return None };
@@ -41,7 +41,7 @@ fn lower_hex(digits: &[u8]) -> Option<u128> {
     })
 }
 
-/// All values as one list. `None` if that is too long, or no text.
+/// All `tracestate` values as one list. `None` if the list is empty, too long, or not text.
 fn state(metadata: &HeaderMap) -> Option<Arc<str>> {
     let mut list = String::new();
     for value in metadata.get_all("tracestate").iter().filter(|value| !value.is_empty()) {

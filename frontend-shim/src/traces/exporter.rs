@@ -26,7 +26,8 @@ impl Drop for ExporterGuard {
     }
 }
 
-/// The thread has its own runtime, so it takes no turn from ordering, and outlasts the runtime of the process.
+/// Starts the exporter's thread. It has its own runtime, so it takes no time from ordering's tasks, and outlasts the
+/// runtime of the process.
 pub(super) fn start(
     tracer: Tracer,
     collector: Collector,
@@ -39,7 +40,7 @@ pub(super) fn start(
         match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => {
                 runtime.block_on(exporter.run());
-                // A name may still be looked up.
+                // Do not wait for blocking tasks: a DNS lookup may still be running.
                 runtime.shutdown_background();
             }
             Err(error) => exporter.on_failure(error.to_string()),
@@ -66,7 +67,7 @@ impl Exporter {
         let _ = timeout(CLOSE_TIME_MAX, self.export_finished()).await;
     }
 
-    /// Goes on while whole batches wait, and the collector takes them.
+    /// Exports finished traces, and goes on while full batches wait and the collector takes them.
     async fn export_finished(&mut self) {
         let mut expire_due = Instant::now();
         loop {
@@ -108,7 +109,8 @@ impl Exporter {
 }
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// With the longest names, a request has 2.2 MiB. Servers of gRPC take 4 MiB by default.
+/// The most traces in one export. With the longest names such a request has 2.2 MiB, and gRPC servers take 4 MiB by
+/// default.
 const BATCH_TRACES_MAX: usize = 256;
-/// A collector that hangs must not keep the process from ending.
+/// How long closing waits for the last export. A collector that hangs must not keep the process from ending.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -99,7 +99,7 @@ fn attribute(key: &str, value: Value) -> Attribute {
     Attribute { key: key.to_owned(), value: AnyValue { value: Some(value) } }
 }
 
-// Only the fields that are used. A list of one has the same bytes as a single field.
+// OTLP's messages, with only the fields that are used. A list of one element has the same bytes as a single field.
 
 #[derive(Message)]
 struct Request {

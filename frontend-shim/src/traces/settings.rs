@@ -61,7 +61,7 @@ struct Variable<'a> {
 }
 
 impl TraceSettings {
-    /// Picks its variables from these. An empty one counts as unset.
+    /// Picks the settings from these environment variables. An empty variable counts as unset.
     pub fn from_variables<'a>(variables: impl IntoIterator<Item = (&'a str, &'a str)>) -> Self {
         let ours = variables
             .into_iter()
@@ -180,7 +180,7 @@ impl TraceSettings {
         Ok(resource.into_iter().collect())
     }
 
-    /// The variable for traces, or else that for all signals.
+    /// The variable `OTEL_EXPORTER_OTLP_TRACES_{suffix}`, or else `OTEL_EXPORTER_OTLP_{suffix}`.
     fn of_exporter(&self, suffix: &str) -> Option<Variable<'_>> {
         ["TRACES_", ""].into_iter().find_map(|signal| self.variable(&format!("OTEL_EXPORTER_OTLP_{signal}{suffix}")))
     }
@@ -190,7 +190,7 @@ impl TraceSettings {
     }
 }
 
-/// Only the names: a value may be a secret.
+/// Prints only the names of the variables: a value may be a secret.
 impl fmt::Debug for TraceSettings {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_set().entries(self.0.keys()).finish()

@@ -1,7 +1,7 @@
 //! Joins the traces of answered envelopes with their blocks, whichever comes first.
 //!
-//! It knows blocks only by what they hold. So it does not matter which frontend submitted an envelope, how often it was
-//! wrapped or submitted, or which group ordered it.
+//! The table matches traces to blocks only by the blocks' content. So it does not matter which frontend submitted an
+//! envelope, how often it was wrapped or submitted, or which group ordered it.
 //!
 //! No id travels between nodes, and no block is hashed again. A faulty frontend can mislead a trace with a lookalike
 //! envelope, and affects nothing else by that.
@@ -18,7 +18,7 @@ pub(super) struct EnvelopeKey(pub(super) u64);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct BlockKey {
-    /// A hash of the name.
+    /// A hash of the channel's name.
     pub(super) channel: u64,
     pub(super) number: u64,
 }
@@ -26,12 +26,13 @@ pub(super) struct BlockKey {
 /// Traces that move between lists under the lock, and so are boxed.
 type Traces = VecDeque<Box<Trace>>;
 
-/// The traces are bounded by their quota, the rest by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
+/// The traces that wait for a block or a reader, and the newest blocks. The traces are bounded by their quota, the rest
+/// by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct Table {
     without_block: HashMap<EnvelopeKey, Traces>,
     blocks: HashMap<BlockKey, Block>,
-    /// Oldest first.
+    /// The keys of `blocks`, oldest first.
     block_order: VecDeque<BlockKey>,
     /// The envelopes of the newest blocks, traced or not: a copy may still arrive.
     envelopes: HashMap<EnvelopeKey, BlockKey>,
@@ -60,7 +61,7 @@ impl Table {
     pub(super) fn on_block(&mut self, key: BlockKey, stage: Stage, now: Instant) {
         if stage == Stage::Decided {
             self.block(key).decided.get_or_insert(now);
-        // Readers of old blocks must not displace new ones.
+        // A delivery adds no entry, so that readers of old blocks do not displace new ones.
         } else if let Some(block) = self.blocks.get_mut(&key) {
             block.delivered.get_or_insert(now);
             block.undelivered.iter_mut().for_each(|trace| trace.reach(Stage::Delivered, now));
@@ -97,7 +98,7 @@ impl Table {
                 trace.fail("no block with this envelope was seen in time", now);
                 self.finished.push_back(trace);
             }
-            // Copies that keep coming must not keep the memory of those that have left.
+            // Shrink the list, or a steady flow of copies would keep the memory of the traces that have expired.
             traces.shrink_to(2 * traces.len());
             !traces.is_empty()
         });
@@ -157,10 +158,10 @@ impl Table {
     }
 }
 
-/// Together these take at most 10 MiB.
+/// The most blocks that the table remembers. With `ENVELOPES_MAX` envelopes they take at most 10 MiB.
 pub(super) const BLOCKS_MAX: usize = 4096;
 pub(super) const ENVELOPES_MAX: usize = 65_536;
 
 pub(super) const BLOCK_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Short, because the peers may all read from other orderers.
+/// How long a trace waits for a reader of its block. Short, because the peers may all read from other orderers.
 pub(super) const READER_WAIT_MAX: Duration = Duration::from_secs(5);

@@ -14,15 +14,15 @@ use super::context::{Parent, STATE_BYTES_MAX};
 /// What an envelope reaches, in this order. Each stage is a span, which begins where the one before it ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// There is capacity to validate it.
+    /// There is capacity to validate the envelope.
     Ready,
     Admitted,
-    /// Its answer is SUCCESS.
+    /// The envelope is answered with SUCCESS.
     Held,
-    /// The decision that completes its block is known here.
+    /// The decision that completes the envelope's block is known here.
     Decided,
     Certified,
-    /// A Deliver stream has taken its block.
+    /// A Deliver stream has taken the envelope's block.
     Delivered,
 }
 
@@ -31,7 +31,7 @@ impl Stage {
         [Self::Ready, Self::Admitted, Self::Held, Self::Decided, Self::Certified, Self::Delivered];
 }
 
-/// What an envelope says about itself. A stranger may have written it.
+/// The channel, id and type that an envelope claims. They are not verified.
 #[derive(Debug)]
 pub(crate) struct Subject {
     pub(super) channel: Box<str>,
@@ -39,7 +39,8 @@ pub(crate) struct Subject {
     pub(super) header_type: Option<HeaderType>,
 }
 
-/// Filled by the thread that validates the envelope, because decoding a hostile one takes long.
+/// Where a trace gets its [`Subject`]. The thread that validates the envelope fills it, because decoding a hostile
+/// envelope takes long.
 pub(crate) type SubjectSlot = Arc<OnceLock<Subject>>;
 
 impl Subject {
@@ -61,15 +62,15 @@ pub(super) struct Trace {
     pub(super) parent: Option<Parent>,
     pub(super) subject: SubjectSlot,
     pub(super) arrived: Instant,
-    /// The same by the wall clock, which is read only once: it may jump.
+    /// The arrival by the wall clock. That clock may jump, so it is read only once.
     pub(super) arrived_at: SystemTime,
-    /// The end of each stage that it has passed or failed in.
+    /// The end of each stage that the envelope has passed or failed in.
     pub(super) ends: Vec<Instant>,
-    /// Why the last of those stages failed.
+    /// Why the last stage in `ends` failed, if it did.
     pub(super) failure: Option<&'static str>,
     pub(super) answer: Option<Status>,
     pub(super) block: Option<u64>,
-    /// Its block was certified before it arrived.
+    /// Whether the envelope's block was certified before this copy arrived.
     pub(super) is_duplicate: bool,
     _permit: OwnedSemaphorePermit,
 }
@@ -116,9 +117,9 @@ impl Trace {
     }
 }
 
-/// The stages, and the call around the first three.
+/// The most spans of a trace: one for each stage, and one for the call around the first three.
 pub(super) const SPANS_MAX: u64 = Stage::ALL.len() as u64 + 1;
-/// With all that it points to, and its entries in the table.
+/// The most memory of one trace, including all that it points to and its entries in the table.
 pub(super) const TRACE_BYTES_MAX: usize = 2048;
 const NAME_BYTES_MAX: usize = 256;
 

@@ -6,12 +6,11 @@ use serde::Serialize;
 /// A histogram at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct HistogramSnapshot {
-    /// How many durations are at most so long as the bound with the same index in [`BOUNDS_MICROS`]: each counts those
-    /// before it too.
+    /// For each bound in [`BOUNDS_MICROS`], how many durations are at most that long.
     pub cumulative: [u64; BOUNDS_MICROS.len()],
-    /// How many there are.
+    /// The number of observed durations.
     pub count: u64,
-    /// What they add up to, in seconds.
+    /// The sum of the durations, in seconds.
     pub sum_s: f64,
 }
 

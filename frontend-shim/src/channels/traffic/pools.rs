@@ -9,7 +9,7 @@ use super::{Method, add_one, load};
 pub enum Pool {
     /// Deliver streams that wait for a request.
     DeliverWaiting,
-    /// Those of consenters, if that pool is full.
+    /// Deliver streams of consenters that wait for a request while [`Self::DeliverWaiting`] is full.
     ConsenterWaiting,
     /// Deliver streams that serve whole blocks.
     DeliverBlocks,
@@ -19,16 +19,15 @@ pub enum Pool {
     Replication,
     /// Broadcast streams that wait for their first envelope.
     BroadcastWaiting,
-    /// Broadcast streams that have had one.
+    /// Broadcast streams that have received an envelope.
     BroadcastActive,
 }
 
 /// The counts of one pool at one moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PoolSnapshot {
-    /// The pool that is counted.
     pub pool: Pool,
-    /// Its streams. They are counted only if the pool has a limit.
+    /// The streams in the pool. They are counted only if the pool has a limit.
     pub held: u64,
     /// Streams that were turned away.
     pub rejected: u64,
@@ -51,7 +50,7 @@ impl Pool {
         Self::BroadcastActive,
     ];
 
-    /// The service of its streams, as Fabric's metrics and errors name it.
+    /// The gRPC service of the pool's streams, as Fabric's metrics and errors name it.
     #[must_use]
     pub const fn service(self) -> &'static str {
         match self {
@@ -60,7 +59,7 @@ impl Pool {
         }
     }
 
-    /// Its own name there.
+    /// The pool's name in Fabric's metrics and errors.
     #[must_use]
     pub const fn label(self) -> &'static str {
         match self {

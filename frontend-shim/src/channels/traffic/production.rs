@@ -34,7 +34,7 @@ pub struct ProductionSnapshot {
     pub config_blocks: u64,
     /// Envelopes in all blocks.
     pub envelopes: u64,
-    /// Bytes of those envelopes.
+    /// Bytes of the envelopes in all blocks.
     pub bytes: u64,
     /// Envelopes in the last block.
     pub envelopes_last: u64,
@@ -44,7 +44,7 @@ pub struct ProductionSnapshot {
     pub blocks_in_epoch: u64,
     /// The number of the newest block that a checkpoint covers.
     pub checkpointed: u64,
-    /// From the first envelope of each ordinary block to its cut.
+    /// The time from the first envelope of each ordinary block to its cut.
     pub fill_time: Distribution,
 }
 
@@ -77,7 +77,6 @@ impl Production {
         self.state().counts.checkpointed = number;
     }
 
-    /// The counts now.
     #[must_use]
     pub fn snapshot(&self) -> ProductionSnapshot {
         ProductionSnapshot { fill_time: self.fill_time.read(), ..self.state().counts }

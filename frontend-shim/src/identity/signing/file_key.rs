@@ -1,4 +1,4 @@
-//! A private key whose numbers are in this process.
+//! A private key that is held in this process's memory.
 
 use aws_lc_rs::digest::{self, Digest};
 use aws_lc_rs::encoding::{AsBigEndian, AsDer, Curve25519SeedBin, EcPrivateKeyBin, Pkcs8V1Der};
@@ -51,7 +51,8 @@ impl FileKey {
         signature.expect("a parsed key signs unless the system lacks randomness or memory")
     }
 
-    /// Hashes a number and not the file: every encoding of one key must give the same secret.
+    /// Derives a secret from the key and a label. Hashes a private number of the key, not the file: every encoding of
+    /// one key must give the same secret.
     pub(super) fn secret(&self, label: &[u8]) -> [u8; 32] {
         let hash = |number: &[u8]| Sha256::new().chain_update(label).chain_update(number).finalize().into();
         let secret = match self {
@@ -89,12 +90,13 @@ fn sign_ecdsa(pair: &EcdsaKeyPair, curve: Curve, message: &[u8]) -> Result<Vec<u
     EcdsaSignature::parse_strict(signature.as_ref()).and_then(|parsed| parsed.encode_low_s(curve)).ok_or(Unspecified)
 }
 
-/// Tools disagree on the private exponent of one RSA key and on the order of its primes, but not on the primes.
+/// The smaller prime of an RSA key. Tools disagree on a key's private exponent and on the order of its primes, but not
+/// on the primes.
 fn smaller_prime(pkcs8: &[u8]) -> Option<&[u8]> {
     let mut info = Elements::new(pkcs8).inside(der::SEQUENCE)?;
     let (_version, _algorithm) = (info.integer()?, info.any()?);
     let mut key = info.inside(der::OCTET_STRING)?.inside(der::SEQUENCE)?;
-    // After the version, the modulus and the two exponents.
+    // The primes follow the version, the modulus and the two exponents.
     let primes = std::iter::from_fn(|| key.integer()).skip(4).take(2);
     primes.map(der::strip_leading_zeros).min_by_key(|prime| (prime.len(), *prime))
 }

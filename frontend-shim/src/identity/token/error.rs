@@ -6,9 +6,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("PKCS#11 token {label:?}: {cause}")]
 pub struct TokenError {
-    /// The label of the token.
     pub label: String,
-    /// What is wrong with it.
     pub cause: Cause,
 }
 
@@ -66,7 +64,8 @@ impl Cause {
     }
 }
 
-/// The library's own text is a paragraph of the standard; the names of the function and the code say more.
+/// Keeps only the names of the function and the error code. `cryptoki`'s own text is a paragraph of the standard, which
+/// says less.
 impl From<cryptoki::error::Error> for Cause {
     fn from(error: cryptoki::error::Error) -> Self {
         match error {

@@ -5,7 +5,7 @@
 //! so that readiness is true before the next block needs a signature.
 //!
 //! A vendor's library cleans up when the process exits, and may crash if another thread calls it then, or ends after
-//! having called it. The exit status would be lost, and with it the word that a PIN must not be tried again.
+//! having called it. The exit status would be lost, and with it the signal that a PIN must not be tried again.
 
 use std::mem::ManuallyDrop;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -25,19 +25,19 @@ use super::settings::TokenSettings;
 /// A private key in a token. Its methods block the thread, but never for long.
 pub struct TokenKey {
     shared: Arc<Shared>,
-    /// So that its sessions are closed by the thread that drops the key.
+    /// The only lasting strong reference, so that the thread that drops the key closes the device's sessions.
     _device: Arc<dyn Device>,
 }
 
 struct Shared {
     label: String,
     device: Weak<dyn Device>,
-    /// They never end.
+    /// The threads that call the token. They never end, because the vendor's library may crash when one does.
     threads: ManuallyDrop<WorkThreads>,
     times: Times,
     /// Calls that have not returned, including those that nobody waits for any more.
     calls: Arc<AtomicUsize>,
-    /// Those of them that have reached the device.
+    /// The calls that have reached the device and have not returned.
     ongoing: Arc<Ongoing<()>>,
     is_closed: AtomicBool,
     health: Mutex<Health>,
@@ -51,20 +51,17 @@ struct Health {
 #[derive(Clone, Copy)]
 struct Times {
     call_max: Duration,
-    /// Between probes of a token that has failed.
+    /// The interval between probes of a token that has failed.
     retry: Duration,
-    /// A token that works is probed after so long without a signature.
+    /// A working token is probed after this long without a signature.
     idle: Duration,
-    /// A call that has lasted so long is not going to return.
+    /// A call that has lasted this long is taken to hang for good.
     hang: Duration,
 }
 
 impl TokenKey {
     /// Logs in to the token, finds the private key of `public`, and verifies one signature of it. Its threads last as
     /// long as the process, so open a token once.
-    ///
-    /// # Errors
-    /// See [`Cause`].
     pub fn open(settings: &TokenSettings, public: &PublicKey) -> Result<Self, TokenError> {
         let given = (settings.clone(), public.clone());
         let opened = on_lasting_thread(OPEN_TIME_MAX, move || Pkcs11Key::open(given.0, given.1));
@@ -72,10 +69,10 @@ impl TokenKey {
         Self::over(&settings.label, device)
     }
 
-    /// The key of any device.
+    /// Wraps the key of any [`Device`].
     ///
     /// # Errors
-    /// The system gives no threads.
+    /// The system cannot start threads.
     pub fn over(label: &str, device: impl Device) -> Result<Self, TokenError> {
         Self::start(label, Arc::new(device), TIMES)
     }
@@ -97,13 +94,12 @@ impl TokenKey {
         Ok(Self { shared, _device: device })
     }
 
-    /// The label of the token.
     #[must_use]
     pub fn label(&self) -> &str {
         &self.shared.label
     }
 
-    /// How many signatures it makes at the same time.
+    /// How many signatures the token makes at the same time.
     #[must_use]
     pub fn sessions(&self) -> usize {
         self.shared.threads.count()
@@ -115,22 +111,20 @@ impl TokenKey {
         self.shared.health().failure.clone().map(|cause| self.shared.named(cause))
     }
 
-    /// Does it fail while a call hangs? Only a restart ends that call, and the library cannot be initialised again before.
+    /// Whether the token fails while a call hangs. Only a restart ends such a call, and the library cannot be
+    /// initialised again until it has ended.
     pub(crate) fn hangs(&self) -> bool {
         self.failure().is_some()
             && self.shared.ongoing.oldest().is_some_and(|((), lasted)| lasted >= self.shared.times.hang)
     }
 
-    /// Refuses further calls, and waits briefly for those in progress. Dropping it does that too.
+    /// Refuses further calls, and waits briefly for those in progress. Dropping the key does so too.
     pub fn close(&self) {
         self.shared.close();
         tracing::info!(token = self.shared.label, "the PKCS#11 token is closed");
     }
 
-    /// Tries whether the token would store a secret, and leaves nothing behind.
-    ///
-    /// # Errors
-    /// The token fails or refuses.
+    /// Tests whether the token would store a secret, and leaves nothing behind.
     pub fn probe_storage(&self) -> Result<(), TokenError> {
         let probe = |device: &dyn Device| device.probe_storage();
         self.shared.call(probe).map_err(|cause| self.shared.named(cause))
@@ -145,7 +139,8 @@ impl TokenKey {
         self.shared.call(move |device| device.secret(&label)).map_err(|cause| self.shared.named(cause))
     }
 
-    /// A derived secret is stored too if the token allows that, because it may stop deriving.
+    /// Stores a secret in the token unless it is there. A derived secret is stored too if possible, because the token
+    /// may stop deriving.
     pub(in crate::identity) fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
         if secret.origin == SecretSource::Kept {
             return Ok(());
@@ -242,8 +237,8 @@ impl Drop for Counted {
     }
 }
 
-/// Does `work` once, and waits for it no longer than `time_max`. The thread never ends, because that would run the
-/// library's cleanup for it, which may hang or meet the exit of the process.
+/// Runs `work` once on a new thread, and waits for it at most `time_max`. The thread never ends: that would run the
+/// library's per-thread cleanup, which may hang or race with the exit of the process.
 fn on_lasting_thread<T: Send + 'static>(
     time_max: Duration,
     work: impl FnOnce() -> Result<T, Cause> + Send + 'static,
@@ -259,7 +254,7 @@ fn on_lasting_thread<T: Send + 'static>(
     result.recv_timeout(time_max).unwrap_or(Err(Cause::Silent(time_max)))
 }
 
-/// Runs until the key is dropped.
+/// Asks a failed or idle token for a signature from time to time, until the key is dropped.
 fn probe(shared: &Weak<Shared>, times: Times) {
     loop {
         thread::sleep(times.retry);
@@ -285,12 +280,14 @@ const TIMES: Times = Times {
     hang: Duration::from_secs(300),
 };
 
-/// The library of a networked token connects and authenticates when it is initialised.
+/// How long opening a token may take. The library of a networked token connects and authenticates when it is
+/// initialised.
 const OPEN_TIME_MAX: Duration = Duration::from_secs(60);
 
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// More than the threads that can wait for a token. The rest are calls that were given up, which are short probes.
+/// The most calls that may be pending: more than there are threads to wait for a token. The rest are abandoned calls,
+/// which are short probes.
 const CALLS_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -29,7 +29,7 @@ pub(super) struct Pkcs11Key {
     ski: [u8; 32],
     /// The `CKA_ID` of the private key.
     id: Vec<u8>,
-    /// Makes the secrets that the token cannot derive.
+    /// The random seed of the secrets that the token cannot derive.
     random: [u8; 32],
 }
 
@@ -54,7 +54,8 @@ impl Pkcs11Key {
         self.sessions.run(|session| self.find(session), work)
     }
 
-    /// An old key and its successor may share an `AltID`.
+    /// Finds the private key by its ID. If several match, picks the one whose signature verifies: an old key and its
+    /// successor may share an `AltID`.
     fn find(&self, session: &Session) -> Result<ObjectHandle, Cause> {
         let keys =
             session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(self.id.clone())])?;
@@ -101,7 +102,8 @@ impl Device for Pkcs11Key {
     }
 
     fn probe_storage(&self) -> Result<(), Cause> {
-        // Its failure says nothing against the sessions, so it is no reason to initialise the library again.
+        // Wrap the probe's result in `Ok`: its failure says nothing against the sessions, so it is no reason to
+        // initialise the library again.
         self.with_key(|session, _| Ok(secret::probe(self.sessions.open_writable().as_ref().unwrap_or(session))))?
     }
 

@@ -44,7 +44,6 @@ pub struct KeyId {
 pub struct Pin(String);
 
 impl Pin {
-    /// The PIN as it was written.
     #[must_use]
     pub fn new(pin: impl Into<String>) -> Self {
         Self(pin.into())

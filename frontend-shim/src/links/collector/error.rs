@@ -24,7 +24,7 @@ pub(crate) enum CollectorError {
 }
 
 impl CollectorError {
-    /// Has a file failed, which may be readable later, or repaired?
+    /// Whether the error is that of a file, which may be readable later, or repaired.
     pub(super) const fn may_pass(&self) -> bool {
         matches!(
             self,

@@ -13,7 +13,8 @@ use prost::Message as _;
 
 use crate::channels::Channel;
 
-/// Looks at the pushes of block `number`. Only a signature by a new identity is verified for this.
+/// Learns the members' identities from the pushes of block `number`. Only a signature by a new identity is verified for
+/// this.
 pub(super) fn learn(
     channel: &Channel,
     (group, verifier): (&OrderingGroup, &PushVerifier),

@@ -174,7 +174,7 @@ impl ToFrontend {
     }
 }
 
-/// The body is written last, so that it is copied once and into its place.
+/// Encodes a push. The block's body is written last, so that it is copied only once, straight into the frame.
 fn encode_push(push: &Push) -> Bytes {
     let mut writer = Writer::with_capacity(200 + push.metadata_value.len() + push.signature.len());
     encode_channel(&mut writer, &push.channel);

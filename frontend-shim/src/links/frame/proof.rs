@@ -13,7 +13,7 @@ use crate::identity::token::TokenError;
 pub struct EnrolmentProof {
     /// A marshalled `SerializedIdentity`.
     pub identity: Bytes,
-    /// Its signature, as Fabric's identities sign.
+    /// The identity's signature over the statement, in Fabric's format.
     pub signature: Bytes,
 }
 
@@ -22,7 +22,7 @@ pub struct EnrolmentProof {
 pub struct Statement(Vec<u8>);
 
 impl Statement {
-    /// For the connection on which the frontend has shown this TLS certificate, given in DER.
+    /// The statement for the connection on which the frontend has shown this TLS certificate, given in DER.
     #[must_use]
     pub fn new(connection: ConnectionBinding, certificate: &[u8]) -> Self {
         Self([LABEL, &connection.0[..], &Sha256::digest(certificate)[..]].concat())
@@ -31,20 +31,18 @@ impl Statement {
 
 impl EnrolmentProof {
     /// Signs with the identity's newest certificate. A token blocks the thread.
-    ///
-    /// # Errors
-    /// The token fails.
     pub fn sign(enrolment: &SigningIdentity, statement: &Statement) -> Result<Self, TokenError> {
         let signature = enrolment.key().try_sign(&statement.0)?.into();
         Ok(Self { identity: enrolment.current().serialised().clone(), signature })
     }
 
-    /// The form in which a policy judges the proof.
+    /// The proof as signed data that a policy can evaluate.
     #[must_use]
     pub fn over<'a>(&'a self, statement: &'a Statement) -> SignedData<'a> {
         SignedData { data: &statement.0, identity: &self.identity, signature: &self.signature }
     }
 }
 
-/// No protobuf message begins with this first byte, so a node cannot pass a proof off as an envelope of the frontend.
+/// The prefix of a statement. No protobuf message begins with its first byte, so a node cannot pass a proof off as an
+/// envelope of the frontend.
 const LABEL: &[u8] = b"ordering frontend reader 1";

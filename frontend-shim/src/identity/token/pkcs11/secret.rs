@@ -18,7 +18,7 @@ pub(super) fn object_label(label: &[u8], ski: &[u8; 32]) -> String {
     format!("{} {}", String::from_utf8_lossy(label), hex::encode(ski))
 }
 
-/// The secret in the data object of this label, if there is one. Copies of it do no harm.
+/// The secret in the data object of this label, if there is one. Several objects with the same value are accepted.
 pub(super) fn read(session: &Session, object: &str) -> Result<Option<[u8; 32]>, Cause> {
     let found = match session.find_objects(&[Attribute::Class(ObjectClass::DATA), Attribute::Label(object.into())]) {
         // The token has no data objects.
@@ -43,7 +43,7 @@ pub(super) fn write(session: &Session, object: &str, value: [u8; 32]) -> Result<
     })
 }
 
-/// Tries an object that ends with its session, so that not even a crash leaves it in the token.
+/// Tests storage with an object that ends with its session, so that not even a crash leaves it in the token.
 pub(super) fn probe(session: &Session) -> Result<(), Cause> {
     let object = create(session, "orderer-node probe", [0; 32], Attribute::Token(false))?;
     drop(session.destroy_object(object));
@@ -54,7 +54,7 @@ pub(super) fn not_kept(object: &str, why: &Cause) -> Cause {
     Cause::NotKept { object: object.to_owned(), why: why.to_string() }
 }
 
-/// Never a public object, which most tokens show without the PIN.
+/// Creates a private data object. Never a public one, which most tokens show without the PIN.
 fn create(session: &Session, object: &str, value: [u8; 32], lifetime: Attribute) -> Result<ObjectHandle, Cause> {
     let template = [
         Attribute::Class(ObjectClass::DATA),
@@ -101,8 +101,8 @@ fn value_of(session: &Session, object: ObjectHandle) -> Result<Option<Vec<u8>>, 
     })
 }
 
-/// Does the token's policy or range of functions forbid the call? Any other failure may pass, and must not lead to
-/// another secret.
+/// Whether the token forbids or does not support the call. Any other failure may be temporary, and must not lead to a
+/// different secret.
 const fn is_refusal(error: &Error) -> bool {
     matches!(
         error,
@@ -123,8 +123,8 @@ const fn is_refusal(error: &Error) -> bool {
     )
 }
 
-/// An uncompressed point whose discrete logarithm nobody knows, because its `x` is a hash. The text ends in the first
-/// number for which that `x` is on all three curves; `y` is the smaller root.
+/// An uncompressed point whose discrete logarithm nobody knows, because its `x` is a hash. The hashed text ends in the
+/// first number for which that `x` is on all three curves; `y` is the smaller root.
 fn fixed_point(curve: Curve) -> Option<Vec<u8>> {
     let y = match curve {
         Curve::P224 => return None,

@@ -49,14 +49,14 @@ impl Sessions {
             Error::LibraryLoading(error) => Cause::Library(error.to_string()),
             error => Cause::Library(format!("{}: {}", settings.library.display(), Cause::from(error))),
         })?;
-        // Never unloaded: it may have threads of its own.
+        // Never unload the library: it may have threads of its own.
         std::mem::forget(library.clone());
         let owns_library = match initialise(&library) {
             Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => false,
             initialised => initialised.map(|()| true)?,
         };
         let count_max = match library.get_token_info(find_slot(&library, &settings.label)?)?.max_session_count() {
-            // One is left for storing a secret.
+            // Leave one session free for storing a secret.
             Limit::Max(count) => count.saturating_sub(1).clamp(1, SESSIONS_MAX as u64) as usize,
             Limit::Infinite | Limit::Unavailable => SESSIONS_MAX,
         };
@@ -112,7 +112,7 @@ impl Sessions {
         }
         drop(idle);
         let session = match self.open_session(find_slot(&self.library, &self.settings.label)?) {
-            // Other processes use the token too.
+            // The token has no session left, because other processes use it too. Wait for one of ours.
             Err(error @ Error::Pkcs11(RvError::SessionCount, _)) => {
                 let waited = self.returned.wait_timeout_while(self.idle(), SESSION_WAIT_MAX, |idle| idle.is_empty());
                 return waited.unwrap_or_else(PoisonError::into_inner).0.pop().ok_or_else(|| error.into());
@@ -123,7 +123,8 @@ impl Sessions {
         Ok(Connection { key: find(&session)?, session, generation })
     }
 
-    /// Some libraries have only read-write sessions, which Fabric uses, and no code of the standard says so.
+    /// Opens a read-only session, or else a read-write one. Some libraries have only the read-write sessions that
+    /// Fabric uses, and no standard error code says so.
     fn open_session(&self, slot: Slot) -> Result<Session, Error> {
         self.library.open_ro_session(slot).or_else(|error| match error {
             Error::Pkcs11(RvError::SessionCount, _) => Err(error),
@@ -145,7 +146,8 @@ impl Sessions {
         }
     }
 
-    /// Does nothing while another call is in progress; the next failure tries again.
+    /// Finalises the library and initialises it again. Does nothing while another call is in progress; the next failure
+    /// tries again.
     fn initialise_again(&self) {
         let Some(mut generation) = self.owns_library.then(|| GENERATION.try_write().ok()).flatten() else { return };
         *generation += 1;
@@ -163,7 +165,8 @@ fn initialise(library: &Pkcs11) -> Result<(), Error> {
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }
 
-/// A token may return in another slot. One that does not answer is passed over, as in Fabric.
+/// Finds the token's slot by its label, because a token may return in another slot. A slot that does not answer is
+/// skipped, as in Fabric.
 fn find_slot(library: &Pkcs11, label: &str) -> Result<Slot, Cause> {
     let mut others = Vec::new();
     for slot in library.get_slots_with_token()? {
