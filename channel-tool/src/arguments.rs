@@ -409,7 +409,8 @@ fn size(text: &str) -> Result<u32, &'static str> {
         .map_err(|_| "is more than a configuration can hold, which is below 4 GB")
 }
 
-/// Quotes or a line end from a script would become part of the name in the channel.
+/// Parses an MSP ID, and refuses quotes and white space around it. If a script left them in, they would become part of
+/// the name in the channel.
 fn msp_id(text: &str) -> Result<String, &'static str> {
     let is_plain = !text.is_empty() && value::unquoted(text) == text;
     is_plain.then(|| text.to_owned()).ok_or("is empty, or has quotes or white space around it")

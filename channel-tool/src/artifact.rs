@@ -77,7 +77,7 @@ impl Artifact {
     }
 }
 
-/// Explains a failure to decode `bytes` by what the file is instead, if that can be told.
+/// Replaces a decoding error by a hint if `bytes` are recognisably in another format, such as JSON, PEM or Base64.
 pub(crate) fn explained<T, E: Into<anyhow::Error>>(decoded: Result<T, E>, bytes: &[u8]) -> anyhow::Result<T> {
     decoded.map_err(|error| mistaken_form(bytes).map_or_else(|| error.into(), |what| anyhow!(what)))
 }
@@ -105,8 +105,8 @@ pub(crate) fn read_update(path: &Path) -> anyhow::Result<SignedUpdate> {
     explained(SignedUpdate::read(&bytes), &bytes).with_context(|| path.display().to_string())
 }
 
-/// The configuration of a channel, out of a configuration block, a CONFIG envelope or a bare `Config`, for which the
-/// channel has to be named.
+/// Reads a channel's configuration from a configuration block, a CONFIG envelope or a bare `Config`. A bare `Config`
+/// does not name its channel, so it needs `channel`.
 pub(crate) fn read_bundle(path: &Path, channel: Option<&str>) -> anyhow::Result<Bundle> {
     let (named, tree) = read_config(path)?;
     let channel = match (&named, channel) {

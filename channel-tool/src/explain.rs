@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Whether the file as it is could be sent: its outer envelope needs the signature of a writer.
+/// Reports whether the file could be sent as it is: its outer envelope needs the signature of a writer.
 fn describe_sender(current: &Bundle, bytes: &bytes::Bytes, report: &mut Report) -> anyhow::Result<()> {
     let envelope = Envelope::decode(bytes.clone()).ok().filter(|envelope| !envelope.signature().is_empty());
     let Some(envelope) = envelope else {

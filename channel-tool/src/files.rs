@@ -19,5 +19,5 @@ pub(crate) fn read_certificate(path: &Path) -> anyhow::Result<Bytes> {
     Ok(pem.with_context(|| path.display().to_string())?.into())
 }
 
-/// Blocks of a Fabric network have at most 100 MiB.
+/// The largest input file. Blocks of a Fabric network have at most 100 MiB.
 const FILE_BYTES_MAX: u64 = 128 << 20;

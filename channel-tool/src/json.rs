@@ -27,12 +27,12 @@ fn base64_list(list: Vec<bytes::Bytes>) -> Json {
     Json::list(list, |bytes| base64(&bytes))
 }
 
-/// Absent messages are `null`.
+/// Converts an optional message to JSON. An absent message is `null`.
 fn optional<T, J: Into<Json>>(message: Option<T>, to_json: impl FnOnce(T) -> J) -> Json {
     message.map_or(Json::NULL, |message| to_json(message).into())
 }
 
-/// The message that these bytes hold, or their Base64.
+/// Decodes these bytes as a message and converts it to JSON. Bytes that do not decode become Base64.
 fn decoded<M: prost::Message + Default, J: Into<Json>>(bytes: &bytes::Bytes, to_json: impl FnOnce(M) -> J) -> Json {
     M::decode(bytes.clone()).map_or_else(|_| base64(bytes).into(), |message| to_json(message).into())
 }

@@ -45,7 +45,7 @@ pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
     run_streaming(arguments, report)
 }
 
-/// [`run`] for a report that need not fit into memory. Errors of the writer are ignored.
+/// Like [`run`], but streams the report, which therefore need not fit into memory. Errors of the writer are ignored.
 pub fn run_streaming(arguments: Arguments, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match arguments.command {
         Command::Inspect(inspect) => inspect::run(&inspect, report),

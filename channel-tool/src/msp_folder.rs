@@ -16,7 +16,7 @@ pub(crate) use signing_identity::SigningIdentity;
 
 use crate::files;
 
-/// The definition of an organisation, as its value MSP holds it.
+/// Reads an organisation's MSP folder into the message that the configuration's value `MSP` holds.
 pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfig> {
     let root_certs = pem_files(&folder.join("cacerts"))?;
     ensure!(!root_certs.is_empty(), "{}: an MSP folder needs certificates in cacerts", folder.display());
@@ -45,7 +45,8 @@ fn pem_files(folder: &Path) -> anyhow::Result<Vec<Bytes>> {
     files_holding(folder, credentials::certificates_for_fabric)
 }
 
-/// Files that hold no credential at all are passed over, as in Fabric. So is a copy of a certificate in another form.
+/// The credentials in a folder's files, as PEM. Files without a credential are skipped, as in Fabric. So is a copy of a
+/// certificate in another encoding.
 fn files_holding(folder: &Path, to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>) -> anyhow::Result<Vec<Bytes>> {
     let (mut found, mut originals) = (Vec::new(), Vec::new());
     for path in files_of(folder)? {

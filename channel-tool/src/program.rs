@@ -25,7 +25,7 @@ pub fn main() -> ExitCode {
 struct Output(io::Result<BufWriter<StdoutLock<'static>>>);
 
 impl Output {
-    /// A reader that closes the pipe early is not an error.
+    /// Flushes the output. It is no error if the reader has closed the pipe early.
     fn finish(self) -> io::Result<()> {
         match self.0.and_then(|mut out| out.flush()) {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),

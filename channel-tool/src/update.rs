@@ -16,7 +16,7 @@ use crate::display::Report;
 use crate::failure::usage;
 use draft::write_draft;
 
-/// Runs one step.
+/// Runs one subcommand of `channel update`.
 pub(crate) fn run(command: UpdateCommand, report: &mut Report) -> anyhow::Result<()> {
     match command {
         UpdateCommand::BatchSize(arguments) => batch_size(arguments, report),

@@ -58,7 +58,8 @@ pub(crate) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result
         );
     }
     verdict?;
-    // A chain that has gone on is valid whatever its flaws, and nodes take it.
+    // Only a lone genesis block is checked for flaws. A chain with further blocks is valid whatever its flaws, and
+    // nodes accept it.
     if chain.number == 0 { check_genesis(chain.config()) } else { Ok(()) }
 }
 
@@ -73,7 +74,7 @@ fn describe(chain: &Chain, report: &mut Report) {
     describe_flaws(chain.config(), report);
 }
 
-/// Files by the number of the block in them.
+/// Finds the block files among these files and folders, keyed by block number.
 fn by_number(paths: &[PathBuf]) -> anyhow::Result<BTreeMap<u64, PathBuf>> {
     let mut files = BTreeMap::new();
     for path in paths {

@@ -11,7 +11,7 @@ use super::envelope;
 use crate::display::{self, Report, line};
 use crate::time;
 
-/// The block, then the configuration in it if it is a configuration block.
+/// Prints a block, and then the configuration in it if it is a configuration block.
 pub(super) fn describe(block: &Block, report: &mut Report) {
     if let Some(header) = &block.header {
         line!(report, "block {}", header.number);
@@ -39,7 +39,7 @@ pub(super) fn describe(block: &Block, report: &mut Report) {
             Err(why) => line!(report, "    {index}: {why}"),
         }
     }
-    // The encoding of a lone CONFIG envelope is not checked by peers, so not here either.
+    // Peers do not check the encoding of a lone CONFIG envelope, so this does not either.
     if let Err(why) = block::check_entries(block.entries()) {
         line!(report, "  data form      {why}");
     }

@@ -11,7 +11,7 @@ use crate::artifact::type_name;
 use crate::display::{self, Report, line};
 use crate::time;
 
-/// Headers, then the content.
+/// Prints an envelope's headers, and then its content.
 pub(super) fn describe(envelope: &Envelope, report: &mut Report) {
     line!(report, "envelope: {}", summary(envelope));
     let header = envelope.channel_header();
@@ -29,7 +29,7 @@ pub(super) fn describe(envelope: &Envelope, report: &mut Report) {
     describe_content(envelope, report);
 }
 
-/// The configuration or the update inside; nothing for other types.
+/// Prints the configuration or the update inside an envelope. Prints nothing for other types.
 pub(super) fn describe_content(envelope: &Envelope, report: &mut Report) {
     match HeaderType::try_from(envelope.header_type()) {
         Ok(HeaderType::Config) => match ConfigContent::decode(envelope.data()) {
@@ -59,7 +59,7 @@ fn describe_config(content: &ConfigContent, report: &mut Report) {
     }
 }
 
-/// Type, size and sender in one line.
+/// An envelope's type, size and sender in one line.
 pub(super) fn summary(envelope: &Envelope) -> String {
     let sender = match envelope.signature_header() {
         Ok(header) => display::identity(&header.creator),

@@ -6,7 +6,8 @@ use prost::Message as _;
 
 use crate::display::{self, Report, describe_group, line};
 
-/// Prints both sets and the claimed signers. Verifying the signatures needs a configuration; `explain` does that.
+/// Prints an update's read set, write set and claimed signers. Verifying the signatures needs a configuration;
+/// `explain` does that.
 pub(super) fn describe(update: &SignedUpdate, depth: usize, report: &mut Report) {
     let indent = "  ".repeat(depth);
     line!(report, "{indent}update of channel {}", update.channel_id());

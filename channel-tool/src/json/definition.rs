@@ -20,7 +20,8 @@ use serde_json::Value as Json;
 
 /// Reads the group of an organisation.
 pub(crate) fn read_organization(text: &str) -> anyhow::Result<Group> {
-    // Each may stand for an object, which takes some hundred bytes. A real definition has about a hundred.
+    // The most commas and opening brackets in a definition. Each may stand for an object, which takes some hundred
+    // bytes. A real definition has about a hundred.
     const MARKS_MAX: usize = 16_384;
     if text.matches([',', '{', '[']).count() > MARKS_MAX {
         bail!("it has more than {MARKS_MAX} commas and brackets: is it the output of `configtxgen -printOrg`?");
@@ -145,7 +146,7 @@ fn signature_policy(json: &Json) -> anyhow::Result<SignaturePolicyEnvelope> {
     Ok(SignaturePolicyEnvelope { version, rule: Some(rule(field(json, "rule"))?), identities })
 }
 
-/// The JSON parser bounds the nesting.
+/// Reads a signature rule recursively. The JSON parser bounds the nesting.
 fn rule(json: &Json) -> anyhow::Result<SignaturePolicy> {
     let r#type = match (present(json, "signed_by"), present(json, "n_out_of")) {
         (Some(index), None) => RuleType::SignedBy(i32::try_from(number(index)?).context("signed_by")?),
@@ -222,7 +223,7 @@ fn text_at(json: &Json, key: &str) -> anyhow::Result<String> {
     field(json, key).as_str().map(str::to_owned).with_context(|| format!("{key}: a text is expected"))
 }
 
-/// Absent numbers are zero; 64-bit ones are strings.
+/// Reads the number under `key`. An absent number is zero, and 64-bit numbers are written as strings.
 fn number_at(json: &Json, key: &str) -> anyhow::Result<i64> {
     number(field(json, key)).with_context(|| key.to_owned())
 }

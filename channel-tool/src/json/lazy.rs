@@ -41,7 +41,7 @@ impl Json {
         })))
     }
 
-    /// Writes it with indentation, and ends the line.
+    /// Writes the value with indentation, and ends the line.
     pub(crate) fn write(self, report: &mut Report) -> serde_json::Result<()> {
         serde_json::to_writer_pretty(Escaped(report), &Once::from(self))?;
         let _ = report.write_char('\n');
@@ -55,7 +55,8 @@ impl<T: Into<Value>> From<T> for Json {
     }
 }
 
-/// `Serialize` takes a reference, and an iterator is used up.
+/// A [`Json`] that can be serialised once. The `Cell` is needed because `Serialize` takes a reference, and iterators
+/// are consumed.
 struct Once(Cell<Json>);
 
 impl From<Json> for Once {
@@ -78,7 +79,7 @@ impl Serialize for Once {
 struct Escaped<'a, 'b>(&'a mut Report<'b>);
 
 impl io::Write for Escaped<'_, '_> {
-    /// `serde_json` writes whole characters.
+    /// Decoding each piece as UTF-8 is safe, because `serde_json` writes whole characters.
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         let _ = self.0.write_str(&in_json(str::from_utf8(bytes).map_err(io::Error::other)?));
         Ok(bytes.len())

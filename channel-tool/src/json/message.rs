@@ -10,7 +10,7 @@ use serde_json::json;
 use super::{Json, base64, base64_list, decoded, msp, object, optional, tree};
 use crate::time;
 
-/// A `Block` message.
+/// The JSON of a `Block` message.
 pub(crate) fn block(block: Block) -> Json {
     object! {
         "data": object! { "data": Json::list(block.data.unwrap_or_default().data, entry) },
@@ -27,7 +27,7 @@ fn entry(bytes: bytes::Bytes) -> Json {
     Envelope::decode(bytes.clone()).map_or_else(|_| base64(&bytes).into(), |envelope| self::envelope(&envelope))
 }
 
-/// An `Envelope` message.
+/// The JSON of an `Envelope` message.
 pub(crate) fn envelope(envelope: &Envelope) -> Json {
     let data = match HeaderType::try_from(envelope.header_type()) {
         Ok(HeaderType::Config) => config_content(envelope.data()),
@@ -59,7 +59,7 @@ fn config_content(bytes: &bytes::Bytes) -> Option<Json> {
     })
 }
 
-/// A `ConfigUpdateEnvelope` message.
+/// The JSON of a `ConfigUpdateEnvelope` message.
 pub(crate) fn update_content(update: &SignedUpdate) -> Json {
     let signatures = Json::list(update.content().signatures.clone(), |entry| {
         let header = decoded(&entry.signature_header, |header: SignatureHeader| signature_header(&header));
@@ -68,7 +68,7 @@ pub(crate) fn update_content(update: &SignedUpdate) -> Json {
     object! { "config_update": config_update(update), "signatures": signatures }
 }
 
-/// A `ConfigUpdate` message.
+/// The JSON of a `ConfigUpdate` message.
 pub(crate) fn config_update(update: &SignedUpdate) -> Json {
     object! {
         "channel_id": update.channel_id(),

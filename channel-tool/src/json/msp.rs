@@ -56,7 +56,7 @@ fn ou_identifier(unit: FabricOuIdentifier) -> Json {
     }
 }
 
-/// A marshalled `SerializedIdentity`; empty bytes are `null`.
+/// The JSON of a marshalled `SerializedIdentity`; empty bytes are `null`.
 pub(super) fn identity(bytes: &Bytes) -> Json {
     if bytes.is_empty() {
         return Json::NULL;

@@ -33,7 +33,7 @@ fn signature(policy: SignaturePolicyEnvelope) -> Json {
     }
 }
 
-/// The protobuf decoder bounds the nesting.
+/// Converts a signature rule recursively. The protobuf decoder bounds the nesting.
 fn rule(message: SignaturePolicy) -> Json {
     match message.r#type {
         None => json!({}).into(),

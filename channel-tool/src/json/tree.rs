@@ -15,12 +15,12 @@ use serde_json::json;
 
 use super::{Json, base64, decoded, msp, object, optional, policy};
 
-/// A `Config` message.
+/// The JSON of a `Config` message.
 pub(crate) fn config(tree: ConfigTree) -> Json {
     object! { "channel_group": optional(tree.root, group), "sequence": tree.sequence.to_string() }
 }
 
-/// A group with all that it holds.
+/// The JSON of a configuration group, with all that it holds.
 pub(super) fn group(group: Group) -> Json {
     let members = vec![
         ("groups", Json::map(group.groups, |_, member| self::group(member))),
@@ -41,7 +41,7 @@ fn policy_entry(entry: PolicyEntry) -> Json {
     element(members, entry.version, &entry.unknown)
 }
 
-/// Adds what groups, values and policies have in common.
+/// Makes the JSON object of a group, value or policy, adding its version and any unknown fields to `members`.
 fn element(mut members: Vec<(&'static str, Json)>, version: u64, unknown: &UnknownFields) -> Json {
     members.push(("version", version.to_string().into()));
     if !unknown.is_empty() {
@@ -51,7 +51,7 @@ fn element(mut members: Vec<(&'static str, Json)>, version: u64, unknown: &Unkno
     Json::map(members.into_iter().map(|(key, member)| (key.to_owned(), member)), |_, member| member)
 }
 
-/// A value's message, whose type follows from its key. No bytes at all are `null`.
+/// The JSON of a value's message, whose type follows from its key. Empty bytes are `null`.
 fn content(key: &str, bytes: &Bytes) -> Json {
     match key {
         _ if bytes.is_empty() => Json::NULL,

@@ -15,11 +15,11 @@ use crate::files;
 #[derive(Debug, Default, PartialEq)]
 pub(super) struct Units {
     pub(super) organizational_unit_identifiers: Vec<FabricOuIdentifier>,
-    /// Absent unless they are enabled.
+    /// The node OUs. `None` unless they are enabled.
     pub(super) node_ous: Option<FabricNodeOUs>,
 }
 
-/// Reads the file of an MSP folder; without one there are no units.
+/// Reads `config.yaml` of an MSP folder. Without that file there are no units.
 pub(super) fn read(folder: &Path) -> anyhow::Result<Units> {
     let path = folder.join("config.yaml");
     if !path.exists() {

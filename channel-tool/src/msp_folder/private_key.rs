@@ -16,7 +16,7 @@ pub(super) enum PrivateKey {
 }
 
 impl PrivateKey {
-    /// The key in PKCS#8 or SEC 1, if it is that of the certificate.
+    /// Parses a key in PKCS#8 or SEC 1. `None` unless it is the certificate's private key.
     pub(super) fn of(certificate: &Certificate, der: &[u8]) -> Option<Self> {
         let ecdsa =
             |algorithm, curve| Some(Self::Ecdsa(EcdsaKeyPair::from_private_key_der(algorithm, der).ok()?, curve));

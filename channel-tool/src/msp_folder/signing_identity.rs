@@ -47,25 +47,25 @@ impl SigningIdentity {
         }))
     }
 
-    /// A marshalled `SerializedIdentity`.
+    /// This identity as a marshalled `SerializedIdentity`.
     pub(crate) fn creator(&self) -> &Bytes {
         &self.creator
     }
 
-    /// A signature as Fabric demands it.
+    /// Signs a message in the form that Fabric demands.
     pub(crate) fn sign(&self, message: &[u8]) -> Bytes {
         self.key.sign(message).into()
     }
 }
 
-/// Of a chain, the first certificate that is no authority's.
+/// The first certificate in a PEM chain that is not a CA's, or else the first one.
 fn own_certificate(pem: &[u8]) -> anyhow::Result<Certificate> {
     let chain = credentials::certificates(pem).unwrap_or_default();
     let own = chain.iter().filter_map(|der| Certificate::from_der(der).ok()).find(|certificate| !certificate.is_ca());
     Ok(own.map_or_else(|| Certificate::from_pem(pem), Ok)?)
 }
 
-/// MSP and name, never the key.
+/// Prints the MSP ID and the name, never the key.
 impl fmt::Display for SigningIdentity {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.name)

@@ -30,7 +30,7 @@ macro_rules! report_line {
 }
 pub use report_line as line;
 
-/// `OrdererMSP/o1.orderer.example.com` out of a marshalled `SerializedIdentity`.
+/// Names the identity in a marshalled `SerializedIdentity`, such as `OrdererMSP/o1.orderer.example.com`.
 pub fn identity(serialised: &[u8]) -> String {
     match SerializedIdentity::decode(serialised) {
         _ if serialised.is_empty() => "nobody".to_owned(),
@@ -55,7 +55,7 @@ pub fn fingerprint(certificate: &Certificate) -> String {
     hex::encode(&hash[..FINGERPRINT_OCTETS])
 }
 
-/// `until 2036-11-18`, or that it has expired.
+/// A certificate's expiry in words: `until 2036-11-18`, or `EXPIRED on` that date.
 pub fn expiry(certificate: &Certificate) -> String {
     let end = certificate.not_after_unix_s();
     let date = time::date(end);

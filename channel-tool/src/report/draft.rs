@@ -60,7 +60,7 @@ pub fn replace_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
 }
 
 fn signatures_in(path: &Path) -> Option<usize> {
-    // Reading a pipe would wait for its writer.
+    // Read only a regular file: reading a pipe would wait for its writer.
     let bytes = path.is_file().then(|| replica_host::files::read(path))?.ok()?;
     Some(SignedUpdate::read(&bytes.into()).ok()?.content().signatures.len())
 }

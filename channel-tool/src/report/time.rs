@@ -10,15 +10,17 @@ pub fn now_unix_s() -> i64 {
     SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs() as i64)
 }
 
-/// `2026-11-21`
+/// Formats a date, such as `2026-11-21`.
 pub fn date(unix_s: i64) -> String {
-    // An envelope may name any time, and the library knows the years up to 9999 only.
+    // Split off cycles of 400 years: an envelope may name any time, and the `time` crate knows only the years up to
+    // 9999.
     let (cycles, rest) = (unix_s.div_euclid(CALENDAR_CYCLE_S), unix_s.rem_euclid(CALENDAR_CYCLE_S));
     let (year, month, day) = (OffsetDateTime::UNIX_EPOCH + Duration::seconds(rest)).to_calendar_date();
     format!("{:04}-{:02}-{day:02}", i64::from(year) + 400 * cycles, u8::from(month))
 }
 
-/// RFC 3339 with as many digits of a second as JSON of Go's protobuf has: none, three, six or nine.
+/// Formats a time as RFC 3339. As in the JSON of Go's protobuf, the fraction of a second has none, three, six or nine
+/// digits.
 pub fn instant(unix_s: i64, nanos: i32) -> String {
     let second = unix_s.rem_euclid(DAY_S);
     let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
@@ -31,12 +33,12 @@ pub fn instant(unix_s: i64, nanos: i32) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}{fraction}Z", date(unix_s))
 }
 
-/// `2026-11-21T03:00:00.120Z`
+/// Formats a consenter's clock reading, such as `2026-11-21T03:00:00.120Z`.
 pub fn reading(Reading(unix_ms): Reading) -> String {
     instant((unix_ms / 1_000) as i64, (unix_ms % 1_000 * 1_000_000) as i32)
 }
 
-/// `2026-11-21T03:00:00.120Z, the median of 3 clocks that span 4 ms`
+/// Formats a block's time, such as `2026-11-21T03:00:00.120Z, the median of 3 clocks that span 4 ms`.
 pub fn of_block(time: BlockTime) -> String {
     let clocks = match time.clocks {
         1 => "by one clock".to_owned(),

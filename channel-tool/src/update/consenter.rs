@@ -105,7 +105,7 @@ fn new_endpoint(text: &str) -> anyhow::Result<(String, String)> {
     Ok((organization, format!("{host}:{port}")))
 }
 
-/// `ORG=host:port`. The address is not validated, so that one that nobody can dial can be removed.
+/// Splits `ORG=host:port`. The address is not validated, so that a malformed endpoint can be removed.
 fn endpoint(text: &str) -> anyhow::Result<(String, String)> {
     let wrong = || usage(format!("--endpoint {text:?}: ORG=host:port is expected"));
     let (organization, at) = text.split_once('=').ok_or_else(wrong)?;

@@ -40,7 +40,7 @@ fn has_signed(update: &SignedUpdate, creator: &Bytes) -> bool {
     })
 }
 
-/// Makes the envelope that can be sent.
+/// Wraps an update in an outer envelope that the sender signs, ready for Broadcast.
 pub(super) fn wrap(arguments: &WrapArgs, report: &mut Report) -> anyhow::Result<()> {
     let sender = SigningIdentity::read(&arguments.signer.msp_dir, &arguments.signer.msp_id)?;
     let update = read_update(&arguments.file)?;
@@ -62,7 +62,7 @@ fn signature_header(signer: &SigningIdentity) -> anyhow::Result<SignatureHeader>
     Ok(SignatureHeader { creator: signer.creator().clone(), nonce: nonce()? })
 }
 
-/// Random, so that no two signatures cover the same bytes.
+/// A random nonce, so that no two signatures cover the same bytes.
 fn nonce() -> anyhow::Result<Bytes> {
     use std::io::Read as _;
     let mut nonce = [0; NONCE_BYTES];

@@ -81,8 +81,8 @@ impl Chain {
         Ok(())
     }
 
-    /// The configuration that the block brings, if it does; entries of other channels and hidden configurations are
-    /// faults.
+    /// The new configuration, if this is a config block. Fails on an entry of another channel, and on a CONFIG envelope
+    /// that is not alone in its block.
     fn next_config(&self, block: &Block) -> anyhow::Result<Option<ChannelConfig>> {
         let mut next = None;
         for (index, entry) in block.entries().iter().enumerate() {

@@ -15,7 +15,8 @@ use crate::display::{Report, line};
 use crate::failure::usage;
 use crate::files;
 
-/// Does the file begin as evidence does, which no block does? Or is it named so: a block must not pass for a proof.
+/// Whether the file begins with the magic bytes of evidence, which no block does, or is named `*.evidence`. The name
+/// counts so that a block under such a name fails, instead of passing for a proof.
 pub(super) fn is_evidence(path: &Path) -> bool {
     let mut beginning = [0; Evidence::MAGIC.len()];
     path.is_file()
@@ -24,7 +25,7 @@ pub(super) fn is_evidence(path: &Path) -> bool {
                 && beginning == Evidence::MAGIC)
 }
 
-/// Names the culprit of each file, up to the first file that convicts nobody.
+/// Verifies each file of evidence and names its culprit. Fails at the first file that proves no double vote.
 pub(super) fn run(arguments: &VerifyArgs, report: &mut Report) -> anyhow::Result<()> {
     if arguments.from_trusted.is_some() {
         return Err(usage("--from-trusted is for blocks, not for evidence"));

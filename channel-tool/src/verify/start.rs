@@ -29,7 +29,7 @@ impl Trusted {
     }
 }
 
-/// The files may hold block 0 too; then it has to be the genesis block.
+/// Starts a chain at the genesis block. If the files hold a block 0 too, it must be the same block.
 pub(super) fn from_genesis(genesis: &Block, files: &BTreeMap<u64, PathBuf>) -> anyhow::Result<Chain> {
     let header = checked_header(genesis).context("the genesis block")?;
     ensure!(header.number == 0, "the genesis block has number {}; with --from-trusted it may", header.number);
@@ -41,7 +41,8 @@ pub(super) fn from_genesis(genesis: &Block, files: &BTreeMap<u64, PathBuf>) -> a
     Ok(Chain::new(config, 0, 0, header.hash()))
 }
 
-/// `governing` holds the configuration in force at the trusted block, unless that brings one itself.
+/// Starts a chain at the trusted block. `governing` is the config block in force there; it is ignored if the trusted
+/// block is a config block itself.
 pub(super) fn from_trusted(
     governing: &Block,
     trusted: &Trusted,

@@ -37,21 +37,23 @@ fn implicit_meta(policy: &ImplicitMetaPolicy) -> String {
     format!("{rule} {}", policy.sub_policy)
 }
 
-/// Any number of leaves may name one long principal, so the text has a limit.
+/// A signature policy as text. The text is truncated at a limit, because any number of leaves may name one long
+/// principal.
 fn signature(policy: &SignaturePolicyEnvelope, bytes: &[u8]) -> String {
     let principals: Vec<String> = policy.identities.iter().map(|listed| principal(listed, 0)).collect();
     let limit = (TEXT_BYTES_BASE + TEXT_PER_BYTE * bytes.len()).min(TEXT_BYTES_MAX);
     let mut text = String::new();
     if write_rule(policy.rule.as_ref().unwrap_or(&SignaturePolicy::default()), &principals, limit, &mut text).is_break()
     {
-        // Without the digest, two policies that differ only behind the cut would be the same in words.
+        // Without the digest, two policies that differ only after the truncation would print alike.
         let digest = hex::encode(Sha256::digest(bytes));
         text.push_str(&format!("... (cut short, SHA-256 {digest}; `channel inspect --json` shows all)"));
     }
     text
 }
 
-/// The protobuf decoder bounds the nesting.
+/// Appends a rule to `text` recursively, and breaks once the text exceeds `limit`. The protobuf decoder bounds the
+/// nesting.
 fn write_rule(rule: &SignaturePolicy, principals: &[String], limit: usize, text: &mut String) -> ControlFlow<()> {
     if text.len() > limit {
         return ControlFlow::Break(());
@@ -74,7 +76,8 @@ fn write_rule(rule: &SignaturePolicy, principals: &[String], limit: usize, text:
     ControlFlow::Continue(())
 }
 
-/// Principals within combined ones are opaque bytes to the decoder, so their nesting is bounded here.
+/// A principal as text. The decoder sees the parts of a combined principal as opaque bytes, so `depth` bounds their
+/// nesting here.
 fn principal(message: &MspPrincipal, depth: usize) -> String {
     let bytes = &message.principal[..];
     let words = match Classification::try_from(message.principal_classification) {
@@ -99,7 +102,8 @@ fn principal(message: &MspPrincipal, depth: usize) -> String {
 }
 
 const COMBINED_DEPTH_MAX: usize = 8;
-/// A leaf has four bytes, and the name of a certificate seldom more than a hundred.
+/// The bytes of text allowed for each byte of a policy. A leaf has four bytes, and the name of a certificate seldom
+/// more than a hundred.
 const TEXT_PER_BYTE: usize = 32;
 const TEXT_BYTES_BASE: usize = 4 << 10;
 const TEXT_BYTES_MAX: usize = 1 << 20;

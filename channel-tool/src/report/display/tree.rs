@@ -4,7 +4,7 @@ use fabric_channel::config_tree::{ConfigTree, Group, UnknownFields};
 
 use crate::report::display::{Report, line, policy_entry, value_lines};
 
-/// Every group with its version and mod_policy, then its values, policies and groups.
+/// Prints every group with its version and mod_policy, followed by its values, policies and groups.
 pub fn describe_config(tree: &ConfigTree, report: &mut Report) {
     line!(report, "configuration, sequence {}", tree.sequence);
     match &tree.root {
@@ -13,8 +13,8 @@ pub fn describe_config(tree: &ConfigTree, report: &mut Report) {
     }
 }
 
-/// Names end with the version, and with the mod_policy where it is not the usual `Admins`. In the sets of an update,
-/// members that stay are there with their version only.
+/// Prints a group recursively. Each name is followed by its version, and by its mod_policy unless that is the usual
+/// `Admins`. In an update's read and write sets, unchanged members have only their version.
 pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut Report) {
     line!(report, "{:2$}{name}{}", "", tag(group.version, group_mod_policy(group), &group.unknown), 2 * depth);
     let indent = 2 * depth + 2;
@@ -46,7 +46,8 @@ pub fn describe_group(name: &str, group: &Group, depth: usize, report: &mut Repo
     }
 }
 
-/// A group without one is on the way to a change, or belongs to a channel of Fabric 1.0.
+/// The mod_policy to print for a group. An empty one is not flagged: such a group only leads to a changed element in an
+/// update, or belongs to a channel of Fabric 1.0.
 fn group_mod_policy(group: &Group) -> &str {
     if group.mod_policy.is_empty() { "Admins" } else { &group.mod_policy }
 }

@@ -17,7 +17,7 @@ use prost::Message;
 
 use super::certificate;
 
-/// Each line is made when it is asked for: an entry of two bytes can give one of a hundred.
+/// Lines of text that are made on demand, because an entry of two bytes can give a line of a hundred.
 pub type Lines = Box<dyn Iterator<Item = String>>;
 
 /// The lines that describe a value, whose type follows from its key.
@@ -67,7 +67,8 @@ fn one(line: impl Into<String>) -> Lines {
     Box::new(once(line.into()))
 }
 
-/// A mark of settings gets a line for each, so that a difference shows the ones that change.
+/// Lists the capabilities. A mark that holds shared settings gets a line for each setting, so that a comparison shows
+/// those that change.
 fn capabilities(message: Capabilities) -> Lines {
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for name in message.capabilities.into_keys() {

@@ -26,7 +26,8 @@ pub struct Signers {
 }
 
 impl Signers {
-    /// Verifies the signatures under the present configuration; an update with more than it may have is refused anyway.
+    /// Verifies an update's signatures under the present configuration. Those beyond `UPDATE_SIGNATURES_MAX` are
+    /// ignored, because such an update is refused anyway.
     pub fn read(current: &Bundle, update: &SignedUpdate) -> Self {
         let mut preimages = Preimages::new(&update.content().config_update);
         let (mut verdicts, mut signers) = (SignatureVerdicts::new(current.msps()), Self::default());
@@ -41,7 +42,7 @@ impl Signers {
         signers
     }
 
-    /// One line for each signature.
+    /// Prints one line for each signature.
     pub fn describe(&self, report: &mut Report) {
         line!(report, "signatures: {}", self.lines.len());
         self.lines.iter().for_each(|line| line!(report, "  {line}"));
@@ -56,7 +57,8 @@ fn describe_signature(entry: &SignedData<'_>, verdict: SignatureVerdict) -> Stri
     }
 }
 
-/// For each policy that governs changed elements: the elements, the policy in words, and what it lacks.
+/// Prints, for each policy that governs changed elements: the policy in words, the elements, and the signatures that it
+/// lacks.
 pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers: &Signers, report: &mut Report) {
     let mut by_policy: BTreeMap<String, Vec<&ElementKey>> = BTreeMap::new();
     let mut ungoverned = Vec::new();
@@ -81,7 +83,8 @@ pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers:
     }
 }
 
-/// A new element needs no signature of its own: the `mod_policy` of the group that lists it applies.
+/// Whether the element's parent group changes too. A new element then needs no signature of its own: the parent's
+/// `mod_policy` applies.
 fn is_listed(changed: &[ElementKey], element: &ElementKey) -> bool {
     let parent = element.path().rsplit_once('/').map(|(parent, _)| parent);
     changed.iter().any(|other| other.kind() == ElementKind::Group && Some(other.path()) == parent)
@@ -96,7 +99,8 @@ fn describe_satisfaction(policy: &Policy, signers: &Signers, report: &mut Report
     }
 }
 
-/// `needs Admins of 2 of Org1, Org2: 1 signed (Org1), missing 1 of Org2 (1 of (an admin of Org2MSP))`
+/// Says how far a policy is satisfied, such as `needs Admins of 2 of Org1, Org2: 1 signed (Org1), missing 1 of Org2 (1
+/// of (an admin of Org2MSP))`.
 fn progress(shortfall: &Shortfall) -> String {
     let (sub_policy, needed, satisfied, missing) = match shortfall {
         Shortfall::Rule(rule) => return format!("needs {rule}"),

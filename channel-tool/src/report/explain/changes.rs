@@ -7,7 +7,7 @@ use fabric_channel::config_tree::ConfigTree;
 
 use crate::report::display::{Lines, Report, describe_group, line, policy_entry, value_lines};
 
-/// Every difference between two configurations.
+/// Prints every difference between two configurations.
 pub fn describe_changes(old: &ConfigTree, new: &ConfigTree, report: &mut Report) {
     let found = differences(old, new);
     if found.is_empty() {
@@ -44,9 +44,9 @@ fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut 
     if matches!(new, Content::Group(_)) {
         return;
     }
-    // Of long lists only the lines that differ are of interest.
+    // Print only the lines that differ, because lists may be long.
     for (side, these, others) in [("old", old, new), ("new", new, old)] {
-        // `collect` would hold all repeated lines at once.
+        // Not `collect`, which would hold all repeated lines at once.
         let mut distinct = BTreeSet::new();
         distinct.extend(lines(path, others));
         lines(path, these)
@@ -58,7 +58,7 @@ fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut 
     }
 }
 
-/// None for a group.
+/// The lines that describe a value or a policy. A group has none.
 fn lines(path: &str, content: Content<'_>) -> Lines {
     match content {
         Content::Group(_) => Box::new(std::iter::empty()),

@@ -8,10 +8,10 @@ use fabric_channel::{Bundle, ChannelConfig};
 use crate::report::display::{Report, line};
 use crate::report::time;
 
-/// Notes what an update costs the channel.
+/// Runs the nodes' guard on an update, and prints its warnings.
 ///
 /// # Errors
-/// The channel would stop, so the nodes refuse it.
+/// The channel would stop, so the nodes refuse the update.
 pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     let warnings = offline(|known| guard::check_update(&current, next, known))?;
@@ -26,7 +26,7 @@ pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report)
     Ok(())
 }
 
-/// Notes what the signers of an update lose by it.
+/// Prints warnings about the rights that the signers of an update lose by it.
 pub fn describe_authors(
     current: &Bundle,
     next: &ChannelConfig,
@@ -38,7 +38,7 @@ pub fn describe_authors(
     guard::of_authors(&current, next, authors).iter().for_each(|warning| line!(report, "WARNING: {warning}"));
 }
 
-/// Notes what the nodes would say of a configuration at a join or a takeover.
+/// Prints the warnings that the nodes would give about a configuration at a join or a takeover.
 pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
     let found = offline(|known| [guard::flaws(config, known), guard::warnings(config, known)].concat());
     found.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
@@ -47,7 +47,7 @@ pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// The nodes refuse to join it.
+/// The nodes would refuse to join the channel.
 pub fn check_genesis(config: &ChannelConfig) -> anyhow::Result<()> {
     offline(|known| guard::check_genesis(config, known))
         .map_err(|flaw| anyhow::anyhow!("nodes refuse to begin this channel: {flaw}. Make a new genesis block"))

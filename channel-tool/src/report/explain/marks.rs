@@ -5,10 +5,10 @@ use fabric_channel::{Bundle, ChannelConfig, group_marks};
 
 use crate::report::display::{Report, line};
 
-/// Notes the consequences of new marks.
+/// Prints the consequences of new group marks.
 ///
 /// # Errors
-/// The nodes would refuse them.
+/// The nodes would refuse the marks.
 pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     group_marks::check(&current, next)?;
@@ -29,7 +29,7 @@ pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) 
     if next.named_settings().is_none() {
         return Ok(());
     }
-    // Two consenters with one key are reported with the consenters.
+    // If no group can be formed, as when two consenters share a key, the part on the consenters reports that.
     let Ok(group) = ordering_group(next) else { return Ok(()) };
     if let Some(misfit) = group.misfit() {
         line!(report, "note: the channel's weights lapse: {misfit}");

@@ -5,7 +5,7 @@ use fabric_channel::{Bundle, ChannelConfig, consenter_set};
 use super::marks;
 use crate::report::display::{Report, line};
 
-/// Notes what a change of consenters means for the nodes of this project, whose rules differ from Fabric's.
+/// Prints what a change of consenters means for the nodes of this project, whose rules differ from Fabric's.
 pub fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut Report) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
     if consenter_set::is_same(&current, next) {
