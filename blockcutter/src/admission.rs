@@ -49,7 +49,7 @@ pub enum Verification {
 
 /// Checks the form of the body of a request of `origin` in a group that stays at level 1.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(&decode(body, origin, Level::FIRST)?, origin, None, (Marks::Any, Level::FIRST)).map(drop)
+    read(&decode(body, origin, Level::FIRST)?, origin, None, Marks::Any, Level::FIRST).map(drop)
 }
 
 /// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
@@ -153,7 +153,7 @@ impl Rules {
     ) -> Result<Vec<Command>, Objection> {
         let commands = decode(body, origin, self.level)?;
         let parts = self.parts(&commands, origin, members, admitted)?;
-        validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
+        validate_parts(parts, &self.configurations, self.level, verification).map(|()| commands)
     }
 
     /// Like [`Self::admit`], for a body that comes from its frontend and not from a member. A valid body may be
@@ -178,7 +178,7 @@ impl Rules {
                 return Err(Objection::NotPermitted { channel: channel.clone(), index: 0, reject });
             }
         }
-        validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
+        validate_parts(parts, &self.configurations, self.level, verification).map(|()| commands)
     }
 
     /// The configuration that a command names, if it is in force.
@@ -195,7 +195,7 @@ impl Rules {
         members: Option<&Members>,
         mut admitted: &[bool],
     ) -> Result<Vec<Part<'a>>, Objection> {
-        let named = read(commands, origin, members, (self.marks, self.level))?;
+        let named = read(commands, origin, members, self.marks, self.level)?;
         let mut parts = Vec::with_capacity(named.len());
         for (channel, sequence, mut what) in named {
             if let Ordered::Envelopes(envelopes) = &mut what {
@@ -233,13 +233,14 @@ pub fn validate(
     verification: Verification,
 ) -> Result<(), Objection> {
     let commands = decode(body, origin, Level::FIRST)?;
-    let parts = read(&commands, origin, None, (Marks::Any, Level::FIRST))?;
-    validate_parts(parts, (configurations, Level::FIRST), verification)
+    let parts = read(&commands, origin, None, Marks::Any, Level::FIRST)?;
+    validate_parts(parts, configurations, Level::FIRST, verification)
 }
 
 fn validate_parts(
     parts: Vec<Part<'_>>,
-    (configurations, level): (&Configurations, Level),
+    configurations: &Configurations,
+    level: Level,
     verification: Verification,
 ) -> Result<(), Objection> {
     for (channel, sequence, what) in parts {
@@ -423,9 +424,10 @@ fn read<'a>(
     commands: &'a [Command],
     origin: Client,
     members: Option<&Members>,
-    rules: (Marks, Level),
+    marks: Marks,
+    level: Level,
 ) -> Result<Vec<Part<'a>>, CommandReject> {
-    commands.iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
+    commands.iter().filter_map(|command| read_command(command, origin, members, marks, level).transpose()).collect()
 }
 
 /// Accepts a vote to close a chain only from a replica, and only from level 5 on. Below that level no correct member
@@ -446,7 +448,8 @@ fn read_command<'a>(
     command: &'a Command,
     origin: Client,
     members: Option<&Members>,
-    (marks, level): (Marks, Level),
+    marks: Marks,
+    level: Level,
 ) -> Result<Option<Part<'a>>, CommandReject> {
     match (command, origin) {
         (Command::Envelopes { channel, sequence, envelopes }, _) => {

@@ -46,7 +46,7 @@ pub struct Chain {
     pub(crate) tip: Tip,
     pub(crate) last_config: u64,
     pub(crate) cutter: Cutter<Bytes>,
-    pub(crate) askers: Voters,
+    pub(crate) cut_voters: Voters,
     pub(crate) ordered: OrderedDigests,
     /// How many of the group's newest envelopes belong to this channel. It remembers at least that many digests.
     pub(crate) share: RecentShare,
@@ -89,7 +89,7 @@ impl Chain {
             tip,
             last_config: last_config.header.number,
             cutter: Cutter::new(last_config.config.batch_size()),
-            askers: Voters::NONE,
+            cut_voters: Voters::NONE,
             ordered,
             share: RecentShare::default(),
             is_moved: false,
@@ -99,7 +99,7 @@ impl Chain {
 
     /// A copy that keeps only the configuration. The snapshot decoder fills in the de-duplication memory, the tip and
     /// the open cut.
-    pub(crate) fn only_configured(&self) -> Self {
+    pub(crate) fn clone_config_only(&self) -> Self {
         Self {
             channel: self.channel.clone(),
             config_block: self.config_block.clone(),
@@ -108,7 +108,7 @@ impl Chain {
             tip: self.tip,
             last_config: self.last_config,
             cutter: Cutter::new(self.config.batch_size()),
-            askers: Voters::NONE,
+            cut_voters: Voters::NONE,
             ordered: OrderedDigests::default(),
             share: RecentShare::default(),
             is_moved: self.is_moved,
@@ -175,7 +175,8 @@ impl Chain {
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
-        let mut blocks = self.on_digested(Level::FIRST, at, (envelope.clone().into(), envelope.digest()), sequence)?;
+        let mut blocks =
+            self.on_envelope_with_digest(Level::FIRST, at, envelope.clone().into(), envelope.digest(), sequence)?;
         self.copy_newest(1);
         self.link_all(&mut blocks);
         Ok(blocks)
@@ -188,11 +189,12 @@ impl Chain {
 
     /// Like [`Self::on_envelope`], for a caller that has the envelope's digest. The caller must [link](Self::link) the
     /// blocks, and [copy](Self::copy_newest) the envelopes that stay in the open cut.
-    pub(crate) fn on_digested(
+    pub(crate) fn on_envelope_with_digest(
         &mut self,
         level: Level,
         at: InstanceId,
-        (envelope, digest): (CheckedEnvelope<'_>, EnvelopeDigest),
+        envelope: CheckedEnvelope<'_>,
+        digest: EnvelopeDigest,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
         if self.is_moved {
@@ -280,7 +282,7 @@ impl Chain {
     ///
     /// # Errors
     /// The number is not the open one.
-    pub fn on_cut_ask(
+    pub fn on_cut_vote(
         &mut self,
         at: InstanceId,
         view: &View,
@@ -293,13 +295,14 @@ impl Chain {
         Ok(block)
     }
 
-    /// Like [`Self::on_cut_ask`], for a caller that takes several blocks and [links](Self::link) them.
+    /// Like [`Self::on_cut_vote`], for a caller that takes several blocks and [links](Self::link) them.
     pub(crate) fn count_cut_vote(
         &mut self,
         level: Level,
         at: InstanceId,
         view: &View,
-        (replica, number): (ReplicaId, u64),
+        replica: ReplicaId,
+        number: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
         let cuts = self.cut_by_vote(view, replica, number)?;
         Ok(self.number_all(at, split(level, cuts)))
@@ -309,8 +312,8 @@ impl Chain {
         if !self.cutter.is_open() || number != self.next_number() {
             return Err(SkipReason::NotOpenCut(number));
         }
-        self.askers.insert(replica);
-        Ok(if view.is_any_correct(self.askers) { self.cutter.on_timeout() } else { Cuts::new() })
+        self.cut_voters.insert(replica);
+        Ok(if view.is_any_correct(self.cut_voters) { self.cutter.on_timeout() } else { Cuts::new() })
     }
 
     fn next_number(&self) -> u64 {
@@ -349,7 +352,7 @@ impl Chain {
         assert!(!data.is_empty(), "an empty block");
         self.tip.number = self.next_number();
         self.active_at = at;
-        self.askers = Voters::NONE;
+        self.cut_voters = Voters::NONE;
         CutBlock {
             channel: self.channel.clone(),
             header: BlockHeader { number: self.tip.number, ..BlockHeader::default() },

@@ -103,7 +103,7 @@ impl Closings {
     ///
     /// # Errors
     /// The channel, if the command is for a chain that is closed.
-    pub(crate) fn localise(&self, mut command: Command) -> Result<Command, ChannelId> {
+    pub(crate) fn subtract_base(&self, mut command: Command) -> Result<Command, ChannelId> {
         if let Command::Envelopes { channel, sequence, .. } | Command::Config { channel, sequence, .. } = &mut command {
             *sequence = sequence.checked_sub(self.base(channel)).ok_or_else(|| channel.clone())?;
         }

@@ -41,7 +41,7 @@ impl OrderedDigests {
     #[must_use]
     pub fn contains(&self, digest: &EnvelopeDigest) -> bool {
         let is_it = |ticket: Ticket| self.digests.at((ticket.wrapping_sub(self.oldest) & TICKETS) as usize) == digest;
-        self.index.candidates(digest).any(is_it) || self.index.crowded.contains(digest)
+        self.index.candidates(digest).any(is_it) || self.index.overflow.contains(digest)
     }
 
     /// Adds a digest and returns whether it was new. A known digest keeps its age.
@@ -56,7 +56,7 @@ impl OrderedDigests {
             return false;
         }
         self.evict_beyond(capacity - 1);
-        if self.digests.len() >= self.index.digests_usual() {
+        if self.digests.len() >= self.index.grows_at() {
             self.rebuild_index(self.digests.len() + 1);
         }
         let ticket = self.ticket_at(self.digests.len());
@@ -69,7 +69,7 @@ impl OrderedDigests {
     /// [`ORDERED_DIGESTS_MAX`].
     pub(crate) fn keep_newest(&mut self, count: usize) {
         self.evict_beyond(count);
-        if self.index.digests_usual() >= 4 * count {
+        if self.index.grows_at() >= 4 * count {
             self.rebuild_index(count);
         }
     }
@@ -117,7 +117,7 @@ impl OrderedDigests {
 
     fn rebuild_index(&mut self, digests: usize) {
         let buckets = (2 * digests).div_ceil(BUCKET_ENTRIES).next_power_of_two().max(BUCKETS_MIN);
-        let mut index = Index { buckets: vec![Bucket::default(); buckets], crowded: BTreeSet::new() };
+        let mut index = Index { buckets: vec![Bucket::default(); buckets], overflow: BTreeSet::new() };
         for (place, digest) in self.iter().enumerate() {
             index.insert(digest, self.ticket_at(place));
         }
@@ -143,7 +143,7 @@ impl Eq for OrderedDigests {}
 struct Index {
     /// The number of buckets is zero or a power of two.
     buckets: Vec<Bucket>,
-    crowded: BTreeSet<EnvelopeDigest>,
+    overflow: BTreeSet<EnvelopeDigest>,
 }
 
 /// One cache line of the index: the entries whose digests map to the same bucket number.
@@ -157,7 +157,7 @@ type Ticket = u32;
 
 impl Index {
     /// The number of digests at which the index grows.
-    fn digests_usual(&self) -> usize {
+    fn grows_at(&self) -> usize {
         self.buckets.len() * BUCKET_ENTRIES / 2
     }
 
@@ -178,7 +178,7 @@ impl Index {
         {
             bucket.0[free] = tag_of(digest) | ticket;
         } else {
-            self.crowded.insert(*digest);
+            self.overflow.insert(*digest);
         }
     }
 
@@ -189,7 +189,7 @@ impl Index {
         {
             bucket.0[entry] = FREE;
         } else {
-            self.crowded.remove(digest);
+            self.overflow.remove(digest);
         }
     }
 }
@@ -281,7 +281,7 @@ mod tests {
             }
         }
         assert!(ordered.iter().eq(&expected));
-        assert!(ordered.index.crowded.len() <= expected.len());
+        assert!(ordered.index.overflow.len() <= expected.len());
         let found = expected.iter().filter(|digest| ordered.contains(digest)).count();
         assert_eq!(found, expected.len());
     }
@@ -322,7 +322,7 @@ mod tests {
         let mut ordered = OrderedDigests::default();
         scattered(2 * ORDERED_DIGESTS_MAX as u64).for_each(|digest| assert!(ordered.insert(digest)));
         assert_eq!(size_of_val(&ordered.index.buckets[..]), 512 << 10);
-        assert!(ordered.index.crowded.len() < ORDERED_DIGESTS_MAX / 100, "{}", ordered.index.crowded.len());
+        assert!(ordered.index.overflow.len() < ORDERED_DIGESTS_MAX / 100, "{}", ordered.index.overflow.len());
     }
 
     #[test]

@@ -53,6 +53,14 @@ pub struct Ordering {
 /// duplicate.
 pub type Note<'a> = dyn FnMut(&ChannelId, EnvelopeDigest) + 'a;
 
+/// The fields of a [`Command::Envelopes`], with the digests of the envelopes if the caller has computed them.
+struct OrderedEnvelopes<'a> {
+    channel: ChannelId,
+    sequence: u64,
+    envelopes: Vec<Bytes>,
+    digests: &'a [EnvelopeDigest],
+}
+
 impl Ordering {
     /// A group that has ordered nothing.
     #[must_use]
@@ -167,20 +175,21 @@ impl Ordering {
         &mut self,
         at: InstanceId,
         client: Client,
-        (command, digests): (Command, &[EnvelopeDigest]),
+        command: Command,
+        digests: &[EnvelopeDigest],
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
         match (command, client) {
             (Command::Envelopes { channel, sequence, envelopes }, _) => {
-                self.on_envelopes(at, (channel, sequence), (envelopes, digests), out, note);
+                self.on_envelopes(at, OrderedEnvelopes { channel, sequence, envelopes, digests }, out, note);
                 self.end_period_if_due();
             }
             (Command::Config { channel, sequence, envelope }, _) => {
-                self.on_config(at, (channel, sequence), envelope, out);
+                self.on_config(at, channel, sequence, envelope, out);
             }
             (Command::CutAfterTimeout { channel, number }, Client::Replica(replica)) if self.view.has(replica) => {
-                self.on_cut_ask(at, channel, (replica, number), out);
+                self.on_cut_vote(at, channel, replica, number, out);
             }
             (Command::OpenChannel { channel, genesis }, Client::Replica(replica)) if self.view.has(replica) => {
                 self.on_opening_vote(at, channel, replica, Mode::Genesis(genesis), out);
@@ -215,14 +224,13 @@ impl Ordering {
     fn on_envelopes(
         &mut self,
         at: InstanceId,
-        (channel, sequence): (ChannelId, u64),
-        (envelopes, digests): (Vec<Bytes>, &[EnvelopeDigest]),
+        OrderedEnvelopes { channel, sequence, envelopes, digests }: OrderedEnvelopes<'_>,
         out: &mut Vec<Output>,
         note: &mut Note<'_>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return match self.tombstones.get(&channel) {
-                Some(tombstone) => tombstone.leave_over(channel, sequence, envelopes, out),
+                Some(tombstone) => tombstone.output_left_over(channel, sequence, envelopes, out),
                 None => skip(out, channel, SkipReason::ChannelNotOpen),
             };
         };
@@ -234,7 +242,7 @@ impl Ordering {
                 let hash = || Envelope::digest_of(envelope);
                 let digest = digests.get(index).copied().unwrap_or_else(hash);
                 debug_assert!(digests.is_empty() || digest == hash(), "the digest of another envelope");
-                match chain.on_digested(self.level, at, (checked, digest), sequence) {
+                match chain.on_envelope_with_digest(self.level, at, checked, digest, sequence) {
                     Err(SkipReason::Moved) => {
                         backlog.push(envelope.clone());
                         Ok(Vec::new())
@@ -267,13 +275,7 @@ impl Ordering {
         }
     }
 
-    fn on_config(
-        &mut self,
-        at: InstanceId,
-        (channel, sequence): (ChannelId, u64),
-        envelope: Bytes,
-        out: &mut Vec<Output>,
-    ) {
+    fn on_config(&mut self, at: InstanceId, channel: ChannelId, sequence: u64, envelope: Bytes, out: &mut Vec<Output>) {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return self.skip_without_chain(channel, SkipReason::Moved, out);
         };
@@ -293,17 +295,18 @@ impl Ordering {
         }
     }
 
-    fn on_cut_ask(
+    fn on_cut_vote(
         &mut self,
         at: InstanceId,
         channel: ChannelId,
-        (replica, number): (ReplicaId, u64),
+        replica: ReplicaId,
+        number: u64,
         out: &mut Vec<Output>,
     ) {
         let Some(chain) = self.chains.get_mut(&channel) else {
             return self.skip_without_chain(channel, SkipReason::NotOpenCut(number), out);
         };
-        match chain.count_cut_vote(self.level, at, &self.view, (replica, number)) {
+        match chain.count_cut_vote(self.level, at, &self.view, replica, number) {
             Ok(blocks) => out.extend(blocks.into_iter().map(Output::Block)),
             Err(reason) => skip(out, channel, reason),
         }

@@ -58,7 +58,7 @@ impl RequestBatchBuilder {
 
     /// Appends an ordinary envelope, admitted under this config sequence, to those of its channel.
     pub fn push(&mut self, channel: &ChannelId, sequence: u64, envelope: Bytes) {
-        self.push_digested(channel, sequence, (envelope, None));
+        self.push_digested(channel, sequence, envelope, None);
     }
 
     /// Appends an ordinary envelope like [`Self::push`], with its digest if the caller has it.
@@ -66,7 +66,8 @@ impl RequestBatchBuilder {
         &mut self,
         channel: &ChannelId,
         sequence: u64,
-        (envelope, digest): (Bytes, Option<EnvelopeDigest>),
+        envelope: Bytes,
+        digest: Option<EnvelopeDigest>,
     ) {
         self.envelopes += 1;
         self.bytes += envelope_bytes(&envelope);
@@ -139,7 +140,7 @@ mod tests {
     fn digests_have_the_order_of_the_body_or_are_absent() {
         let mut batch = RequestBatchBuilder::new();
         for (number, name, sequence) in [(1, "b", 0), (2, "a", 1), (3, "b", 0), (4, "a", 0)] {
-            batch.push_digested(&channel(name), sequence, (vec![number].into(), Some([number; 32])));
+            batch.push_digested(&channel(name), sequence, vec![number].into(), Some([number; 32]));
         }
         batch.push_config(&channel("a"), 1, Bytes::new());
         let digests = batch.digests().unwrap();
@@ -147,7 +148,7 @@ mod tests {
         assert!(commands.iter().flat_map(Command::ordinary_envelopes).map(|it| [it[0]; 32]).eq(digests));
         let mut partial = RequestBatchBuilder::new();
         partial.push(&channel("a"), 0, Bytes::new());
-        partial.push_digested(&channel("a"), 0, (Bytes::new(), Some([0; 32])));
+        partial.push_digested(&channel("a"), 0, Bytes::new(), Some([0; 32]));
         assert_eq!(partial.digests(), None);
     }
 

@@ -18,7 +18,7 @@ use mod_smart::checkpoint::Snapshot;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{InstanceId, ReplicaId, View, Voters};
 
-use self::pieces::{Lasting, PieceWriter};
+use self::pieces::{LastingParts, PieceWriter};
 use crate::admission::{EnvelopeReject, admit_envelope};
 use crate::chain::Chain;
 use crate::closing::{Closing, Closings};
@@ -116,10 +116,10 @@ impl Ordering {
             return Err(RestoreError::OtherGroup);
         }
         let mut ordering = Self { level, marks: self.marks, ..Self::new(self.view.clone()) };
-        let mut lasting = Lasting::split_off(&mut reader, level)?;
+        let mut lasting = LastingParts::split_off(&mut reader, level)?;
         let forgets = level >= Level::FORGETTING;
         for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {
-            let chain = read_chain(&mut reader, (&mut lasting, level), self)?;
+            let chain = read_chain(&mut reader, &mut lasting, level, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
         }
         ordering.opening_votes = read_opening_votes(&mut reader, &ordering)?;
@@ -150,7 +150,7 @@ fn write_chain(pieces: &mut PieceWriter, chain: &Chain) {
     for envelope in chain.cutter.open() {
         writer.bytes(envelope);
     }
-    writer.raw(&chain.askers.bits().to_be_bytes());
+    writer.raw(&chain.cut_voters.bits().to_be_bytes());
     pieces.ordered(chain.ordered.runs());
     pieces.fields.u8(u8::from(chain.is_moved));
 }
@@ -244,7 +244,8 @@ fn read_tip(reader: &mut Reader) -> Result<Tip, CodecError> {
 
 fn read_chain(
     reader: &mut Reader,
-    (lasting, level): (&mut Lasting, Level),
+    lasting: &mut LastingParts,
+    level: Level,
     before: &Ordering,
 ) -> Result<Chain, RestoreError> {
     let view = &before.view;
@@ -257,11 +258,11 @@ fn read_chain(
         return Err(RestoreError::Contradiction("a config block is not the last one"));
     }
     chain.cutter = read_cutter(reader, &chain)?;
-    chain.askers = Voters::from_bits(u128::from_be_bytes(reader.array()?));
-    if !chain.askers.is_empty() && !chain.cutter.is_open() {
+    chain.cut_voters = Voters::from_bits(u128::from_be_bytes(reader.array()?));
+    if !chain.cut_voters.is_empty() && !chain.cutter.is_open() {
         return Err(RestoreError::Contradiction("replicas ask for a cut that is not open"));
     }
-    if view.is_any_correct(chain.askers) || chain.askers.iter().any(|replica| !view.has(replica)) {
+    if view.is_any_correct(chain.cut_voters) || chain.cut_voters.iter().any(|replica| !view.has(replica)) {
         return Err(RestoreError::Contradiction("replicas ask for a cut that was made, or are no members"));
     }
     chain.ordered =
@@ -277,7 +278,7 @@ fn read_chain(
 /// A chain that holds only the configuration of this config block.
 fn read_configured(encoded: &Bytes, before: &Ordering) -> Result<Chain, RestoreError> {
     Ok(match before.chains.values().find(|known| known.config_block == encoded) {
-        Some(known) => known.only_configured(),
+        Some(known) => known.clone_config_only(),
         None => {
             let known = |envelope: &_| before.chains.values().find_map(|chain| chain.config.known_descendant(envelope));
             Chain::open(&ConfigBlock::decode_known(Bytes::copy_from_slice(encoded), known)?)

@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Resul
     check_effect(&current, next, report).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;
-    describe_authors(&current, &next, (&change.proposed().signers(), outcome.changed()), report);
+    describe_authors(&current, &next, &change.proposed().signers(), outcome.changed(), report);
     check_consenters(&current, &next, report);
     check_members(&current, &next, report);
     describe_sender(&current, &bytes, report)?;

@@ -122,7 +122,7 @@ pub struct Rules<'a> {
 
 /// The result of validating an envelope.
 #[derive(Debug)]
-pub struct Judged {
+pub struct ValidationResult {
     /// The channel that the envelope names, if this process has it.
     pub channel: Option<Arc<Channel>>,
     /// The envelope's header type; `None` if the envelope does not parse.
@@ -134,13 +134,13 @@ pub struct Judged {
 /// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
 /// milliseconds on a configuration update.
 #[must_use]
-pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
+pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
     let mut validations: Vec<Validation> =
         envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
     Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
-    let judged = validations.into_iter().map(Validation::close).collect();
+    let results = validations.into_iter().map(Validation::close).collect();
     report_disagreement();
-    judged
+    results
 }
 
 /// Logs one error if the precomputed tables and the library have disagreed about a signature.
@@ -216,7 +216,7 @@ impl Validation {
         }
     }
 
-    fn close(self) -> Judged {
+    fn close(self) -> ValidationResult {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
@@ -234,7 +234,7 @@ impl Validation {
             Some(channel) => final_only_if_served(channel, refusal),
             None => refusal,
         });
-        Judged { channel: self.channel, header_type: self.header_type, verdict }
+        ValidationResult { channel: self.channel, header_type: self.header_type, verdict }
     }
 }
 
@@ -514,7 +514,7 @@ mod tests {
         Timing { authentication, ..Timing::default() }
     }
 
-    fn judge(channels: &Channels, envelope: &[u8]) -> Judged {
+    fn judge(channels: &Channels, envelope: &[u8]) -> ValidationResult {
         let rules = Rules { signer: None, moment: without_expiry().moment() };
         judge_all(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
     }

@@ -36,7 +36,7 @@ use tokio::sync::watch;
 use tracing::{error, info};
 
 use self::audit_trail::AuditTrail;
-use self::governed::Governed;
+use self::governed::ConfigsInForce;
 use self::known::KnownEnvelopes;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
@@ -103,7 +103,7 @@ pub struct Channel {
     outages: Outages,
     service: Service,
     signers: ArcSwap<Signers>,
-    governed: Governed,
+    governed: ConfigsInForce,
     recent_updates: RecentUpdates,
     level: ChannelLevel,
     settings: ArcSwapOption<ChannelSettings>,
@@ -237,7 +237,7 @@ impl Channels {
             outages: Outages::default(),
             service: Service::default(),
             signers: ArcSwap::default(),
-            governed: Governed::default(),
+            governed: ConfigsInForce::default(),
             recent_updates: RecentUpdates::default(),
             level: ChannelLevel::default(),
             settings: ArcSwapOption::empty(),
@@ -455,7 +455,7 @@ impl Channel {
     }
 
     /// Which config blocks are known to be in force.
-    pub(crate) const fn governed(&self) -> &Governed {
+    pub(crate) const fn governed(&self) -> &ConfigsInForce {
         &self.governed
     }
 

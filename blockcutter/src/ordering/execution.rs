@@ -36,7 +36,7 @@ impl Execution<'_> {
     /// here. Calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
     pub fn apply(&mut self, (client, body): (Client, &Bytes), mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
         let commands = match ClosingVote::decode(body) {
-            Some(Ok(vote)) => return self.at_whole_tips(|ordering, out| ordering.on_closing_vote(client, vote, out)),
+            Some(Ok(vote)) => return self.after_linking(|ordering, out| ordering.on_closing_vote(client, vote, out)),
             Some(Err(error)) => Err(error),
             None => command::decode(body.clone()),
         };
@@ -46,12 +46,12 @@ impl Execution<'_> {
         };
         for command in commands {
             let (at, digests) = (self.at, digests.split_off(..command.ordinary_envelopes().len()).unwrap_or_default());
-            match self.ordering.closings.localise(command) {
+            match self.ordering.closings.subtract_base(command) {
                 Ok(command @ (Command::Envelopes { .. } | Command::CutAfterTimeout { .. })) => {
-                    self.ordering.on_command(at, client, (command, digests), self.out, note);
+                    self.ordering.on_command(at, client, command, digests, self.out, note);
                 }
                 Ok(command) => {
-                    self.at_whole_tips(|ordering, out| ordering.on_command(at, client, (command, digests), out, note));
+                    self.after_linking(|ordering, out| ordering.on_command(at, client, command, digests, out, note));
                 }
                 Err(channel) => skip(self.out, channel, SkipReason::ChannelNotOpen),
             }
@@ -72,7 +72,7 @@ impl Execution<'_> {
         self.link(hashes);
     }
 
-    fn at_whole_tips(&mut self, execute: impl FnOnce(&mut Ordering, &mut Vec<Output>)) {
+    fn after_linking(&mut self, execute: impl FnOnce(&mut Ordering, &mut Vec<Output>)) {
         self.link(&[]);
         execute(self.ordering, self.out);
         self.linked = self.out.len();

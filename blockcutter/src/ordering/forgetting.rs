@@ -30,7 +30,7 @@ impl Tombstone {
     /// Outputs late envelopes for resubmission. This group no longer has the last configuration, so it cannot validate
     /// an envelope that names it. The sequence is lowered, which makes the next group validate the envelopes on
     /// execution.
-    pub(crate) fn leave_over(&self, channel: ChannelId, sequence: u64, given: Vec<Bytes>, out: &mut Vec<Output>) {
+    pub(crate) fn output_left_over(&self, channel: ChannelId, sequence: u64, given: Vec<Bytes>, out: &mut Vec<Output>) {
         let mut envelopes = Vec::new();
         for envelope in given {
             match admit_envelope(&channel, envelope) {

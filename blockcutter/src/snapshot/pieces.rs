@@ -63,9 +63,9 @@ impl PieceWriter {
 }
 
 /// The config blocks and runs of digests that are still to be read. `None` in formats that put them among the fields.
-pub(super) struct Lasting(Option<Bytes>);
+pub(super) struct LastingParts(Option<Bytes>);
 
-impl Lasting {
+impl LastingParts {
     /// Reads the total size of the lasting parts, and splits them off the end of the reader.
     pub(super) fn split_off(reader: &mut Reader, level: Level) -> Result<Self, CodecError> {
         if level < Level::COMPACT {

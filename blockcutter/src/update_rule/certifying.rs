@@ -44,9 +44,10 @@ pub fn cause(consenters: &ValidatedConsenters<'_>) -> Option<String> {
     parts.extend(
         useless.map(|(it, identity)| format!("{} signs as {identity}, for whom the policy has no use", name(it))),
     );
-    let twins = consenters.twins().take(SHOWN_MAX);
+    let shared_identities = consenters.shared_identities().take(SHOWN_MAX);
     parts.extend(
-        twins.map(|(first, second)| format!("consenters {first} and {second} share an identity, which counts once")),
+        shared_identities
+            .map(|(first, second)| format!("consenters {first} and {second} share an identity, which counts once")),
     );
     Some(parts.join("; "))
 }
@@ -72,7 +73,7 @@ fn remedy(consenters: &ValidatedConsenters<'_>) -> &'static str {
 pub fn describe(policy: &Policy) -> String {
     match policy {
         Policy::Signature(policy) => {
-            let mut text = Short(String::new());
+            let mut text = BoundedText(String::new());
             let is_whole = write!(text, "which asks for {policy}").is_ok();
             if is_whole { text.0 } else { text.0 + "..." }
         }
@@ -87,9 +88,9 @@ pub fn describe(policy: &Policy) -> String {
 }
 
 /// A string whose writes fail beyond `POLICY_TEXT_BYTES_MAX`. Each of a policy's many rules can repeat a long name.
-struct Short(String);
+struct BoundedText(String);
 
-impl Write for Short {
+impl Write for BoundedText {
     fn write_str(&mut self, part: &str) -> fmt::Result {
         (self.0.len() + part.len() <= POLICY_TEXT_BYTES_MAX).then(|| self.0.push_str(part)).ok_or(fmt::Error)
     }

@@ -12,7 +12,7 @@ use super::consenters::{ValidatedConsenter, ValidatedConsenters, validate};
 /// Refuses an update after which nobody could change or read the channel, unless that was so before.
 pub fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), Stops> {
     let stops = |why: String| Err(Stops(format!("the channel could not be changed again after it: {why}")));
-    if let Some(why) = frozen(next, Some(current), Scope::Channel) {
+    if let Some(why) = unchangeable(next, Some(current), Scope::Channel) {
         return stops(why);
     }
     for name in [WRITERS, READERS] {
@@ -21,7 +21,7 @@ pub fn check_update(current: &ChannelConfig, next: &ChannelConfig) -> Result<(),
         }
     }
     let is_lowered = next.batch_size().absolute_max_bytes < current.batch_size().absolute_max_bytes;
-    cramped(next).filter(|_| is_lowered || cramped(current).is_none()).map_or(Ok(()), stops)
+    batch_limit_too_low(next).filter(|_| is_lowered || batch_limit_too_low(current).is_none()).map_or(Ok(()), stops)
 }
 
 /// Refuses type BFT without capability V3_0, unless a later update can add the capability. Without it the channel
@@ -93,7 +93,7 @@ pub fn is_open_to(policy: &Policy, msp_id: &str) -> bool {
 
 /// Why `absolute_max_bytes` is too small even for the update that would raise it. A CONFIG envelope holds the whole
 /// configuration, the update with the signatures of its administrators and its sender, and the signature of an orderer.
-pub fn cramped(config: &ChannelConfig) -> Option<String> {
+pub fn batch_limit_too_low(config: &ChannelConfig) -> Option<String> {
     let (tree, policies) = (config.bundle().tree(), config.bundle().policies());
     let mod_policy = &tree.group("Orderer")?.values.get("BatchSize")?.mod_policy;
     let administrators = governing(policies, "/Channel/Orderer", mod_policy).and_then(Policy::fewest_signers);
@@ -111,12 +111,12 @@ pub fn cramped(config: &ChannelConfig) -> Option<String> {
 }
 
 /// Why nobody can change the first unchangeable element in this scope. Skips elements that were unchangeable `before`.
-pub fn frozen(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Scope) -> Option<String> {
+pub fn unchangeable(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Scope) -> Option<String> {
     let (mut old, mut found) = (BTreeSet::new(), None);
     if let Some(before) = before {
-        for_each_frozen(before, scope, &mut |element| old.extend([element.key]));
+        for_each_unchangeable(before, scope, &mut |element| old.extend([element.key]));
     }
-    for_each_frozen(config, scope, &mut |Element { key, mod_policy, policy, .. }| {
+    for_each_unchangeable(config, scope, &mut |Element { key, mod_policy, policy, .. }| {
         if found.is_none() && !old.contains(&key) {
             let why = match policy {
                 None => "names no policy: correct it".to_owned(),
@@ -128,7 +128,7 @@ pub fn frozen(config: &ChannelConfig, before: Option<&ChannelConfig>, scope: Sco
     found
 }
 
-fn for_each_frozen<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn FnMut(Element<'a>)) {
+fn for_each_unchangeable<'a>(config: &'a ChannelConfig, scope: Scope, visit: &mut dyn FnMut(Element<'a>)) {
     // Cached by policy, because one policy governs many elements.
     let mut verdicts = BTreeMap::new();
     let mut is_possible = |policy: &Policy| {

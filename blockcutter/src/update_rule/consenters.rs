@@ -98,7 +98,7 @@ impl<'a> ValidatedConsenters<'a> {
     }
 
     /// The pairs of consenters that sign with the same identity, by their ids.
-    pub fn twins(&self) -> impl Iterator<Item = (u32, u32)> {
+    pub fn shared_identities(&self) -> impl Iterator<Item = (u32, u32)> {
         self.members.iter().enumerate().filter_map(|(at, member)| {
             let identity = member.identity()?;
             let first = self.members[..at].iter().find(|first| first.identity() == Some(identity))?;

@@ -22,7 +22,7 @@ pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsent
     let awaited = then.members.iter().filter(is_awaited).map(|member| member.consenter);
     let awaited: Vec<u32> = awaited.filter(|it| now.has(it)).map(|it| it.id).collect();
     // An earlier check has covered configurations that cannot certify even with the awaited consenters.
-    if (!loses_signer && is_alike(now, then)) || !then.needs(&awaited) {
+    if (!loses_signer && has_same_signers(now, then)) || !then.needs(&awaited) {
         return Ok(());
     }
     Err(undecided("blocks would be valid", &awaited))
@@ -135,7 +135,7 @@ pub(super) fn check_tentative(now: &ValidatedConsenters<'_>, then: &ValidatedCon
 
 /// Whether both configurations have equal consenters, weights, orderer MSPs and BlockValidation, so that the same
 /// signers certify under both.
-fn is_alike(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> bool {
+fn has_same_signers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> bool {
     let keys = |consenters: &ValidatedConsenters<'_>| -> Vec<_> {
         consenters.members.iter().map(|it| it.consenter.pinned_key().clone()).collect()
     };

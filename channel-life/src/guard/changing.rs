@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use blockcutter::update_rule::changing::{
-    READERS, Scope, WRITERS, access, closed, cramped, for_each_element, frozen, no_writer, satisfies,
+    READERS, Scope, WRITERS, access, batch_limit_too_low, closed, for_each_element, no_writer, satisfies, unchangeable,
 };
 use blockcutter::update_rule::consenters::ValidatedConsenters;
 use fabric_channel::{ChannelConfig, Msp, MspVersion, Policy};
@@ -122,7 +122,7 @@ pub(super) fn flaws(
     // On type etcdraft the nodes can be given other identities without an update.
     let unwritable = || (consenters.is_bft() && !satisfies(consenters, WRITERS)).then(|| no_writer(config));
     let closed = |name| closed(config, name).filter(|_| access(config, name).1.is_none_or(counts));
-    let frozen = frozen(config, None, Scope::Channel);
-    let all = [frozen, closed(WRITERS).or_else(unwritable), closed(READERS), cramped(config)];
+    let unchangeable = unchangeable(config, None, Scope::Channel);
+    let all = [unchangeable, closed(WRITERS).or_else(unwritable), closed(READERS), batch_limit_too_low(config)];
     all.into_iter().flatten().map(|why| format!("the channel cannot be changed: {why}"))
 }

@@ -68,7 +68,7 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 /// # Errors
 /// The consenters that are missing, and the remedy.
 pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
-    judge(sightings, |sightings| {
+    check_or_undecided(sightings, |sightings| {
         check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
     })
 }
@@ -109,13 +109,13 @@ pub fn check_untried(
 /// The consenters that would be cut off, and the remedy.
 pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
     let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
-    judge(sightings, |sightings| {
+    check_or_undecided(sightings, |sightings| {
         let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
         check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
     })
 }
 
-fn judge<'c>(
+fn check_or_undecided<'c>(
     sightings: &[(&'c Consenter, Sighting)],
     check: impl Fn(&[(&'c Consenter, Sighting)]) -> Result<(), String>,
 ) -> Result<(), Refusal> {
@@ -144,7 +144,7 @@ fn check(
          run, and join new ones with the present config block first",
         missing.join(", ")
     );
-    if sightings.iter().any(|(_, it)| absence(*it).is_some() && it.casts_doubt_on_keys()) {
+    if sightings.iter().any(|(_, it)| absence(*it).is_some() && it.suggests_wrong_key()) {
         why += ". Where a node has another key, check the certificates and the address that the update names. Change keys \
                 or addresses of one consenter at a time, and restart its node with what the channel then names before you \
                 change the next. ";
@@ -183,7 +183,7 @@ impl Sighting {
         }
     }
 
-    fn casts_doubt_on_keys(self) -> bool {
+    fn suggests_wrong_key(self) -> bool {
         self.handshake == Handshake::OtherKey || !matches!(self.session, Session::None | Session::Stands)
     }
 

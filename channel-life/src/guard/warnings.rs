@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use blockcutter::update_rule::changing::{READERS, Scope, WRITERS, access, for_each_element, frozen, satisfies};
+use blockcutter::update_rule::changing::{READERS, Scope, WRITERS, access, for_each_element, satisfies, unchangeable};
 use blockcutter::update_rule::consenters::{ValidatedConsenters, name, validate};
 use blockcutter::update_rule::peers::has_tls_issuer;
 use fabric_channel::update::ElementKey;
@@ -107,13 +107,14 @@ pub(super) fn of_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenter
     warnings.extend(peers::lost_readers(now.config, then.config));
     warnings.extend(peers::renamed_unit(now.config, then.config));
     let had_issuer = |it: &Consenter| !now.has(it) || has_tls_issuer(now.config, it);
-    let strangers = then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
-    warnings.extend(strangers.map(|consenter| {
+    let untrusted_consenters =
+        then.config.consenters().iter().filter(|it| !has_tls_issuer(then.config, it) && had_issuer(it));
+    warnings.extend(untrusted_consenters.map(|consenter| {
         let node = name(consenter);
         format!("no orderer organisation has the TLS authority of {node}, so peers refuse that certificate: add it")
     }));
-    let frozen = frozen(then.config, Some(now.config), Scope::Organization);
-    warnings.extend(frozen.map(|why| format!("{why}; else it changes only if its organisation is removed")));
+    let unchangeable = unchangeable(then.config, Some(now.config), Scope::Organization);
+    warnings.extend(unchangeable.map(|why| format!("{why}; else it changes only if its organisation is removed")));
     warnings
 }
 
@@ -223,10 +224,10 @@ pub(super) fn of_signers(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
     };
     let invalid = |(consenter, why)| format!("the signatures of {} do not count: {why}: {remedy}", name(consenter));
     let mut warnings: Vec<String> = consenters.invalid().map(invalid).collect();
-    warnings.extend(consenters.twins().map(|(first, second)| {
+    warnings.extend(consenters.shared_identities().map(|(first, second)| {
         format!("consenters {first} and {second} sign with one identity, which counts once: give each node its own")
     }));
-    warnings.extend(margin(consenters));
+    warnings.extend(reduced_fault_tolerance(consenters));
     if !satisfies(consenters, READERS) {
         let (path, _) = access(consenters.config, READERS);
         warnings.push(format!(
@@ -238,7 +239,7 @@ pub(super) fn of_signers(consenters: &ValidatedConsenters<'_>) -> Vec<String> {
 }
 
 /// Warns if the signers let fewer nodes fail than the group tolerates.
-fn margin(consenters: &ValidatedConsenters<'_>) -> Option<String> {
+fn reduced_fault_tolerance(consenters: &ValidatedConsenters<'_>) -> Option<String> {
     let view = consenters.view.as_ref().filter(|_| consenters.can_certify())?;
     // Three consenters tolerate no malicious node, but order without any one.
     let spared = consenters

@@ -71,7 +71,7 @@ pub fn wrap_update(
     moment: Moment,
 ) -> Result<WrappedUpdate, Refusal> {
     let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
-    wrap_update_with((&ChannelLevel::default(), known, &LogPace::default()), config, update, signer, moment)
+    wrap_update_with(&ChannelLevel::default(), known, &LogPace::default(), config, update, signer, moment)
 }
 
 /// Validates and wraps an update like [`wrap_update`], but at the channel's level, and with its settings and known
@@ -85,11 +85,13 @@ pub(crate) fn wrap_update_at(
 ) -> Result<WrappedUpdate, Refusal> {
     let settings = channel.settings().map(|noted| noted.settings.clone()).unwrap_or_default();
     let known = Known { signers: &channel.signers(), settings: &settings };
-    wrap_update_with((channel.level(), known, &channel.update_pace), config, update, signer, moment)
+    wrap_update_with(channel.level(), known, &channel.update_pace, config, update, signer, moment)
 }
 
 fn wrap_update_with(
-    (level, known, pace): (&ChannelLevel, Known<'_>, &LogPace),
+    level: &ChannelLevel,
+    known: Known<'_>,
+    pace: &LogPace,
     config: &ChannelConfig,
     update: &Envelope,
     signer: &dyn EnvelopeSigner,

@@ -7,13 +7,13 @@ use frontend_client::dispatch::EnvelopeDigest;
 
 use super::authentication::Timing;
 use super::order::Order;
-use super::{Admissible, Admitted, Judged, check_ready};
+use super::{Admissible, Admitted, ValidationResult, check_ready};
 use crate::channels::known::Known;
 use crate::channels::{Channel, Channels};
 
 /// Admits a known envelope after the checks that depend on the time or on this process, or refuses it because its
 /// channel is not ready. Returns `None` if any other check may fail: full validation then words the refusal.
-pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(Judged, EnvelopeDigest)> {
+pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(ValidationResult, EnvelopeDigest)> {
     let known = channels.known().find(bytes)?;
     let envelope = Envelope::decode(bytes.clone()).ok()?;
     let channel = channels.find(envelope.channel_id())?;
@@ -28,13 +28,13 @@ pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Opti
     let what = Admissible::Ordinary(Order::Envelope { sequence: config.sequence(), envelope: bytes.clone() });
     let verdict = check_ready(&channel, false).map(|()| Admitted { channel: channel.clone(), what });
     let header_type = Some(envelope.header_type());
-    is_permitted.then_some((Judged { channel: Some(channel), header_type, verdict }, digest))
+    is_permitted.then_some((ValidationResult { channel: Some(channel), header_type, verdict }, digest))
 }
 
 /// Remembers an ordinary envelope that has passed full validation, and returns its digest. Does nothing in a standalone
 /// frontend.
-pub(crate) fn remember(judged: &Judged) -> Option<EnvelopeDigest> {
-    let Admitted { channel, what } = judged.verdict.as_ref().ok()?;
+pub(crate) fn remember(validation: &ValidationResult) -> Option<EnvelopeDigest> {
+    let Admitted { channel, what } = validation.verdict.as_ref().ok()?;
     keep(channel, what)
 }
 

@@ -33,7 +33,8 @@ pub trait Submit: Send + Sync {
     fn submit_from(
         &self,
         connection: u64,
-        (channel, order): (&ChannelId, Order),
+        channel: &ChannelId,
+        order: Order,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let _ = connection;
@@ -43,11 +44,13 @@ pub trait Submit: Send + Sync {
     /// Like [`Self::submit_from`], with the envelope's digest if the caller has computed it.
     fn submit_digested(
         &self,
-        (connection, _digest): (u64, Option<[u8; 32]>),
-        order: (&ChannelId, Order),
+        connection: u64,
+        _digest: Option<[u8; 32]>,
+        channel: &ChannelId,
+        order: Order,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.submit_from(connection, order, deadline)
+        self.submit_from(connection, channel, order, deadline)
     }
 
     /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks

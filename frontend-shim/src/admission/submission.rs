@@ -24,7 +24,7 @@ impl Submission<'_> {
     pub(crate) fn pass_to(self, submitter: &dyn Submit) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.connection {
             Some(connection) => {
-                submitter.submit_digested((connection, self.digest), (self.channel, self.order), self.deadline)
+                submitter.submit_digested(connection, self.digest, self.channel, self.order, self.deadline)
             }
             None => submitter.submit_until(self.channel, self.order, self.deadline),
         }
@@ -51,16 +51,19 @@ macro_rules! impl_submit {
             fn submit_from(
                 &self,
                 connection: u64,
-                (channel, order): (&ChannelId, Order),
+                channel: &ChannelId,
+                order: Order,
                 deadline: Instant,
             ) -> BoxFuture<'static, Result<(), SubmitError>> {
-                self.submit_digested((connection, None), (channel, order), deadline)
+                self.submit_digested(connection, None, channel, order, deadline)
             }
 
             fn submit_digested(
                 &self,
-                (connection, digest): (u64, Option<[u8; 32]>),
-                (channel, order): (&ChannelId, Order),
+                connection: u64,
+                digest: Option<[u8; 32]>,
+                channel: &ChannelId,
+                order: Order,
                 deadline: Instant,
             ) -> BoxFuture<'static, Result<(), SubmitError>> {
                 self.take(Submission { channel, order, deadline, connection: Some(connection), digest })

@@ -42,7 +42,7 @@ struct Tracked {
 }
 
 /// What has become of an update, now that the configuration that it was wrapped for has been replaced.
-enum Fate {
+enum UpdateOutcome {
     /// The config block with this number holds the update.
     InForce(u64),
     /// The ledger does not show the outcome yet.
@@ -93,16 +93,16 @@ impl Tracked {
             // Read the state before the ledger, so that the last look at a closed channel sees all its blocks.
             let is_closed = self.channel.state() == ChannelState::Closed;
             let tracked = self.clone();
-            match tokio::task::spawn_blocking(move || tracked.fate()).await.map_err(|_| unknown_outcome())? {
-                Fate::InForce(block) => return Ok(block),
-                Fate::Unknown if is_closed => return Err(unknown_outcome()),
-                Fate::Unknown => sleep(LEDGER_CHECKED_AFTER).await,
-                Fate::Overtaken(_) | Fate::Refused(_) if is_closed => {
+            match tokio::task::spawn_blocking(move || tracked.outcome()).await.map_err(|_| unknown_outcome())? {
+                UpdateOutcome::InForce(block) => return Ok(block),
+                UpdateOutcome::Unknown if is_closed => return Err(unknown_outcome()),
+                UpdateOutcome::Unknown => sleep(LEDGER_CHECKED_AFTER).await,
+                UpdateOutcome::Overtaken(_) | UpdateOutcome::Refused(_) if is_closed => {
                     let why = "another config update came first, and this orderer has left the channel";
                     return Err(reject_here(self.channel.id().as_str(), why));
                 }
-                Fate::Refused(refusal) => return Err(final_only_if_served(&self.channel, refusal)),
-                Fate::Overtaken(update) => {
+                UpdateOutcome::Refused(refusal) => return Err(final_only_if_served(&self.channel, refusal)),
+                UpdateOutcome::Overtaken(update) => {
                     self.update = *update;
                     self.log_resubmission();
                     self.submit_and_wait().await?;
@@ -153,20 +153,22 @@ impl Tracked {
 
     /// Finds out what became of the update. Reads the ledger and evaluates the update, which is too slow for an async
     /// task.
-    fn fate(&self) -> Fate {
+    fn outcome(&self) -> UpdateOutcome {
         let (config, first_new) = (self.channel.config(), self.update.sequence.saturating_add(1));
         let recent = self.channel.recent_updates(config.sequence().max(first_new));
-        let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else { return Fate::Unknown };
+        let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else {
+            return UpdateOutcome::Unknown;
+        };
         // Another frontend may have wrapped the same update.
         if let Some(applied) = recent.iter().find(|it| it.sequence >= first_new && it.is_same_change(&digests)) {
-            return Fate::InForce(applied.block);
+            return UpdateOutcome::InForce(applied.block);
         }
         if recent.iter().all(|applied| applied.sequence != first_new) {
-            return Fate::Unknown;
+            return UpdateOutcome::Unknown;
         }
         match wrap_update_at(&self.channel, &config, &self.update.update, &*self.signer, self.timing.moment()) {
-            Ok(again) => Fate::Overtaken(Box::new(again)),
-            Err(refusal) => Fate::Refused(refusal),
+            Ok(again) => UpdateOutcome::Overtaken(Box::new(again)),
+            Err(refusal) => UpdateOutcome::Refused(refusal),
         }
     }
 

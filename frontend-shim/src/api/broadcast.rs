@@ -45,9 +45,10 @@ pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{
-    Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies, reject_submitted, reject_without_signer,
+    Admissible, Admitted, Refusal, Signer, ValidationResult, check_ready, copies, reject_submitted,
+    reject_without_signer,
 };
-use crate::api::received::{Authorisation, Received, UnderWay};
+use crate::api::received::{Authorisation, InFlightShare, Received};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
@@ -151,7 +152,7 @@ impl BroadcastHandler {
             caller: None,
             tracer: None,
             envelopes: Some(envelopes),
-            entering: None,
+            awaiting_capacity: None,
             validated: InOrder::Empty,
             waiting: InOrder::Empty,
             broken: VecDeque::new(),
@@ -172,13 +173,19 @@ impl BroadcastHandler {
     fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
         self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
         let with = CountedWith::Unknown(self.counters.clone());
-        let handling = Handling { with, header_type: None, times: BroadcastTimes::default(), trace };
-        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None, digest: None }))
+        let telemetry = Telemetry { with, header_type: None, times: BroadcastTimes::default(), trace };
+        Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
 
     /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
     /// orderer. Until then it counts as in flight.
-    fn validate_in_turn(&self, bytes: Bytes, in_flight: UnderWay, deadline: Instant, trace: Traced) -> Entering {
+    fn validate_in_turn(
+        &self,
+        bytes: Bytes,
+        in_flight: InFlightShare,
+        deadline: Instant,
+        trace: Traced,
+    ) -> AwaitingCapacity {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let permit = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
@@ -203,7 +210,7 @@ impl BroadcastHandler {
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
         let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
         // Leave refusals to the pool: logging one may need a signature verification.
-        let validating = match copy.filter(|(judged, _)| judged.verdict.is_ok()) {
+        let validating = match copy.filter(|(validation, _)| validation.verdict.is_ok()) {
             Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
         };
@@ -215,13 +222,14 @@ impl BroadcastHandler {
                     Validation::Deferred(result) => result.await,
                 }
             };
-            let refused = |refusal| Verdict::from(Judged { channel: None, header_type: None, verdict: Err(refusal) });
-            let Verdict { judged, entry, digest } = match timeout_at(deadline, finishing).await {
+            let refused =
+                |refusal| Verdict::from(ValidationResult { channel: None, header_type: None, verdict: Err(refusal) });
+            let Verdict { validation, entry, digest } = match timeout_at(deadline, finishing).await {
                 Ok(Some(result)) => result,
                 Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
                 Err(_) => refused(SubmitError::Overloaded.into()),
             };
-            let Judged { channel, header_type, verdict } = judged;
+            let ValidationResult { channel, header_type, verdict } = validation;
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
@@ -232,7 +240,7 @@ impl BroadcastHandler {
                 }
             }
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, handling: Handling { with, header_type, times, trace }, entry, digest }
+            Validated { verdict, telemetry: Telemetry { with, header_type, times, trace }, entry, digest }
         })
     }
 
@@ -249,7 +257,8 @@ impl BroadcastHandler {
 
     fn submit(
         &self,
-        source: (u64, Option<EnvelopeDigest>),
+        connection: u64,
+        digest: Option<EnvelopeDigest>,
         admitted: Admitted,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
@@ -265,13 +274,13 @@ impl BroadcastHandler {
             (Admissible::Ordinary(order), _) => order,
         };
         let channel = admitted.channel;
-        let submitted = self.submit.submit_digested(source, (channel.id(), order), deadline);
+        let submitted = self.submit.submit_digested(connection, digest, channel.id(), order, deadline);
         Box::pin(async move { submitted.await.map_err(|error| reject_submitted(&channel, error)) })
     }
 }
 
 /// The labels and times for an envelope's metrics, and its trace.
-struct Handling {
+struct Telemetry {
     with: CountedWith,
     header_type: Option<i32>,
     times: BroadcastTimes,
@@ -283,7 +292,7 @@ type Traced = Option<Box<OpenTrace>>;
 struct Validated {
     /// The admitted envelope with the deadline of its answer, or the refusal.
     verdict: Result<(Admitted, Instant), Refusal>,
-    handling: Handling,
+    telemetry: Telemetry,
     /// The entry for the audit log, if the envelope is a config update.
     entry: Option<Box<Entry>>,
     digest: Option<EnvelopeDigest>,
@@ -292,14 +301,14 @@ struct Validated {
 /// The final result for an envelope.
 struct Outcome {
     result: Result<(), Refusal>,
-    handling: Handling,
+    telemetry: Telemetry,
     call: Option<Box<Call>>,
     /// Whether the envelope is a valid update that was not in force yet. Anybody can send a copy of an update that is.
     is_new_update: bool,
 }
 
 /// A task that waits for pool capacity for an envelope, and then returns the future of its validation.
-type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
+type AwaitingCapacity = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
@@ -311,7 +320,7 @@ pub struct Answers<R, E> {
     /// The client's envelopes. `None` once nothing more is read.
     envelopes: Option<R>,
     /// The last envelope that was read, if there was no capacity for it.
-    entering: Option<Entering>,
+    awaiting_capacity: Option<AwaitingCapacity>,
     /// The envelopes in validation, in order of arrival.
     validated: InOrder<Validated>,
     /// The submitted envelopes, then any refusal that ends the stream.
@@ -342,7 +351,7 @@ where
 {
     /// Reads as many envelopes as are there and as the bounds allow.
     fn read(&mut self, cx: &mut Context<'_>) {
-        while self.poll_entering(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
+        while self.poll_capacity(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
         {
             let Some(received) = self.poll_envelope(cx) else { return };
             let trace = self.tracer.as_ref().and_then(CallTracer::begin);
@@ -356,20 +365,20 @@ where
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
-                None => self.entering = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
+                None => self.awaiting_capacity = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
             }
         }
     }
 
     /// Ready when no envelope waits for capacity any more.
-    fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Some(entering) = &mut self.entering {
-            match std::task::ready!(entering.poll_unpin(cx)) {
+    fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(awaiting_capacity) = &mut self.awaiting_capacity {
+            match std::task::ready!(awaiting_capacity.poll_unpin(cx)) {
                 Ok(Some(validating)) => self.validated.push_back(validating),
                 // The runtime is going down.
                 _ => self.stop_reading(),
             }
-            self.entering = None;
+            self.awaiting_capacity = None;
         }
         Poll::Ready(())
     }
@@ -392,7 +401,8 @@ where
 
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Validated { verdict, mut handling, entry, digest })) = self.validated.poll_next(cx) {
+        while let Poll::Ready(Some(Validated { verdict, mut telemetry, entry, digest })) = self.validated.poll_next(cx)
+        {
             let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
             let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
             // Check again, because a client that reads no answers can delay this step at will. By now the channel's
@@ -401,18 +411,19 @@ where
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let source = (self.authorisation.connection(), digest);
-                    let (began, submitted) = (Instant::now(), self.handler.submit(source, admitted, deadline));
+                    let connection = self.authorisation.connection();
+                    let (began, submitted) =
+                        (Instant::now(), self.handler.submit(connection, digest, admitted, deadline));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
-                        handling.times.enqueue = Some(began.elapsed());
-                        Outcome { result, handling, call, is_new_update }
+                        telemetry.times.enqueue = Some(began.elapsed());
+                        Outcome { result, telemetry, call, is_new_update }
                     }));
                 }
                 Err(refusal) => {
                     // The refusal will end the stream, so no later envelope may be ordered.
                     self.stop_reading();
-                    let outcome = Outcome { result: Err(refusal), handling, call, is_new_update };
+                    let outcome = Outcome { result: Err(refusal), telemetry, call, is_new_update };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
                 }
             }
@@ -421,20 +432,20 @@ where
 
     fn stop_reading(&mut self) {
         self.envelopes = None;
-        self.entering = None;
+        self.awaiting_capacity = None;
         self.validated = InOrder::Empty;
     }
 
     /// Has an envelope been read that is not answered yet?
     pub(crate) fn owes_answer(&self) -> bool {
-        self.entering.is_some() || !self.validated.is_empty() || !self.waiting.is_empty()
+        self.awaiting_capacity.is_some() || !self.validated.is_empty() || !self.waiting.is_empty()
     }
 
     fn is_over(&self) -> bool {
-        self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
+        self.envelopes.is_none() && self.awaiting_capacity.is_none() && self.validated.is_empty()
     }
 
-    fn on_answer(&mut self, Outcome { result, handling, call, is_new_update }: Outcome) -> Bytes {
+    fn on_answer(&mut self, Outcome { result, telemetry, call, is_new_update }: Outcome) -> Bytes {
         let (status, info) = match result {
             Ok(()) => (Status::Success, String::new()),
             Err(refusal) => {
@@ -447,11 +458,11 @@ where
         if let Some(mut call) = call {
             call.answered(Answer::new(status.as_str_name(), &info), is_new_update && status == Status::Success);
         }
-        if let Some(mut trace) = handling.trace {
+        if let Some(mut trace) = telemetry.trace {
             trace.on_answered(status);
         }
         self.handler.counters.on_broadcast_answered(status);
-        handling.with.on_broadcast_answered(handling.header_type, status, handling.times);
+        telemetry.with.on_broadcast_answered(telemetry.header_type, status, telemetry.times);
         if status == Status::Success {
             return Bytes::from_static(SUCCESS);
         }

@@ -99,7 +99,7 @@ impl DeliverHandler {
         R: Stream<Item = Result<Bytes, E>> + Send + Unpin,
         E: Send,
     {
-        self.answer_received(requests, client, Authorisation::default(), Portions::Whole)
+        self.answer_received(requests, client, Authorisation::default(), BlockChunking::Whole)
     }
 
     /// Like `answer`, for messages from a connection.
@@ -108,7 +108,7 @@ impl DeliverHandler {
         requests: R,
         client: ClientConnection,
         authorisation: Authorisation,
-        portions: Portions,
+        chunking: BlockChunking,
     ) -> impl Stream<Item = Result<Bytes, E>> + Send + use<R, M, E>
     where
         R: Stream<Item = Result<M, E>> + Send + Unpin,
@@ -120,7 +120,7 @@ impl DeliverHandler {
             handler: self.clone(),
             client,
             authorisation,
-            portions,
+            chunking,
             requests: Some(requests),
             place: None,
             range: None,
@@ -168,7 +168,7 @@ impl DeliverHandler {
             SeekContentType::HeaderWithSig => Pool::DeliverHeaders,
             SeekContentType::Block => Pool::DeliverBlocks,
         })?;
-        let range = BlockRange::resolve(channel, (&seek, tolerance), access, counted, peer);
+        let range = BlockRange::resolve(channel, &seek, tolerance, access, counted, peer);
         Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, place))
     }
 
@@ -180,7 +180,7 @@ impl DeliverHandler {
 
 /// Whether a Deliver stream may yield a block's message in several pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Portions {
+pub(crate) enum BlockChunking {
     /// Whole messages only.
     Whole,
     /// Pieces of messages too, when streams hold too much memory.
@@ -192,7 +192,7 @@ struct Session<R> {
     handler: DeliverHandler,
     client: ClientConnection,
     authorisation: Authorisation,
-    portions: Portions,
+    chunking: BlockChunking,
     /// The client's requests. `None` once the stream is to end.
     requests: Option<R>,
     /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
@@ -226,7 +226,7 @@ impl<R> Session<R> {
             }
             if let Some(range) = &mut self.range {
                 self.in_flight.settle().await;
-                match range.next(self.portions, self.handler.send_bytes_max).await {
+                match range.next(self.chunking, self.handler.send_bytes_max).await {
                     Ok(block) => {
                         self.handler.counters.on_block_sent();
                         match block {

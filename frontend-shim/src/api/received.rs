@@ -11,7 +11,7 @@ use crate::api::allowance::Share;
 #[derive(Debug)]
 pub enum Received {
     /// The complete message, with its share of the memory quota.
-    Whole(Bytes, UnderWay),
+    Whole(Bytes, InFlightShare),
     /// The message is too long to be of use. Its bytes were discarded.
     TooLong {
         /// The length that the client announced.
@@ -23,11 +23,11 @@ pub enum Received {
 
 /// A message's share of the memory for messages in flight, released on drop.
 #[derive(Debug, Default)]
-pub struct UnderWay {
+pub struct InFlightShare {
     _share: Option<Share>,
 }
 
-impl From<Share> for UnderWay {
+impl From<Share> for InFlightShare {
     fn from(share: Share) -> Self {
         Self { _share: Some(share) }
     }
@@ -67,6 +67,6 @@ impl Authorisation {
 /// A message that came over no connection, so it takes no share.
 impl From<Bytes> for Received {
     fn from(bytes: Bytes) -> Self {
-        Self::Whole(bytes, UnderWay::default())
+        Self::Whole(bytes, InFlightShare::default())
     }
 }

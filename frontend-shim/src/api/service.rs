@@ -44,13 +44,13 @@ pub(crate) use self::connection::Accept;
 use self::connections::{Connection, Connections, OpenStream};
 use self::deadline::Deadline;
 use self::message_quotas::MessageQuotas;
-use self::messages::{Bounds, Messages, Useful};
+use self::messages::{Bounds, Messages, UsefulLength};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
 use crate::admission::order::Submit;
 use crate::api::broadcast::BroadcastHandler;
-use crate::api::deliver::{ClientConnection, DeliverHandler, Portions};
+use crate::api::deliver::{BlockChunking, ClientConnection, DeliverHandler};
 use crate::api::grpc_frame::put_frame;
 use crate::api::stream_limits::Pools;
 pub use crate::api::stream_limits::StreamLimits;
@@ -237,9 +237,11 @@ impl Service {
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
         let useful = match method {
-            Method::Broadcast => Useful::Envelope(self.channels.clone()),
-            Method::Deliver => Useful::UpTo(DELIVER_REQUEST_BYTES_MAX),
-            Method::HealthCheck | Method::HealthList | Method::HealthWatch => Useful::UpTo(HEALTH_REQUEST_BYTES_MAX),
+            Method::Broadcast => UsefulLength::Envelope(self.channels.clone()),
+            Method::Deliver => UsefulLength::UpTo(DELIVER_REQUEST_BYTES_MAX),
+            Method::HealthCheck | Method::HealthList | Method::HealthWatch => {
+                UsefulLength::UpTo(HEALTH_REQUEST_BYTES_MAX)
+            }
         };
         let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
@@ -281,7 +283,7 @@ impl Service {
             Method::Deliver => {
                 let (client, messages) = (ClientConnection::clone(&client), self.pools.time_seeks(messages));
                 let blocks =
-                    self.deliver.answer_received(messages, client, authorisation, Portions::PiecesUnderPressure);
+                    self.deliver.answer_received(messages, client, authorisation, BlockChunking::PiecesUnderPressure);
                 stream_response(
                     Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)),
                     stream,

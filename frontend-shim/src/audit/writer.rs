@@ -34,7 +34,7 @@ struct Queue {
     written: u64,
     lost: u64,
     /// Lost entries that no `lost` line has reported yet.
-    untold: u64,
+    unreported: u64,
     failure: Option<String>,
     is_closed: bool,
     has_ended: bool,
@@ -54,9 +54,9 @@ impl Writer {
         let mut queue = self.shared.lock();
         if queue.is_closed || queue.bytes + line.len() > self.bytes_max {
             queue.lost += 1;
-            queue.untold += 1;
+            queue.unreported += 1;
         } else {
-            queue.tell_losses();
+            queue.report_losses();
             queue.push(line);
         }
         self.shared.changed.notify_all();
@@ -91,11 +91,11 @@ impl Drop for Writer {
 impl Shared {
     fn run(&self, files: &Files, pause: Duration) {
         loop {
-            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.untold == 0 && !queue.is_closed;
+            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.unreported == 0 && !queue.is_closed;
             let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
             // While the disk fails, adding a `lost` line at each attempt would let the queue grow.
             if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
-                queue.tell_losses();
+                queue.report_losses();
             }
             let (lines, is_last) = (mem::take(&mut queue.lines), queue.is_closed);
             drop(queue);
@@ -141,10 +141,10 @@ impl Queue {
         self.lines.push_back(line);
     }
 
-    fn tell_losses(&mut self) {
-        if self.untold > 0 {
+    fn report_losses(&mut self) {
+        if self.unreported > 0 {
             let mut entry = Entry::new(Way::Process, "lost");
-            entry.entries = Some(mem::take(&mut self.untold));
+            entry.entries = Some(mem::take(&mut self.unreported));
             self.push(entry.line());
         }
     }

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// How far the configurations of one channel's ledger are known to be in force. The numbers only grow.
 #[derive(Debug, Default)]
-pub(crate) struct Governed {
+pub(crate) struct ConfigsInForce {
     /// For every config block up to this number, its configuration or a later one is in force.
     config_block: AtomicU64,
     /// For every block below this height, the configuration that governs it or a later one is in force.
@@ -17,7 +17,7 @@ pub(crate) struct Governed {
     late: AtomicU64,
 }
 
-impl Governed {
+impl ConfigsInForce {
     pub(crate) fn covers_config_block(&self, number: u64) -> bool {
         number <= self.config_block.load(Ordering::Acquire)
     }

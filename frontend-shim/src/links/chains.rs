@@ -10,12 +10,12 @@ use crate::admission::order::Order;
 /// The sequence base of each channel name in the frontend's group. It tells a chain from earlier chains of the same
 /// name.
 #[derive(Debug, Default)]
-pub(crate) struct Chains {
+pub(crate) struct SequenceBases {
     /// What requests add to the config sequences of each name, where that is not 0.
     bases: ArcSwap<BTreeMap<ChannelId, u64>>,
 }
 
-impl Chains {
+impl SequenceBases {
     /// Adds the channel's base to the order's config sequence, as a request must name it.
     pub(crate) fn name(&self, channel: &ChannelId, mut order: Order) -> Order {
         let (Order::Envelope { sequence, .. } | Order::Config { sequence, .. }) = &mut order;

@@ -173,7 +173,7 @@ impl Collector {
             match outcome {
                 Ok(()) => {}
                 Err(CollectorError::PushVerifier(VerifierError::Moved(number))) => break number,
-                Err(error) => self.outlast(error).await?,
+                Err(error) => self.pause_if_transient(error).await?,
             }
         };
         tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
@@ -181,7 +181,7 @@ impl Collector {
         let config = loop {
             match config_of(self.channel.ledger(), last) {
                 Ok(config) => break config,
-                Err(error) => self.outlast(error.into()).await?,
+                Err(error) => self.pause_if_transient(error.into()).await?,
             }
         };
         on_config(&self.channel, self.bodies, config);
@@ -189,8 +189,8 @@ impl Collector {
     }
 
     /// Logs a transient error and pauses. Returns any other error.
-    async fn outlast(&mut self, error: CollectorError) -> Result<(), CollectorError> {
-        if !error.may_pass() {
+    async fn pause_if_transient(&mut self, error: CollectorError) -> Result<(), CollectorError> {
+        if !error.is_transient() {
             return Err(error);
         }
         replica_host::paced!(self.error_pace, error!("channel {}: {error}; trying again", self.channel.id()));
@@ -247,7 +247,7 @@ impl Collector {
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
             let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(None) };
             self.phase = Phase::Certified(Arc::new(certified), None);
-            signers::learn(&self.channel, (&self.group, &self.verifier), self.number, &pushes);
+            signers::learn(&self.channel, &self.group, &self.verifier, self.number, &pushes);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(None) };
         let certified = certified.clone();

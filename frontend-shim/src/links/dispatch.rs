@@ -251,10 +251,10 @@ impl Dispatch {
         state.armed
     }
 
-    fn with(&self, work: impl FnOnce(&mut Dispatcher<Waiting>, Instant, &mut Exits<'_>)) {
+    fn with(&self, work: impl FnOnce(&mut Dispatcher<Waiting>, Instant, &mut RelayOutlet<'_>)) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let Some(State { dispatcher, leader, armed }) = state.as_mut() else { return };
-        let (now, mut outlet) = (Instant::now(), Exits(self));
+        let (now, mut outlet) = (Instant::now(), RelayOutlet(self));
         dispatcher.follow(self.leader(leader()), now, &mut outlet);
         if let Some(progress) = self.progress.get() {
             dispatcher.on_progress(progress(), now);
@@ -287,9 +287,9 @@ impl Dispatch {
 }
 
 /// The relay and the links, as the dispatcher sees them.
-struct Exits<'a>(&'a Dispatch);
+struct RelayOutlet<'a>(&'a Dispatch);
 
-impl Outlet<Waiting> for Exits<'_> {
+impl Outlet<Waiting> for RelayOutlet<'_> {
     fn submit(&mut self, envelope: Waiting) {
         self.0.queue.push(vec![envelope]);
     }

@@ -45,7 +45,7 @@ use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 use crate::links::node_link::{NodeLink, OwnSession, Transport};
 use crate::links::quorum_watch::{Linked, QuorumWatch};
-use crate::links::reach::Lookout;
+use crate::links::reach::ConsenterProber;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
 use crate::links::trial::OwnNode;
@@ -318,7 +318,7 @@ impl FrontendHandle {
     /// once.
     pub fn on_node_up(&self, replica: ReplicaId) {
         if let Some(node) = self.0.nodes.get(replica.index()) {
-            node.show_up();
+            node.signal_up();
         }
     }
 
@@ -443,7 +443,8 @@ impl FrontendHandle {
             hash,
             running.id,
             running.bodies,
-            (running.group.view().clone(), running.nodes.clone()),
+            running.group.view().clone(),
+            running.nodes.clone(),
         ));
         let setup = CollectorSetup {
             inbox: inbox.clone(),
@@ -467,13 +468,13 @@ impl FrontendHandle {
             (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
                 let source = Source(self.0.sources.hash_one((connection, channel)));
                 return relay
-                    .submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, digest, source));
+                    .submit_by(channel, order, deadline, |waiting| dispatch.on_client(waiting, digest, source));
             }
             // Envelopes that were admitted before a configuration are ordered before it.
             (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
             _ => {}
         }
-        relay.submit_by((channel, order), deadline, |waiting| relay.queue().push(vec![waiting]))
+        relay.submit_by(channel, order, deadline, |waiting| relay.queue().push(vec![waiting]))
     }
 
     fn check_reach(
@@ -489,10 +490,10 @@ impl FrontendHandle {
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
             let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
-            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
+            let prober = ConsenterProber { group, nodes, directory: &directory, identity, own_node, level };
             let checked = match update.zip(running.subscriptions.channel(&channel)).filter(|_| !group.is_of(&next)) {
-                Some((update, served)) => lookout.try_move(&served, &next, &update).await,
-                None => lookout.check(&next).await,
+                Some((update, served)) => prober.try_move(&served, &next, &update).await,
+                None => prober.check(&next).await,
             };
             checked.map_err(|refusal| {
                 let why = format!("error applying config update to existing channel '{channel}': {refusal}");

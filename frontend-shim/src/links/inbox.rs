@@ -42,7 +42,8 @@ impl Inbox {
         genesis: [u8; 32],
         frontend: FrontendId,
         bodies: Bodies,
-        (view, nodes): (View, Vec<Arc<NodeHandle>>),
+        view: View,
+        nodes: Vec<Arc<NodeHandle>>,
     ) -> Self {
         let blocks = PushedBlocks::new(channel.ledger().certified_height(), (frontend, bodies), view);
         let state = Mutex::new(State { blocks, credited: vec![0; nodes.len()] });

@@ -25,7 +25,7 @@ pub(crate) struct NodeHandle {
     pub(crate) replica: ReplicaId,
     pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
-    shown_up: Notify,
+    up_signal: Notify,
     /// Rate-limits the log lines about a session that begins.
     pub(crate) session_pace: LogPace,
     is_heard: AtomicBool,
@@ -58,7 +58,7 @@ impl NodeHandle {
             replica,
             record: NodeRecord::new(replica, name),
             outbox: ArcSwapOption::empty(),
-            shown_up: Notify::new(),
+            up_signal: Notify::new(),
             session_pace: LogPace::default(),
             is_heard: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
@@ -149,13 +149,13 @@ impl NodeHandle {
     }
 
     /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
-    pub(crate) fn show_up(&self) {
-        self.shown_up.notify_one();
+    pub(crate) fn signal_up(&self) {
+        self.up_signal.notify_one();
     }
 
     /// Waits for a sign that the node is up.
-    pub(crate) async fn shown_up(&self) {
-        self.shown_up.notified().await;
+    pub(crate) async fn wait_until_up(&self) {
+        self.up_signal.notified().await;
     }
 
     /// Starts a session, and returns the outbox that its writer drains.

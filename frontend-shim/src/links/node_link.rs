@@ -148,7 +148,7 @@ impl NodeLink {
             }
             self.on_ended(&outcome, &mut last_logged);
             tokio::select! {
-                () = self.node.shown_up() => pause = RECONNECT_AFTER_MIN,
+                () = self.node.wait_until_up() => pause = RECONNECT_AFTER_MIN,
                 () = tokio::time::sleep(pause) => pause = (pause * 2).min(RECONNECT_AFTER_MAX),
             }
         }
@@ -209,7 +209,7 @@ impl NodeLink {
         IO: AsyncRead + AsyncWrite + Send + 'static,
     {
         let (reading, mut writing) = tokio::io::split(stream);
-        let mut reader = FrameReader::new(Heard { reading, node: &self.node }, WELCOME_BYTES_MAX);
+        let mut reader = FrameReader::new(ActivityReader { reading, node: &self.node }, WELCOME_BYTES_MAX);
         let greeting = async {
             writing.write_all(&ToNode::Hello(hello).encode()).await?;
             writing.flush().await?;
@@ -350,12 +350,12 @@ impl NodeLink {
 }
 
 /// A reader that records every read as a sign of life, because a large frame may hold up the heartbeats for seconds.
-struct Heard<'a, R> {
+struct ActivityReader<'a, R> {
     reading: R,
     node: &'a NodeHandle,
 }
 
-impl<R: AsyncRead + Unpin> AsyncRead for Heard<'_, R> {
+impl<R: AsyncRead + Unpin> AsyncRead for ActivityReader<'_, R> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,

@@ -46,8 +46,8 @@ impl QuorumWatch {
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
             // A standalone frontend does not vote, so its verdict on a channel of any type rests on the sessions.
-            let is_judged = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
-            if is_judged || timeouts.iter().any(Option::is_some) {
+            let has_verdict = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
+            if has_verdict || timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
             } else {
                 silences.fill(Duration::ZERO);

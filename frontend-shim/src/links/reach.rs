@@ -23,7 +23,7 @@ use crate::links::node_handle::NodeHandle;
 use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
 
 /// Probes the consenters of a new configuration, using the frontend's sessions with the present group.
-pub(crate) struct Lookout<'a> {
+pub(crate) struct ConsenterProber<'a> {
     pub(crate) group: &'a OrderingGroup,
     pub(crate) nodes: &'a [Arc<NodeHandle>],
     pub(crate) directory: &'a Directory,
@@ -32,7 +32,7 @@ pub(crate) struct Lookout<'a> {
     pub(crate) level: Level,
 }
 
-impl Lookout<'_> {
+impl ConsenterProber<'_> {
     /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
         let coming = self.coming(next)?;
@@ -70,7 +70,7 @@ impl Lookout<'_> {
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
         let outcomes = sightings.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
-        trial::propose(lines, outcomes.collect(), (&coming, next), known, &proposal).await
+        trial::propose(lines, outcomes.collect(), &coming, next, known, &proposal).await
     }
 
     fn coming(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
@@ -149,7 +149,7 @@ impl Lookout<'_> {
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {
-                node.show_up();
+                node.signal_up();
                 sleep(LOOK_AGAIN_AFTER).await;
             }
         };

@@ -37,7 +37,7 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
-use crate::links::chains::Chains;
+use crate::links::chains::SequenceBases;
 use crate::links::digests::RequestDigests;
 use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
@@ -58,7 +58,7 @@ pub(crate) struct Relay {
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
-    chains: Arc<Chains>,
+    chains: Arc<SequenceBases>,
     digests: RequestDigests,
     hand_off: HandOff,
 }
@@ -95,7 +95,7 @@ pub(crate) struct RelayTask {
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
     /// Whether the session with the highest possible number has ended, so that no further one can begin.
-    is_shut_out: bool,
+    has_no_session_left: bool,
     /// A copy of [`Lanes::blocked`] for the verdicts.
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
     sealer: Sealer,
@@ -158,7 +158,7 @@ pub(crate) fn relay(
         lanes: Lanes::default(),
         table,
         sessions: SessionPace::default(),
-        is_shut_out: false,
+        has_no_session_left: false,
         blocked: Arc::clone(&relay.blocked),
         sealer,
         sealing: FuturesOrdered::new(),
@@ -235,7 +235,7 @@ impl Queue {
         &self.counters
     }
 
-    pub(crate) const fn chains(&self) -> &Arc<Chains> {
+    pub(crate) const fn chains(&self) -> &Arc<SequenceBases> {
         &self.chains
     }
 
@@ -312,7 +312,8 @@ impl Relay {
     /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
     pub(crate) fn submit_by(
         &self,
-        (channel, order): (&ChannelId, Order),
+        channel: &ChannelId,
+        order: Order,
         deadline: tokio::time::Instant,
         route: impl FnOnce(Waiting),
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
@@ -414,7 +415,7 @@ impl RelayTask {
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
-        } else if !std::mem::replace(&mut self.is_shut_out, true) {
+        } else if !std::mem::replace(&mut self.has_no_session_left, true) {
             tracing::error!(
                 "{NO_SESSION_LEFT}: no envelope of this frontend is ordered any more. Frontends that have run for longer may still be served: through one of them, give the channel another set of consenters"
             );
@@ -465,7 +466,7 @@ impl RelayTask {
             let Some(Batch { id, ticket, envelopes }) = self.lanes.take(&mut self.table, add, now) else { return };
             let (entries, waiters): (Vec<Entry>, Vec<Waiter>) =
                 envelopes.into_iter().map(|it| (it.entry, Waiter { ticket: Some(ticket), ..it.waiter })).unzip();
-            self.sealing.push_back(self.sealer.start(id, (batch, entries), waiters));
+            self.sealing.push_back(self.sealer.start(id, batch, entries, waiters));
         }
     }
 
@@ -574,7 +575,7 @@ mod tests {
         assert_eq!(refuse(&mut task, now + SESSIONS_APART / 2), second, "however often nodes say so");
         assert!(task.sessions.due().is_some(), "the task wakes for it");
         assert!(refuse(&mut task, now + SESSIONS_APART) > second);
-        assert!(!task.is_shut_out);
+        assert!(!task.has_no_session_left);
     }
 
     #[test]
@@ -582,7 +583,7 @@ mod tests {
         let mut task = task(u64::MAX);
         for _ in 0..3 {
             refuse(&mut task, Instant::now() + SESSIONS_APART * 2);
-            assert!(task.is_shut_out && task.sessions.due().is_none());
+            assert!(task.has_no_session_left && task.sessions.due().is_none());
         }
     }
 }

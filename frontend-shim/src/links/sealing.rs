@@ -51,7 +51,8 @@ impl Sealer {
     pub(super) fn start<W: Send + 'static>(
         &self,
         id: RequestId,
-        (batch, entries): (RequestBatchBuilder, Vec<Entry>),
+        batch: RequestBatchBuilder,
+        entries: Vec<Entry>,
         waiters: W,
     ) -> JoinHandle<Ready<W>> {
         let (sealer, is_small) = (self.clone(), batch.bytes() <= SEALED_IN_TASK_BYTES_MAX);
@@ -75,7 +76,7 @@ impl Entry {
     pub(super) fn add_to(&self, batch: &mut RequestBatchBuilder) {
         match self.order.clone() {
             Order::Envelope { sequence, envelope } => {
-                batch.push_digested(&self.channel, sequence, (envelope, self.digest));
+                batch.push_digested(&self.channel, sequence, envelope, self.digest);
             }
             Order::Config { sequence, envelope } => batch.push_config(&self.channel, sequence, envelope),
         }

@@ -19,7 +19,7 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 
 use crate::channels::{Channel, Outage};
-use crate::links::chains::Chains;
+use crate::links::chains::SequenceBases;
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
@@ -29,7 +29,7 @@ use crate::links::node_handle::NodeHandle;
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
     /// The sequence bases to update from the nodes' reports. `None` inside a node, whose own replica supplies them.
-    chains: Option<Arc<Chains>>,
+    chains: Option<Arc<SequenceBases>>,
     state: Mutex<State>,
 }
 
@@ -60,7 +60,7 @@ impl State {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<Chains>>) -> Self {
+    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<SequenceBases>>) -> Self {
         let n = group.view().n();
         let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
         let state = State {

@@ -62,7 +62,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
 pub(crate) async fn propose(
     lines: Vec<Option<Line>>,
     mut outcomes: Vec<Option<Outcome>>,
-    (group, next): (&OrderingGroup, &ChannelConfig),
+    group: &OrderingGroup,
+    next: &ChannelConfig,
     known: Known<'_>,
     proposal: &Proposal,
 ) -> Result<(), Refusal> {

@@ -196,8 +196,8 @@ impl Refusal {
 
     fn of_grpc(code: tonic::Code) -> Self {
         use tonic::Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
-        let may_pass = matches!(code, Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss);
-        let retry = if may_pass { Retry::After(Duration::ZERO) } else { Retry::Never };
+        let is_transient = matches!(code, Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss);
+        let retry = if is_transient { Retry::After(Duration::ZERO) } else { Retry::Never };
         Self { what: format!("gRPC status {code:?}"), retry }
     }
 }

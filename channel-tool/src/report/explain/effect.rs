@@ -30,7 +30,8 @@ pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report)
 pub fn describe_authors(
     current: &Bundle,
     next: &ChannelConfig,
-    (signers, changed): (&[Vec<u8>], &[ElementKey]),
+    signers: &[Vec<u8>],
+    changed: &[ElementKey],
     report: &mut Report,
 ) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };

@@ -12,7 +12,7 @@ use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Admissible, Judged, Refusal, Rules, Signer, copies, judge_all};
+use crate::admission::{Admissible, Refusal, Rules, Signer, ValidationResult, copies, judge_all};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
@@ -58,22 +58,22 @@ pub(super) enum Validation {
 
 /// The result of validating an envelope, with its audit entry and its digest.
 pub(super) struct Verdict {
-    pub(super) judged: Judged,
+    pub(super) validation: ValidationResult,
     /// The audit entry, if the envelope is a config update and the process has an audit log.
     pub(super) entry: Option<Box<Entry>>,
     /// The envelope's digest, if a member has admitted it as an ordinary envelope, or has refused a known one.
     pub(super) digest: Option<EnvelopeDigest>,
 }
 
-impl From<Judged> for Verdict {
-    fn from(judged: Judged) -> Self {
-        Self { judged, entry: None, digest: None }
+impl From<ValidationResult> for Verdict {
+    fn from(validation: ValidationResult) -> Self {
+        Self { validation, entry: None, digest: None }
     }
 }
 
-impl From<(Judged, EnvelopeDigest)> for Verdict {
-    fn from((judged, digest): (Judged, EnvelopeDigest)) -> Self {
-        Self { judged, entry: None, digest: Some(digest) }
+impl From<(ValidationResult, EnvelopeDigest)> for Verdict {
+    fn from((validation, digest): (ValidationResult, EnvelopeDigest)) -> Self {
+        Self { validation, entry: None, digest: Some(digest) }
     }
 }
 
@@ -85,25 +85,25 @@ impl Validator {
         let new = jobs.iter().zip(&copies).filter(|(_, copy)| copy.is_none()).map(|(job, _)| job.bytes.clone());
         // Without a signer, a config update is refused as soon as its type is known.
         let mut results = self.validate_with(new.collect(), None).into_iter();
-        let finish = |(job, copy): (Job, Option<(Judged, EnvelopeDigest)>)| match copy {
-            Some((judged, digest)) => Some(Validation::Done((self.logged(judged, &job), digest).into())),
+        let finish = |(job, copy): (Job, Option<(ValidationResult, EnvelopeDigest)>)| match copy {
+            Some((validation, digest)) => Some(Validation::Done((self.logged(validation, &job), digest).into())),
             None => results.next().map(|result| self.finish(result, job)),
         };
         jobs.into_iter().zip(copies).filter_map(finish).collect()
     }
 
-    fn finish(&self, result: Judged, job: Job) -> Validation {
+    fn finish(&self, result: ValidationResult, job: Job) -> Validation {
         match &self.signer {
             _ if result.header_type != Some(HeaderType::ConfigUpdate.into()) => {
                 let digest = copies::remember(&result);
-                Validation::Done(Verdict { judged: self.logged(result, &job), entry: None, digest })
+                Validation::Done(Verdict { validation: self.logged(result, &job), entry: None, digest })
             }
             Some((signer, pool)) => self.defer(job, signer.clone(), pool),
             None => Validation::Done(self.audited(self.logged(result, &job), job.bytes)),
         }
     }
 
-    fn logged(&self, result: Judged, job: &Job) -> Judged {
+    fn logged(&self, result: ValidationResult, job: &Job) -> ValidationResult {
         if let Err(refusal) = &result.verdict {
             self.refusals.note(&self.channels, refused(&job.client, refusal, job.bytes.clone()));
         }
@@ -124,7 +124,7 @@ impl Validator {
         }
     }
 
-    fn audited(&self, result: Judged, update: Bytes) -> Verdict {
+    fn audited(&self, result: ValidationResult, update: Bytes) -> Verdict {
         let Some(envelope) = self.is_audited.then(|| Envelope::decode(update).ok()).flatten() else {
             return result.into();
         };
@@ -141,10 +141,10 @@ impl Validator {
         }
         let config = result.channel.as_ref().map(|channel| channel.config());
         entry.update = Some(Update::examine(config.as_deref(), &envelope, scrutiny));
-        Verdict { judged: result, entry: Some(Box::new(entry)), digest: None }
+        Verdict { validation: result, entry: Some(Box::new(entry)), digest: None }
     }
 
-    fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<Judged> {
+    fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<ValidationResult> {
         Stage::Admission.within(|| judge_all(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
     }
 }

@@ -15,10 +15,10 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
-use super::Portions;
+use super::BlockChunking;
 use super::access::Access;
 use super::in_force::{config_block_of, governing_sequence};
-use super::tolerance::Tolerance;
+use super::tolerance::OutageTolerance;
 use crate::channels::traffic::CountedRequest;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::DELIVER_READS_MAX;
@@ -40,7 +40,7 @@ pub(super) struct BlockRange {
     is_current: bool,
     is_done: bool,
     behavior: Behavior,
-    tolerance: Tolerance,
+    tolerance: OutageTolerance,
     is_header_only: bool,
     certified: watch::Receiver<u64>,
     state: watch::Receiver<ChannelState>,
@@ -63,7 +63,8 @@ impl BlockRange {
     /// genesis block, because scripts fetch it in that way.
     pub(super) fn resolve(
         channel: Arc<Channel>,
-        (seek, tolerance): (&SeekInfo, Tolerance),
+        seek: &SeekInfo,
+        tolerance: OutageTolerance,
         access: Access,
         counted: CountedRequest,
         peer: Option<PeerRequest>,
@@ -111,7 +112,7 @@ impl BlockRange {
     }
 
     /// The next block, or the status that ends the range.
-    pub(super) async fn next(&mut self, portions: Portions, send_bytes_max: usize) -> Result<Block, Status> {
+    pub(super) async fn next(&mut self, chunking: BlockChunking, send_bytes_max: usize) -> Result<Block, Status> {
         if self.is_done {
             self.counted.succeed();
             return Err(Status::Success);
@@ -151,7 +152,7 @@ impl BlockRange {
             error!(channel = %self.channel.id(), bytes,
                 "a block is not sent, so no peer gets past it: raise General.MaxSendMsgSize");
         }
-        if portions == Portions::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
+        if chunking == BlockChunking::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));
         }
         Ok(Block::Whole(stored.message(), Some(stored)))
@@ -160,7 +161,7 @@ impl BlockRange {
     /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a follower may look like a
     /// peer, but fast-forwards by itself.
     fn note_pruned(&self) {
-        if let (Some(peer), Tolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
+        if let (Some(peer), OutageTolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
             let pruned_below = Some(self.channel.ledger().first());
             self.channel.on_peer_request(PeerRequest { block: self.next, pruned_below, ..peer.clone() });
         }

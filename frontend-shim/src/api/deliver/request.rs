@@ -12,7 +12,7 @@ use prost::Message;
 use sha2::{Digest as _, Sha256};
 
 use super::reject::RequestReject;
-use super::tolerance::Tolerance;
+use super::tolerance::OutageTolerance;
 use crate::admission::authentication::Timing;
 use crate::api::throttle::ThrottledAs;
 use crate::channels::{Channel, Channels};
@@ -98,9 +98,9 @@ pub(super) fn open(
 }
 
 /// The next checks: the seek info, and whether the channel's state allows serving it.
-pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<(SeekInfo, Tolerance), RequestReject> {
+pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<(SeekInfo, OutageTolerance), RequestReject> {
     let seek = SeekInfo::decode(envelope.data().clone()).map_err(RequestReject::SeekInfo)?;
-    let tolerance = Tolerance::of(envelope, &seek);
+    let tolerance = OutageTolerance::of(envelope, &seek);
     if !tolerance.is_served(channel, channel.state()) {
         return Err(RequestReject::Unavailable);
     }

@@ -14,7 +14,7 @@ use crate::channels::{Channel, ChannelState, Outage};
 
 /// Whether a reader still wants blocks from a channel that is in error or has an outage.
 #[derive(Clone, Debug)]
-pub(super) enum Tolerance {
+pub(super) enum OutageTolerance {
     /// The reader wants an error instead of blocks from such a channel.
     Strict {
         /// The hash of the TLS certificate that the request names; may be empty.
@@ -26,7 +26,7 @@ pub(super) enum Tolerance {
     BestEffort,
 }
 
-impl Tolerance {
+impl OutageTolerance {
     /// Reads the request's `error_response`. Unknown values count as strict.
     pub(super) fn of(request: &Envelope, seek: &SeekInfo) -> Self {
         if seek.error_response == i32::from(SeekErrorResponse::BestEffort) {

@@ -39,17 +39,17 @@ pub(super) struct Bounds {
     /// A longer message ends the stream, as at Fabric's server.
     pub bytes_max: usize,
     /// A message that is too long to be of use is discarded, and the stream goes on.
-    pub useful: Useful,
+    pub useful: UsefulLength,
 }
 
 /// The length up to which a message can be of use.
-pub(super) enum Useful {
+pub(super) enum UsefulLength {
     UpTo(usize),
     /// The length of the largest envelope that one of these channels allows.
     Envelope(Channels),
 }
 
-impl Useful {
+impl UsefulLength {
     /// The limit, if a message of `bytes` exceeds it.
     fn exceeded_by(&self, bytes: usize) -> Option<usize> {
         let (counted, beside) = match self {
@@ -75,7 +75,7 @@ enum Next {
         _place: Option<[Share; 2]>,
     },
     Unfinished(Arc<Unfinished>),
-    PassedOver {
+    Discarding {
         left: usize,
         bytes: usize,
         bytes_max: usize,
@@ -102,7 +102,7 @@ where
                 Ok(message) => return Poll::Ready(Ok(Some(message))),
                 Err(Lacking::Quota) => ready!(self.poll_timer(cx, QUOTA_SOUGHT_EVERY)),
                 Err(Lacking::Bytes) => {
-                    self.let_go_of_what_is_read();
+                    self.release_read_buffer();
                     match ready!(self.poll_body(cx)?) {
                         Some(bytes) => self.arrived = bytes,
                         None if matches!(self.next, Next::Head(_, 0)) => return Poll::Ready(Ok(None)),
@@ -126,7 +126,7 @@ where
                     }
                     let length = self.bounds.announced(*head)?;
                     self.next = match self.bounds.useful.exceeded_by(length) {
-                        Some(bytes_max) => Next::PassedOver { left: length, bytes: length, bytes_max },
+                        Some(bytes_max) => Next::Discarding { left: length, bytes: length, bytes_max },
                         None => Next::Waiting { length, _place: None },
                     };
                 }
@@ -160,7 +160,7 @@ where
                     Ok(None) => return Ok(Err(Lacking::Bytes)),
                     Err(GivenUp) => return Err(given_up()),
                 },
-                Next::PassedOver { left, bytes, bytes_max } => {
+                Next::Discarding { left, bytes, bytes_max } => {
                     let count = self.arrived.len().min(*left);
                     self.arrived.advance(count);
                     *left -= count;
@@ -177,12 +177,12 @@ where
     fn finish(&mut self, message: Received) -> Received {
         self.next = Next::START;
         self.timer = None;
-        self.let_go_of_what_is_read();
+        self.release_read_buffer();
         message
     }
 
     /// Releases the connection's buffer once `arrived` is consumed. Even an empty slice would keep that buffer alive.
-    fn let_go_of_what_is_read(&mut self) {
+    fn release_read_buffer(&mut self) {
         if self.arrived.is_empty() {
             self.arrived = Bytes::new();
         }
@@ -285,7 +285,7 @@ mod tests {
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
         let pieces: Vec<_> =
             body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
-        let bounds = Bounds { bytes_max: 150_000, useful: Useful::UpTo(100_000) };
+        let bounds = Bounds { bytes_max: 150_000, useful: UsefulLength::UpTo(100_000) };
         let messages =
             Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Sender::at(Host::Here), Arc::default());
         let read = messages.map(|message| match message {

@@ -25,7 +25,7 @@ pub(crate) enum CollectorError {
 
 impl CollectorError {
     /// Whether the error is that of a file, which may be readable later, or repaired.
-    pub(super) const fn may_pass(&self) -> bool {
+    pub(super) const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Ledger(error)

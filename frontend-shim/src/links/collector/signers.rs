@@ -17,7 +17,8 @@ use crate::channels::Channel;
 /// this.
 pub(super) fn learn(
     channel: &Channel,
-    (group, verifier): (&OrderingGroup, &PushVerifier),
+    group: &OrderingGroup,
+    verifier: &PushVerifier,
     number: u64,
     pushes: &[(ReplicaId, Push)],
 ) {
