@@ -24,8 +24,8 @@ pub(crate) enum CollectorError {
 }
 
 impl CollectorError {
-    /// Has a file failed, which may be readable later, or repaired?
-    pub(super) const fn may_pass(&self) -> bool {
+    /// Whether the error is that of a file, which may be readable later, or repaired.
+    pub(super) const fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Ledger(error)
