@@ -57,14 +57,13 @@ pub struct Admitted {
     pub what: Admissible,
 }
 
-/// The kinds of admitted envelopes.
 #[derive(Clone, Debug)]
 pub enum Admissible {
     /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
     Ordinary(Order),
     /// A configuration update, with the CONFIG envelope that is ordered in its place.
     Update(Box<WrappedUpdate>),
-    /// A copy of a configuration update that is in force. Nothing is ordered for it.
+    /// A copy of a configuration update that is already in force. The client gets SUCCESS, and nothing is ordered.
     UpdateInForce,
 }
 
@@ -131,8 +130,8 @@ pub struct ValidationResult {
     pub verdict: Result<Admitted, Refusal>,
 }
 
-/// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
-/// milliseconds on a configuration update.
+/// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread for the
+/// verification, and for milliseconds on a configuration update.
 #[must_use]
 pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
     let mut validations: Vec<Validation> =
@@ -143,7 +142,8 @@ pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -
     results
 }
 
-/// Logs one error if the precomputed tables and the library have disagreed about a signature.
+/// Logs an error, once per process, if the precomputed P-256 tables and the crypto library have disagreed about a
+/// signature.
 pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
@@ -196,7 +196,7 @@ impl Validation {
         let header_type = Some(envelope.header_type());
         let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
         let contents = match &channel {
-            // Anybody may get this answer, so it leaves the details to the operator's status report.
+            // Anybody may get this answer, so it gives no details. The operator finds them in the status report.
             None if channels.is_expected(envelope.channel_id()) => {
                 Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
             }
@@ -223,8 +223,8 @@ impl Validation {
                 Contents::Update(update) => update,
             };
             if let Err(refusal) = check_ready(&channel, what.is_update()) {
-                // Another orderer may accept the envelope, which then arrives again in a request. Remember it, so that
-                // this node need not verify it again while it tries to catch up.
+                // Another orderer may accept the envelope, which then reaches this node again in a request. Cache the
+                // envelope, so that this node need not verify it twice while it catches up.
                 copies::keep(&channel, &what);
                 return Err(refusal);
             }
@@ -336,15 +336,16 @@ fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     }
 }
 
-/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. It keeps the verdict's code,
-/// which `orderer restore` reads, but leaves out the verdict's cause, because anybody may get this answer.
+/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. If the channel is not served,
+/// the text carries the reason's code, which `orderer restore` reads. The reason's details are left out, because
+/// anybody may get this answer.
 fn reject_paused(channel: &Channel, info: &str) -> Refusal {
     let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
     Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
 }
 
-/// The refusal for a failed submission. [`SubmitError`] is released and has no variant for a blocked channel, so the
-/// cause and the remedy come from the channel's verdict.
+/// The refusal for a failed submission. [`SubmitError`] is a published interface, and has no variant for a channel
+/// whose nodes ignore our requests. So that cause and its remedy come from the channel's serving verdict.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
         Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
@@ -352,8 +353,9 @@ pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal
     }
 }
 
-/// Checks that this process can take an envelope for the channel. The channel's verdict decides first. A program that
-/// builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked too.
+/// Checks that this process can take an envelope for the channel. The channel's serving verdict decides first. A
+/// program that builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked
+/// too.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(verdict) = channel.refusal(is_update) {
         return Err(reject_unserved(channel, &verdict));
@@ -526,7 +528,7 @@ mod tests {
         channel.known().enable();
         channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
         let mut forged = PERMITTED.to_vec();
-        // The signature is the last field.
+        // Corrupt the signature, which is the envelope's last field.
         *forged.last_mut().unwrap() ^= 1;
         let digest_after_refusal = |envelope: &[u8]| {
             assert_eq!(judge(&channels, envelope).verdict.unwrap_err().status, Status::ServiceUnavailable);

@@ -66,7 +66,7 @@ impl AuditSettings {
     }
 }
 
-/// Which of the two logs takes an entry.
+/// Selects the log that gets an entry: `administrators.log` or `others.log`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Standing {
     /// Only an administrator can have caused the event.
@@ -87,7 +87,7 @@ struct Logs {
     closed: CancellationToken,
 }
 
-/// Closes the log when it is dropped, and waits a moment for the last entries to be written.
+/// Closes the audit log on drop, and waits a moment for the last entries to be written.
 #[derive(Debug)]
 pub struct AuditGuard {
     log: AuditLog,
@@ -97,7 +97,7 @@ pub struct AuditGuard {
 /// The state of one of the two logs. The section `audit` of the status lists both.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AuditReport {
-    /// `administrators` or `others`.
+    /// The log's name: `administrators` or `others`.
     pub log: String,
     /// Entries written since the start.
     pub written: u64,
@@ -172,7 +172,7 @@ impl AuditLog {
     }
 }
 
-/// The entry of a call. It is recorded when this is dropped, so a caller cannot avoid it by hanging up.
+/// The audit entry of a call in progress. The entry is recorded on drop, so a caller cannot avoid it by hanging up.
 #[derive(Debug)]
 pub struct Call {
     log: AuditLog,
@@ -220,12 +220,13 @@ fn lock(dir: &Path) -> io::Result<File> {
     let folder = File::open(dir)?;
     match folder.try_lock() {
         Err(TryLockError::WouldBlock) => Err(io::Error::other("another process holds this folder")),
-        // Some network file systems cannot lock a folder.
+        // Go on without the lock after any other error, because some network file systems cannot lock a folder.
         Ok(()) | Err(TryLockError::Error(_)) => Ok(folder),
     }
 }
 
-/// The least size limit. One file gets a tenth of it, which holds several of the longest entries.
+/// The lowest size limit that an operator may set. One file gets a tenth of it, which holds several of the longest
+/// entries.
 const BYTES_MIN: u32 = 10 << 20;
 const ADMINISTRATORS_FILES: u32 = 8;
 const OTHERS_FILES: u32 = 2;

@@ -63,20 +63,20 @@ struct Registry {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<Channel>>>,
     /// The newest configuration of each channel that is joined and not served, for its TLS authorities.
     unserved: Mutex<BTreeMap<ChannelId, Arc<ChannelConfig>>>,
-    // Held while the map is changed; readers never wait.
+    // Serialises changes of `by_id`. Readers never take this lock.
     change: Mutex<()>,
     /// Grows whenever a channel comes, goes, or has another configuration.
     revision: watch::Sender<u64>,
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     expected: OnceLock<Expected>,
-    /// Each new channel gets a clone of `recorders`, `known` and `room`.
+    /// The audit log and the tracer. Each new channel gets the tracer, and clones of `known` and `room`.
     recorders: Recorders,
     known: KnownEnvelopes,
     room: Room,
 }
 
-/// Tells whether clients have reason to expect a channel here.
+/// A test of whether a channel of this name should be served here, although it is missing from the registry.
 struct Expected(Box<dyn Fn(&str) -> bool + Send + Sync>);
 
 impl fmt::Debug for Expected {
@@ -149,7 +149,7 @@ impl ChannelState {
         }
     }
 
-    /// The word for status reports.
+    /// The state's name in status reports.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -282,13 +282,13 @@ impl Channels {
         &self.registry.known
     }
 
-    /// The audit log and the tracer. Released constructors get only the `Channels`, and so take the recorders from
+    /// The audit log and the tracer. Published constructors get only the `Channels`, and so take the recorders from
     /// here.
     pub(crate) fn recorders(&self) -> &Recorders {
         &self.registry.recorders
     }
 
-    /// The number that [`Channels::watch_revision`] follows.
+    /// A number that grows whenever a channel is added, removed or reconfigured.
     #[must_use]
     pub fn revision(&self) -> u64 {
         *self.registry.revision.borrow()
@@ -301,18 +301,19 @@ impl Channels {
         self.registry.revision.subscribe()
     }
 
-    /// Waits until a ledger cannot be made durable; never ends otherwise. Its channel is marked as errored.
+    /// Waits until a ledger cannot be made durable, and returns that failure. The ledger's channel is marked as
+    /// errored. Never returns otherwise.
     pub async fn unsynced(&self) -> UnsyncedLedger {
         let mut unsynced = self.registry.unsynced.subscribe();
         let found = unsynced.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         match found {
             Some(found) => found,
-            // `self` keeps the sender alive.
+            // The wait cannot fail, because `self` keeps the sender alive.
             None => std::future::pending().await,
         }
     }
 
-    /// The channel of this name, which may come straight from a header.
+    /// Looks a channel up by name. The name need not be valid, so it may come straight from an envelope's header.
     #[must_use]
     pub fn find(&self, name: &str) -> Option<Arc<Channel>> {
         self.registry.by_id.load().get(name).cloned()
@@ -325,7 +326,7 @@ impl Channels {
         drop(self.registry.expected.set(Expected(Box::new(is_expected))));
     }
 
-    /// See [`Channels::set_expected`].
+    /// Whether clients have reason to expect a channel of this name here. See [`Channels::set_expected`].
     pub(crate) fn is_expected(&self, name: &str) -> bool {
         self.registry.expected.get().is_some_and(|Expected(is_expected)| is_expected(name))
     }
@@ -338,7 +339,7 @@ impl Channels {
 }
 
 impl Channel {
-    /// The shared settings in force, once the channel has come to a group.
+    /// The shared settings in force. `None` until the channel belongs to an ordering group.
     #[must_use]
     pub fn settings(&self) -> Option<Arc<ChannelSettings>> {
         self.settings.load_full()
@@ -360,13 +361,13 @@ impl Channel {
         self.signers.load_full()
     }
 
-    /// Notes the serialized identity by which a consenter signs its blocks now.
+    /// Records the serialized identity with which a consenter signs its blocks.
     pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
         if self.signers.load().learnt(consenter) == Some(identity) {
             return;
         }
-        // Copy, so that the identity does not keep its message in memory. A truncated identity is invalid, and so
-        // counts for nothing.
+        // Copy the identity, so that it does not keep its message in memory. An identity that the bound truncates is
+        // invalid, and so counts for nothing.
         let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
         self.change_signers(|signers| signers.learn(consenter, identity.clone()));
     }
@@ -402,8 +403,8 @@ impl Channel {
         self.config.load_full()
     }
 
-    /// Puts the configuration of a newer config block in force, for every envelope that is validated from now on. One
-    /// that is older than the present one changes nothing.
+    /// Puts the configuration of a newer config block in force, for every envelope that is validated from now on. A
+    /// configuration older than the present one is ignored.
     pub fn install_config(&self, config: impl Into<Arc<ChannelConfig>>) {
         let next = config.into();
         let current = self.config.rcu(|current| {
@@ -424,7 +425,7 @@ impl Channel {
         });
     }
 
-    /// Subscribes to the sequence of [`Channel::config`].
+    /// Subscribes to the config sequence in force.
     #[must_use]
     pub fn watch_sequence(&self) -> watch::Receiver<u64> {
         self.sequence.subscribe()
@@ -465,7 +466,7 @@ impl Channel {
         &self.traffic
     }
 
-    /// Tells traces that the decision which completes this block is known here.
+    /// Records in the traces of the block's envelopes that the decision which completes the block is known here.
     pub fn trace_decided(&self, number: u64) {
         self.trace_block(number, traces::Stage::Decided);
     }
@@ -491,7 +492,7 @@ impl Channel {
         *self.state.borrow()
     }
 
-    /// Subscribes to [`Channel::state`].
+    /// Subscribes to changes of the channel's state, outages and serving verdict.
     #[must_use]
     pub fn watch_state(&self) -> watch::Receiver<ChannelState> {
         self.state.subscribe()
@@ -523,7 +524,7 @@ fn sync_ledgers(registry: &Registry) {
     for channel in registry.by_id.load().values() {
         match channel.ledger.sync() {
             Ok(()) => {}
-            // The failure has been reported already.
+            // This channel's failure to sync has been reported already.
             Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}
             Err(error) => {
                 error!(channel = %channel.id, %error, "the ledger cannot be made durable");

@@ -1,4 +1,4 @@
-//! The bounds of the frontend's client side.
+//! The frontend's limits on client connections, streams and messages.
 //!
 //! Bounds are in bytes where memory is the concern. A bound slows down or refuses only the client that reaches it.
 
@@ -18,15 +18,15 @@ pub const ENVELOPE_BYTES_MIN: usize = 10 * 1024 * 1024;
 /// The most bytes that are kept of a member's serialized identity. Usual ones have 1 KiB.
 pub(crate) const SIGNER_BYTES_MAX: usize = 64 << 10;
 
-/// What an envelope may have beside the bytes that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are left
-/// out when it is ordered.
+/// The bytes that an envelope may have beyond those that `AbsoluteMaxBytes` counts: tags, lengths, and fields that are
+/// left out when it is ordered.
 pub const ENVELOPE_OVERHEAD_BYTES: usize = 64 * 1024;
 
-/// Longest health check: the name of a service.
+/// The longest request of the health service, which holds only the name of a service.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 1024;
 
 /// Health watches that one connection may have open; gRPC clients open one. They count among [`STREAMS_MAX`] too. A
-/// bound of their own for the whole process would let an attacker make the process look unhealthy to every client.
+/// separate process-wide bound on watches would let an attacker make the process look unhealthy to every client.
 pub const HEALTH_WATCHERS_PER_CONNECTION_MAX: usize = 32;
 
 /// Bytes of long messages that are in flight, over all clients: announced and not whole, or not validated yet. Each
@@ -52,10 +52,12 @@ pub const CONNECTION_WAITING_BYTES_MAX: usize = CONNECTION_WINDOW_BYTES as usize
 /// A message makes progress when this many bytes arrive, or a sixteenth of it if that is more.
 pub const MESSAGE_STEP_BYTES: usize = 64 * 1024;
 
-/// How long a message may stall: 10 MB may take a quarter of an hour.
+/// How long a message may go without progress before it is dropped. At the slowest progress, 10 MB take a quarter of an
+/// hour.
 pub const MESSAGE_STALL_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How long a message may stall when others need its quota: 10 MB may still take more than two minutes.
+/// How long a message may go without progress when others need its quota. At the slowest progress, 10 MB still take
+/// more than two minutes.
 pub const MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE: Duration = Duration::from_secs(10);
 
 /// HTTP/2 streams a client may have open on one connection, unless the operator sets another bound. Further ones wait at
@@ -74,7 +76,8 @@ pub const STREAMS_MAX: usize = 100_000;
 /// Fabric's value.
 pub const BROADCAST_IDLE_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
-/// Clients, and organisations, whose share of `General.Throttling` is kept apart at a time; further ones share one.
+/// The most clients, and the most organisations, that each have their own share of `General.Throttling`. Further ones
+/// share one budget.
 pub const THROTTLED_CLIENTS_MAX: usize = 10_000;
 
 /// Bytes a client may send on one stream before we have read them.
@@ -83,19 +86,19 @@ pub const STREAM_WINDOW_BYTES: u32 = 1024 * 1024;
 /// Bytes a client may send on one connection before we have read them.
 pub const CONNECTION_WINDOW_BYTES: u32 = 32 * 1024 * 1024;
 
-/// Streams that a client may open and cancel before they were looked at. A gateway cancels every stream it has opened,
-/// and many of them can arrive in one read.
+/// The most streams that a client may open and cancel before the server has accepted them. A gateway cancels every
+/// stream it has opened, and many of them can arrive in one read.
 pub const CANCELLED_STREAMS_WAITING_MAX: usize = 10_000;
 
-/// Bytes of blocks a Deliver stream may have handed to its connection that are not written yet, before it takes the
-/// next block. So an idle reader costs one block, or this much in smaller ones.
+/// A Deliver stream takes no further block while this many of its bytes are unwritten. So an idle reader costs one
+/// block, or this many bytes in smaller ones.
 pub const DELIVER_BYTES_IN_FLIGHT: usize = 64 * 1024;
 
-/// Blocks that are being read from the disk for Deliver streams at a time.
+/// The most blocks that are read from the disk for Deliver streams at a time.
 pub const DELIVER_READS_MAX: usize = 4;
 
-/// Longest Deliver request. It is kept as long as it is served, to be validated again; those of Fabric's clients have a
-/// few thousand bytes.
+/// The longest Deliver request. A request is kept while it is served, to be validated again. Those of Fabric's clients
+/// have a few thousand bytes.
 pub const DELIVER_REQUEST_BYTES_MAX: usize = 64 * 1024;
 
 /// Envelopes of one Broadcast stream that wait for their answer; at this bound the stream is not read.
@@ -104,21 +107,23 @@ pub const BROADCAST_OUTSTANDING_MAX: usize = 512;
 /// Bytes of envelopes that are being validated or wait for it, over all streams; at this bound no stream is read.
 pub const VALIDATION_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Envelopes from this length on are validated apart from the others. Endorsed transactions have some thousand bytes.
+/// Envelopes of at least this length are validated in a pool of their own. Endorsed transactions have some thousand
+/// bytes.
 pub const VALIDATION_LONG_BYTES_MIN: usize = 1024 * 1024;
 
-/// Bytes of long envelopes that are being validated or wait for it. One of the greatest length fits, with some others
-/// beside it.
+/// The bytes of long envelopes that may be in validation or waiting for it. That is enough for one envelope of the
+/// greatest length and some others.
 pub const VALIDATION_LONG_BYTES_MAX: usize = 128 * 1024 * 1024;
 
-/// Bytes charged for each envelope besides its own, so that many tiny ones are bounded too.
+/// Bytes of validation quota that each envelope is charged on top of its length, so that many tiny envelopes are
+/// bounded too.
 pub const VALIDATION_OVERHEAD_BYTES: usize = 4 * 1024;
 
 /// Bytes of configuration updates that wait for their answer: the updates and what they were
 /// wrapped into. Further ones are refused.
 pub const UPDATES_BYTES_MAX: usize = 64 * 1024 * 1024;
 
-/// Bytes charged for each update besides its own.
+/// Bytes of quota that each configuration update is charged on top of its length.
 pub const UPDATE_OVERHEAD_BYTES: usize = 64 * 1024;
 
 /// How much longer than an ordinary envelope an update waits for its answer. Its block must be decided meanwhile, which
@@ -137,15 +142,14 @@ pub const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(2 * 60 * 60);
 /// How long the client has to answer a ping.
 pub const KEEPALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Greatest distance of a Deliver request's timestamp from the clock here, unless the operator says otherwise
+/// How far the timestamp of a Deliver request may differ from the local clock, unless the operator says otherwise
 /// (fabric-channel/CONTRACT.md#deliver).
 pub const TIMESTAMP_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 /// The most channels of one process.
 pub const CHANNELS_MAX: usize = 1_000;
 
-// A host has capacity for the longest message.
+// One host's half of the quota must hold the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
-// A block that was stored must be deliverable, whatever the size of its signatures: the head of its message is 16 bytes
-// at most.
+// A ledger record must be able to hold more than the longest gRPC message.
 const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);

@@ -24,12 +24,12 @@ use crate::traces::TraceReport;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelReport {
     pub id: String,
-    /// `opening`, `open`, `errored` or `closed`. It stays `open` without a quorum: the section `service` says whether
-    /// the channel is served.
+    /// The channel's state: `opening`, `open`, `errored` or `closed`. It stays `open` without a quorum; the section
+    /// `service` says whether the channel is served.
     pub state: String,
-    /// Blocks stored.
+    /// The number of stored blocks.
     pub height: u64,
-    /// Blocks that clients see.
+    /// The number of certified blocks, which are the blocks that clients can read.
     pub certified_height: u64,
     /// Header hash of the newest stored block, hexadecimal.
     pub tip: Option<String>,

@@ -13,7 +13,7 @@ use crate::limits::TIMESTAMP_WINDOW;
 /// How strictly the times in requests and certificates are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Authentication {
-    /// Greatest distance of a Deliver request's timestamp from the clock here.
+    /// How far the timestamp of a Deliver request may differ from the local clock.
     pub time_window: Duration,
     /// Whether Broadcast and Deliver accept creators whose certificates have expired.
     pub no_expiration_checks: bool,
@@ -26,7 +26,7 @@ impl Default for Authentication {
     }
 }
 
-/// A source of the time. Clones share it.
+/// A source of the current time, which tests can replace. Clones share it.
 #[derive(Clone)]
 pub struct Clock(Arc<dyn Fn() -> SystemTime + Send + Sync>);
 
@@ -55,7 +55,7 @@ impl fmt::Debug for Clock {
     }
 }
 
-/// The time checks with their clock.
+/// The settings for checks of timestamps and expiry, with the clock that those checks read.
 #[derive(Clone, Debug)]
 pub struct Timing {
     pub authentication: Authentication,
@@ -76,7 +76,7 @@ impl Default for Timing {
     }
 }
 
-/// The time one message is validated at.
+/// The time at which one message is validated, and whether expiry is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Moment {
     pub now: SystemTime,
@@ -85,7 +85,7 @@ pub struct Moment {
 }
 
 impl Moment {
-    /// This time, with checks of expiry.
+    /// A moment at `now` in which expired certificates are refused.
     #[must_use]
     pub const fn at(now: SystemTime) -> Self {
         Self { now, checks_expiry: true }
@@ -98,7 +98,7 @@ impl Moment {
         i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
     }
 
-    /// The time for a check of expiry; `None` if there is none to be made.
+    /// The time to compare certificates' expiry with, in seconds since 1970. `None` if expiry checks are turned off.
     #[must_use]
     pub fn expiry_unix_s(self) -> Option<i64> {
         self.checks_expiry.then(|| self.unix_s())

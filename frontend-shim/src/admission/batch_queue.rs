@@ -11,7 +11,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::admission::pool::ValidationPool;
 
-/// The items that wait for a pool's threads. Clones share them. The pool's permits bound their number.
+/// A queue of items that a pool's threads process in batches. Clones share the queue. The pool's permits bound its
+/// length.
 pub(crate) struct BatchQueue<I, O> {
     pool: ValidationPool,
     waiting: Arc<Mutex<Waiting<I, O>>>,
@@ -74,7 +75,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         });
     }
 
-    /// This job's share of the items; empty if another job has taken the last.
+    /// Takes one job's share of the waiting items, at most `BATCH_MAX`. Empty if another job has taken the last item.
     fn take_batch(&self) -> Vec<Item<I, O>> {
         let mut waiting = self.lock();
         // `jobs` includes the calling job, so it is not 0.
@@ -119,7 +120,7 @@ fn run_batch<I: Clone, O>(mut items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> V
 
 impl<I, O> Item<I, O> {
     fn finish(self, result: O) {
-        // The caller may have gone.
+        // Sending fails only if the caller has stopped waiting for the result.
         let _ = self.done.send(result);
     }
 }

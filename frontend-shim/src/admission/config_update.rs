@@ -60,7 +60,7 @@ impl WrappedUpdate {
     }
 }
 
-/// Validates an update under this configuration at this time and at level 1, and wraps its result.
+/// Validates an update under this configuration and at level 1, and signs the resulting CONFIG envelope.
 ///
 /// # Errors
 /// The answer for the client.
@@ -137,7 +137,7 @@ fn wrap_update_with(
     let authors =
         Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
     let warnings: Vec<_> = warnings.into_iter().chain(guard::of_authors(config, &next, authors)).collect();
-    // A client can repeat an update until one is in force. Rate-limit by content, so that the repeats do not suppress
+    // A client can repeat an update until it is in force. Rate-limit by content, so that the repeats do not suppress
     // the warnings about another update.
     if !warnings.is_empty()
         && let Some(held_back) = pace.due_about((config.sequence(), &warnings))
@@ -158,7 +158,7 @@ fn wrap_update_with(
     })
 }
 
-/// The final checks, which Fabric's orderer also runs on the envelope that it signed.
+/// Runs the filters on the CONFIG envelope that this orderer has signed. Fabric's orderer calls these the final checks.
 fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Result<(), Refusal> {
     let envelope = Envelope::decode(wrapped.clone())
         .map_err(|error| Refusal::new(Status::InternalServerError, format!("{FINAL_CHECKS}{error}")))?;
@@ -166,7 +166,8 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         if !matches!(reject, FilterReject::NotAWriter(_) | FilterReject::Expired) {
             return Refusal::filtered(FINAL_CHECKS, &reject);
         }
-        // The submitter has passed these filters, so the fault is ours and another orderer may take the update.
+        // The submitter has passed the Writers and expiry filters, so this orderer's own identity is at fault. Another
+        // orderer may take the update.
         let channel = config.channel_id();
         let why = if reject.is_forbidden() { "may not write" } else { "has expired" };
         replica_host::paced!(error!(
@@ -175,7 +176,8 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         ));
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
-    // This too is the fault of this orderer's identity. Members would refuse the request without an answer.
+    // If the allowlist rejects this orderer's identity, members would refuse the request without an answer. So send the
+    // client to another orderer.
     allowlist::check_config_creator(config, &envelope)
         .map_err(|why| Refusal::unavailable(format!("{FINAL_CHECKS}try another orderer: {why}")))?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {

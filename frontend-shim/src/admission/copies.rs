@@ -1,4 +1,4 @@
-//! The fast path through admission for a copy of a [known](crate::channels::known) envelope.
+//! The fast path through admission for an envelope that this process has [validated before](crate::channels::known).
 
 use bytes::Bytes;
 use fabric_channel::first_release;
@@ -11,8 +11,9 @@ use super::{Admissible, Admitted, ValidationResult, check_ready};
 use crate::channels::known::Known;
 use crate::channels::{Channel, Channels};
 
-/// Admits a known envelope after the checks that depend on the time or on this process, or refuses it because its
-/// channel is not ready. Returns `None` if any other check may fail: full validation then words the refusal.
+/// Admits an envelope that was validated before, after the checks that depend on the time or on this process, or
+/// refuses it because its channel is not ready. Returns `None` if any other check may fail: full validation then words
+/// the refusal.
 pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(ValidationResult, EnvelopeDigest)> {
     let known = channels.known().find(bytes)?;
     let envelope = Envelope::decode(bytes.clone()).ok()?;
@@ -38,8 +39,8 @@ pub(crate) fn remember(validation: &ValidationResult) -> Option<EnvelopeDigest> 
     keep(channel, what)
 }
 
-/// Remembers an ordinary envelope that has passed the filters, whether or not its channel is ready, and returns its
-/// digest.
+/// Caches an ordinary envelope that has passed the filters, whether or not its channel is ready. Returns the envelope's
+/// digest, or `None` if the cache is off.
 pub(super) fn keep(channel: &Channel, what: &Admissible) -> Option<EnvelopeDigest> {
     let Admissible::Ordinary(order) = what else { return None };
     let digest = channel.known().is_enabled().then(|| Envelope::digest_of(order.envelope()))?;

@@ -8,7 +8,7 @@ use std::sync::LazyLock;
 use fabric_channel::filters::Unsatisfied;
 use replica_host::log::pace::LogPace;
 
-/// Logs a refusal if its creator is of an Idemix MSP. Anybody can claim that, so the line is rate-limited.
+/// Logs a warning if the refused client belongs to an Idemix MSP. Anybody can claim that, so the line is rate-limited.
 pub(crate) fn warn_of(refusal: &Unsatisfied) {
     static PACE: LazyLock<LogPace> = LazyLock::new(LogPace::default);
     if let Some(msp) = refusal.idemix_msp()

@@ -17,7 +17,7 @@ pub trait Submit: Send + Sync {
     /// polled to its end.
     fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>>;
 
-    /// Like [`Self::submit`], for a client that is to be answered by `deadline`.
+    /// Submits an order, and fails with [`SubmitError::TimedOut`] if it is not acknowledged by `deadline`.
     fn submit_until(
         &self,
         channel: &ChannelId,
@@ -28,8 +28,8 @@ pub trait Submit: Send + Sync {
         Box::pin(async move { timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut)) })
     }
 
-    /// Like [`Self::submit_until`], for an order from the client connection with this number. A frontend learns which
-    /// connections send their envelopes to the other orderers too.
+    /// Submits an order that came on the client connection with this number, to be acknowledged by `deadline`. From the
+    /// number a frontend learns which connections send their envelopes to the other orderers too.
     fn submit_from(
         &self,
         connection: u64,
@@ -41,7 +41,8 @@ pub trait Submit: Send + Sync {
         self.submit_until(channel, order, deadline)
     }
 
-    /// Like [`Self::submit_from`], with the envelope's digest if the caller has computed it.
+    /// Submits an order from a client connection, like [`Self::submit_from`]. Takes the envelope's digest if the caller
+    /// has computed it, so that the envelope is not hashed twice.
     fn submit_digested(
         &self,
         connection: u64,
@@ -60,7 +61,8 @@ pub trait Submit: Send + Sync {
         Box::pin(std::future::ready(Ok(())))
     }
 
-    /// Like [`Self::check_move`], and has the new consenters show that their group can decide.
+    /// Checks that the new consenters in `next` are reachable, and has them show in a trial that their group can
+    /// decide.
     fn try_move(
         &self,
         channel: &ChannelId,
@@ -117,10 +119,11 @@ impl Order {
 /// Why an envelope was not accepted, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Too much is waiting here or at the nodes.
+    /// Too many envelopes are waiting, in this frontend or at the nodes.
     #[error("the ordering service is overloaded, try again later")]
     Overloaded,
-    /// Not connected to enough nodes that order this channel, or they keep ignoring the requests for it.
+    /// The frontend is not connected to enough nodes that order this channel, or they keep ignoring its requests for
+    /// the channel.
     #[error("not connected to enough nodes of this channel, or they do not take the requests for it")]
     NotOpen,
     /// No confirmation came in time; the envelope may still be ordered.

@@ -13,10 +13,11 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::limits::{VALIDATION_BYTES_MAX, VALIDATION_LONG_BYTES_MAX, VALIDATION_OVERHEAD_BYTES};
 
-/// A fixed set of threads. Clones share them.
+/// A fixed set of validation threads, with a quota in bytes for the messages that they work on. Clones share both.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidationPool {
-    /// Absent if the system gives no threads: envelopes are then validated where they are read.
+    /// The pool's threads. `None` if the system could not start any: envelopes are then validated by the task that
+    /// reads them.
     threads: Option<Arc<WorkThreads>>,
     quota: Arc<Semaphore>,
     bytes_max: usize,
@@ -76,8 +77,8 @@ impl ValidationPool {
         }
     }
 
-    /// Runs a job, and gives the quota back when it is done. `None` if it panicked. The job runs even if the future is
-    /// dropped.
+    /// Runs a job on the pool, and releases `permit` when the job is done. The future gives `None` if the job panicked.
+    /// The job runs even if the future is dropped.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         permit: OwnedSemaphorePermit,
@@ -86,7 +87,7 @@ impl ValidationPool {
         let (done, result) = oneshot::channel();
         self.spawn(move || {
             let _permit = permit;
-            // The client may have gone.
+            // Sending fails only if the client has disconnected.
             let _ = done.send(job());
         });
         Box::pin(async move { result.await.ok() })

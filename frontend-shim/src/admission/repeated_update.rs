@@ -15,8 +15,8 @@ use crate::admission::authentication::Moment;
 use crate::channels::Channel;
 use crate::channels::recent_updates::UpdateDigests;
 
-/// Overrides the refusal of an update if a recent config block holds the update, and no later one has changed the same
-/// elements. May read files.
+/// Turns the refusal of an update into success if a recent config block holds the update, and no later block has
+/// changed the same elements. May read files.
 ///
 /// # Errors
 /// The answer for the client.
@@ -34,7 +34,8 @@ pub(super) fn check_in_force(
         let may_be_in_force = may_write() && is_reflected(config, update);
         return Err(if may_be_in_force { Refusal::unavailable(info.to_owned()) } else { refusal });
     };
-    // An update may take the right to write from its own submitter, for example by beginning maintenance.
+    // An update may take the right to write from its own submitter, for example by beginning maintenance. So the very
+    // envelope that was ordered need not pass the Writers policy again.
     let is_same_envelope = |ordered: UpdateDigests| ordered.envelope == digests.envelope;
     let applied =
         recent.iter().find(|applied| applied.sequence <= config.sequence() && applied.is_same_change(&digests));

@@ -1,5 +1,5 @@
-//! All arguments of a submission in one struct. The methods of [`Submit`] are released, and so can take no further
-//! argument.
+//! All arguments of a submission in one struct. The methods of [`Submit`] are a published interface, and so can take no
+//! further argument.
 
 use fabric_proto::ChannelId;
 use futures::future::BoxFuture;

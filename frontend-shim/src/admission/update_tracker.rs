@@ -31,7 +31,7 @@ pub(crate) struct UpdateTracker {
     quota: Arc<Semaphore>,
 }
 
-/// An update whose outcome is awaited.
+/// A submitted update whose client waits for the outcome, with all that is needed to wrap the update again.
 #[derive(Clone)]
 struct Tracked {
     channel: Arc<Channel>,
@@ -47,9 +47,9 @@ enum UpdateOutcome {
     InForce(u64),
     /// The ledger does not show the outcome yet.
     Unknown,
-    /// Another update came first, and this one is still valid.
+    /// Another update came first, but the tracked update is still valid and has been wrapped again.
     Overtaken(Box<WrappedUpdate>),
-    /// Another update came first, and this one is refused under the new configuration.
+    /// Another update came first, and the tracked update is invalid under the new configuration.
     Refused(Refusal),
 }
 
@@ -67,8 +67,8 @@ impl UpdateTracker {
         timing: Timing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        // Both envelopes are kept, so both are charged. No update exceeds the whole quota: nothing above 4 MiB is
-        // wrapped.
+        // The update and its CONFIG envelope are both kept, so both are charged. No update exceeds the whole quota:
+        // nothing above 4 MiB is wrapped.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are in progress, try again later";
@@ -86,7 +86,8 @@ impl UpdateTracker {
 }
 
 impl Tracked {
-    /// Returns the number of the config block that holds the update.
+    /// Submits the update, and again whenever another update overtakes it. Returns the number of the config block that
+    /// holds the update.
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {
         self.submit_and_wait().await?;
         loop {
@@ -111,8 +112,8 @@ impl Tracked {
         }
     }
 
-    /// Succeeds when the channel has a newer configuration or is closed. The nodes need not confirm the submission for
-    /// that: an update that removes a node may be decided before that node has answered.
+    /// Submits the update, and waits until the channel has a newer configuration or is closed. The nodes need not
+    /// confirm the submission: an update that removes a node may be decided before that node has answered.
     async fn submit_and_wait(&self) -> Result<(), Refusal> {
         let error = tokio::select! {
             biased;
@@ -126,8 +127,8 @@ impl Tracked {
         })
     }
 
-    /// Submits the update. One that changes the consenters first gets a trial, so that a channel moves only to a group
-    /// that can decide.
+    /// Submits the update. An update that changes the consenters first gets a trial, so that a channel moves only to a
+    /// group that can decide.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
         if let Some(next) = &self.update.moves_to {
@@ -159,7 +160,7 @@ impl Tracked {
         let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else {
             return UpdateOutcome::Unknown;
         };
-        // Another frontend may have wrapped the same update.
+        // Match by the content of the change, because another frontend may have wrapped the same update.
         if let Some(applied) = recent.iter().find(|it| it.sequence >= first_new && it.is_same_change(&digests)) {
             return UpdateOutcome::InForce(applied.block);
         }

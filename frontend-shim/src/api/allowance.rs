@@ -38,7 +38,7 @@ struct Taken {
     by_host: BTreeMap<Host, usize>,
 }
 
-/// A part of the quota; dropping releases it.
+/// An amount that one host holds of a shared quota. Dropping it releases the amount.
 #[derive(Debug)]
 pub(crate) struct Share {
     allowance: Arc<Allowance>,
@@ -81,14 +81,15 @@ impl Allowance {
         }
     }
 
-    // No code panics while it holds the lock, so the sums are right.
+    // Ignores poisoning: no code panics while it holds the lock, so the sums are right.
     fn lock(&self) -> MutexGuard<'_, Taken> {
         self.taken.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Share {
-    /// Whether releasing this share would relieve this shortage of `allowance`.
+    /// Whether this share belongs to `allowance` and counts towards the limit that was reached, so that releasing it
+    /// would help.
     pub(crate) fn is_blocking(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }

@@ -75,7 +75,7 @@ pub struct BroadcastHandler {
     client: Arc<str>,
 }
 
-/// A pool with the queue of one handler, whose envelopes are all validated by the same rules.
+/// A validation pool with one handler's queue. All envelopes in a queue are validated by the same rules.
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
@@ -110,7 +110,7 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Validates creators by these rules.
+    /// Sets whether creators with expired certificates are refused (Fabric's `General.Authentication`).
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
@@ -124,19 +124,20 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Changed rules need a new queue, because a batch is validated by one set of rules.
+    /// Gives the handler new validation queues. Changed rules need that, because a whole batch is validated by one set
+    /// of rules.
     fn with_own_queue(mut self) -> Self {
         (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
         self
     }
 
-    /// The pool that validates for all streams.
+    /// The validation pool for envelopes of ordinary length, which Deliver uses too.
     pub(crate) const fn pool(&self) -> &ValidationPool {
         &self.ordinary.pool
     }
 
-    /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s; an error is passed on from the
-    /// client's side.
+    /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s. An error in `envelopes` is passed
+    /// on after the last answer.
     pub fn answer<R, E>(&self, envelopes: R) -> Answers<R, E>
     where
         R: Stream<Item = Result<Bytes, E>> + Unpin,
@@ -144,7 +145,8 @@ impl BroadcastHandler {
         Arc::new(self.clone()).answer_received(envelopes, Authorisation::default())
     }
 
-    /// Like `answer`, for messages from a connection.
+    /// Answers the envelopes of one stream of a client connection. `authorisation` records when the connection's first
+    /// envelope is accepted.
     pub(crate) fn answer_received<R, E>(self: Arc<Self>, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self,
@@ -177,8 +179,9 @@ impl BroadcastHandler {
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
 
-    /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
-    /// orderer. Until then it counts as in flight.
+    /// Validates an envelope as soon as the pool has capacity. At `deadline` the envelope is refused as overloaded,
+    /// while its client can still try another orderer. The envelope holds its share of the message quota while it
+    /// waits.
     fn validate_in_turn(
         &self,
         bytes: Bytes,
@@ -206,7 +209,7 @@ impl BroadcastHandler {
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
         let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        // Admitting a copy of a known envelope here costs less than the trip to the pool.
+        // Admitting a copy of an already validated envelope in this task costs less than the trip to the pool.
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
         let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
         // Leave refusals to the pool: logging one may need a signature verification.
@@ -264,7 +267,8 @@ impl BroadcastHandler {
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
-                // Allow time for the trial: its refusal names the remedy, so the client must get it.
+                // A change of consenters gets extra time for its trial. The trial's refusal names the remedy, so the
+                // client must get that refusal instead of a timeout.
                 let trial = if update.moves_to.is_some() { trial::TIME_MAX } else { Duration::ZERO };
                 let deadline = deadline + trial + UPDATE_DECISION_WAIT;
                 return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
@@ -303,7 +307,8 @@ struct Outcome {
     result: Result<(), Refusal>,
     telemetry: Telemetry,
     call: Option<Box<Call>>,
-    /// Whether the envelope is a valid update that was not in force yet. Anybody can send a copy of an update that is.
+    /// Whether the envelope is a valid update that was not in force yet. The audit log needs this, because anybody can
+    /// replay an update that is in force.
     is_new_update: bool,
 }
 
@@ -314,18 +319,19 @@ type AwaitingCapacity = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>
 pub struct Answers<R, E> {
     handler: Arc<BroadcastHandler>,
     authorisation: Authorisation,
-    /// The caller that the audit log names for the stream's config updates. Without a caller they get no entry here.
+    /// The caller that the audit log names for the stream's config updates. Without a caller the stream writes no audit
+    /// entries.
     caller: Option<Arc<Caller>>,
     tracer: Option<CallTracer>,
     /// The client's envelopes. `None` once nothing more is read.
     envelopes: Option<R>,
-    /// The last envelope that was read, if there was no capacity for it.
+    /// The task that waits for pool capacity for the last envelope read. The stream is not read meanwhile.
     awaiting_capacity: Option<AwaitingCapacity>,
     /// The envelopes in validation, in order of arrival.
     validated: InOrder<Validated>,
     /// The submitted envelopes, then any refusal that ends the stream.
     waiting: InOrder<Outcome>,
-    /// The error of the client's side, passed on after the last answer.
+    /// The error with which the client's stream broke. It is passed on after the last answer.
     broken: VecDeque<E>,
 }
 
@@ -349,7 +355,8 @@ where
     R: Stream<Item = Result<M, E>> + Unpin,
     M: Into<Received>,
 {
-    /// Reads as many envelopes as are there and as the bounds allow.
+    /// Reads the envelopes that have arrived and starts their validation, until the pool is full or too many are
+    /// unanswered.
     fn read(&mut self, cx: &mut Context<'_>) {
         while self.poll_capacity(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
         {
@@ -375,7 +382,7 @@ where
         if let Some(awaiting_capacity) = &mut self.awaiting_capacity {
             match std::task::ready!(awaiting_capacity.poll_unpin(cx)) {
                 Ok(Some(validating)) => self.validated.push_back(validating),
-                // The runtime is going down.
+                // The task fails only when the tokio runtime is shutting down.
                 _ => self.stop_reading(),
             }
             self.awaiting_capacity = None;
@@ -405,8 +412,9 @@ where
         {
             let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
             let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
-            // Check again, because a client that reads no answers can delay this step at will. By now the channel's
-            // name may stand for another chain, in which the nodes would take the envelope as admitted.
+            // Check again that the channel is ready, because a client that reads no answers can delay its submission at
+            // will. By then the channel's name may stand for another chain, in which the nodes would take the envelope
+            // as admitted.
             let is_still_ready = |Admitted { channel, what }: &Admitted| check_ready(channel, what.is_update());
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
@@ -484,7 +492,7 @@ where
         this.submit_validated(cx);
         match this.waiting.poll_next(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
-            // No envelope awaits its answer: either more may come, or the client is done.
+            // No submitted envelope awaits its answer. The stream ends only if no more can come.
             Poll::Ready(None) if !this.is_over() => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(this.broken.pop_front().map(Err)),
             Poll::Pending => Poll::Pending,
@@ -492,7 +500,8 @@ where
     }
 }
 
-/// The longest envelope that the stream's own task compares with the known envelopes. Longer ones go to the pool.
+/// The longest envelope that the stream's own task looks up in the cache of validated envelopes. Longer ones go to the
+/// pool.
 const COPY_IN_TASK_BYTES_MAX: usize = 64 << 10;
 
 /// `BroadcastResponse{status: SUCCESS}`.

@@ -17,7 +17,7 @@ use crate::api::service::{BROADCAST_PATH, DELIVER_PATH, HEALTH_CHECK_PATH};
 use crate::channels::traffic::Method;
 use crate::limits::MESSAGE_BYTES_MAX;
 
-/// A client over a connection. Clones share it.
+/// A client of Broadcast, Deliver and the health service. Clones share its connection.
 #[derive(Clone, Debug)]
 pub struct AtomicBroadcastClient {
     grpc: Grpc<Channel>,
@@ -53,7 +53,8 @@ impl AtomicBroadcastClient {
         self.stream(DELIVER_PATH, requests).await
     }
 
-    /// Like [`Self::deliver`], at a peer. A peer's service has another name, but answers with the same messages.
+    /// Opens a Deliver stream at a peer. A peer's service has another name than an orderer's, but answers with the same
+    /// messages.
     pub async fn deliver_at_peer(
         &mut self,
         requests: impl Stream<Item = Bytes> + Send + 'static,
@@ -95,12 +96,12 @@ impl AtomicBroadcastClient {
     }
 }
 
-/// Decodes one item of [`AtomicBroadcastClient::broadcast`].
+/// Decodes one answer of a Broadcast stream.
 pub fn broadcast_response(message: Bytes) -> Result<BroadcastResponse, prost::DecodeError> {
     BroadcastResponse::decode(message)
 }
 
-/// Decodes one item of [`AtomicBroadcastClient::deliver`]; a block in it shares the buffer.
+/// Decodes one answer of a Deliver stream. A block in the answer shares the buffer of `message`.
 pub fn deliver_response(message: Bytes) -> Result<DeliverResponse, prost::DecodeError> {
     DeliverResponse::decode(message)
 }
@@ -138,7 +139,7 @@ impl Encoder for RawEncoder {
     }
 }
 
-/// Takes a message as it is.
+/// Reads a message without decoding it.
 #[derive(Clone, Copy, Debug, Default)]
 struct RawDecoder;
 
@@ -164,7 +165,7 @@ impl Decoder for RawDecoder {
 
 /// What a stream allocates before anything arrives: there are many streams, and most receive little.
 const FIRST_BUFFER_BYTES: usize = 256;
-/// Encoded bytes after which the codec yields; tonic's own choice.
+/// The encoded bytes after which the codec yields to other tasks. This is tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;
 /// Messages up to this size are copied out of the receive buffer.
 const COPIED_BYTES_MAX: usize = 64 * 1024;

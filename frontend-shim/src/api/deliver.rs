@@ -74,7 +74,8 @@ impl DeliverHandler {
         }
     }
 
-    /// Validates requests and their creators by these rules.
+    /// Sets the timestamp window of requests, and whether expired creators are refused (Fabric's
+    /// `General.Authentication`).
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
@@ -88,8 +89,8 @@ impl DeliverHandler {
         self
     }
 
-    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, head included; an
-    /// error is passed on from the client's side.
+    /// Answers the requests of one stream that came over `client`. Items are whole gRPC messages, with their length
+    /// prefix. An error in `requests` is passed on.
     pub fn answer<R, E>(
         &self,
         requests: R,
@@ -102,7 +103,8 @@ impl DeliverHandler {
         self.answer_received(requests, client, Authorisation::default(), BlockChunking::Whole)
     }
 
-    /// Like `answer`, for messages from a connection.
+    /// Answers the requests of one stream of a client connection. `chunking` says whether a block's message may be
+    /// yielded in pieces.
     pub(crate) fn answer_received<R, M, E>(
         &self,
         requests: R,
@@ -140,7 +142,8 @@ impl DeliverHandler {
         })
     }
 
-    /// Everything that is checked before the first block is looked for.
+    /// Runs all checks that precede a request's first block. Returns the range to serve, and the stream's slot under
+    /// the operator's limits.
     async fn check(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, Place), RequestReject> {
         let unknown = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&self.counters)));
         let (request, _in_flight) = match request {
@@ -181,13 +184,13 @@ impl DeliverHandler {
 /// Whether a Deliver stream may yield a block's message in several pieces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum BlockChunking {
-    /// Whole messages only.
+    /// Every item of the stream is a whole gRPC message.
     Whole,
-    /// Pieces of messages too, when streams hold too much memory.
+    /// A large block is yielded in pieces while the streams together hold too much memory.
     PiecesUnderPressure,
 }
 
-/// The state of one stream.
+/// The state of one Deliver stream.
 struct Session<R> {
     handler: DeliverHandler,
     client: ClientConnection,
@@ -198,7 +201,7 @@ struct Session<R> {
     /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
     place: Option<Place>,
     range: Option<BlockRange>,
-    /// The rest of a block that is sent in pieces.
+    /// The unsent part of a block that is being sent in pieces.
     block: Option<BlockPieces>,
     in_flight: Arc<InFlight>,
 }
@@ -216,7 +219,8 @@ impl<R> Session<R> {
                     Ok(Some(piece)) => return Some(Ok(self.in_flight.track(piece, None))),
                     Ok(None) => {}
                     Err(error) => {
-                        // The client sees that the message ends too early.
+                        // End the stream in the middle of the block's message. The client notices that the message is
+                        // incomplete.
                         replica_host::paced!(
                             error!(client = %self.client.address, %error, "the rest of a block cannot be read")
                         );
@@ -260,18 +264,18 @@ impl<R> Session<R> {
         }
     }
 
-    /// The next piece of the block that is sent in pieces, if there is one more.
+    /// Reads the next piece of the block that is being sent in pieces. `None` after the last piece.
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(mut block) = self.block.take() else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || block.next_piece().map(|piece| (piece, block))).await;
-        // The runtime is going down.
+        // The blocking task fails only when the tokio runtime is shutting down, or by a panic.
         let Ok(read) = read else { return Ok(None) };
         let (piece, block) = read?;
         self.block = piece.is_some().then_some(block);
         Ok(piece)
     }
 
-    /// Ends the range; anything but SUCCESS ends the stream too.
+    /// Ends the range, and returns the gRPC message with this status. Any status but SUCCESS ends the stream too.
     fn send_status(&mut self, status: Status) -> Bytes {
         (self.range, self.place) = (None, None);
         if status != Status::Success {

@@ -1,7 +1,7 @@
 //! Bounds the number of TLS handshakes in progress.
 //!
-//! At the bound the oldest is aborted, once it has had a fair time. So clients that connect and stay silent lock no
-//! others out.
+//! At the bound the oldest handshake is aborted, once it has run for a second. So clients that connect and stay silent
+//! lock no others out.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -35,7 +35,7 @@ impl Handshakes {
         }
     }
 
-    /// Spawns a handshake.
+    /// Runs a handshake in a task of its own, and records when it began.
     pub(crate) fn begin(&mut self, handshake: impl Future<Output = ()> + Send + 'static) {
         let task = self.tasks.spawn(handshake);
         self.running.push_back((Instant::now(), task));

@@ -10,7 +10,7 @@ use crate::admission::idemix;
 /// configuration, and calls [`Self::check_expiry`] before each block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ReadPermit {
-    /// When the reader's certificate ends, in seconds since 1970.
+    /// When the reader's certificate expires, in seconds since 1970.
     expires_at: Option<i64>,
 }
 
@@ -20,7 +20,7 @@ pub enum ReadDenied {
     /// The signature is wrong, or the identity is unknown, revoked or outside the policy.
     #[error(transparent)]
     Policy(#[from] ReaderReject),
-    /// The reader's certificate has ended.
+    /// The reader's certificate has expired.
     #[error("the creator's certificate has expired")]
     Expired,
 }

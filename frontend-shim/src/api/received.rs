@@ -12,11 +12,11 @@ use crate::api::allowance::Share;
 pub enum Received {
     /// The complete message, with its share of the memory quota.
     Whole(Bytes, InFlightShare),
-    /// The message is too long to be of use. Its bytes were discarded.
+    /// The message is longer than its service accepts. Its bytes were discarded.
     TooLong {
         /// The length that the client announced.
         bytes: usize,
-        /// The limit that it exceeds.
+        /// The limit that the message exceeds, in bytes.
         bytes_max: usize,
     },
 }
@@ -64,7 +64,7 @@ impl Authorisation {
     }
 }
 
-/// A message that came over no connection, so it takes no share.
+/// Wraps a message that did not come over a connection. It takes no share of the memory quota.
 impl From<Bytes> for Received {
     fn from(bytes: Bytes) -> Self {
         Self::Whole(bytes, InFlightShare::default())

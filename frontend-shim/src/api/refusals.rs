@@ -1,4 +1,4 @@
-//! Tells the operator why clients are refused. Their answers keep to Fabric's words, which often name no cause.
+//! Logs why clients are refused. The answers to the clients keep Fabric's texts, which often name no cause.
 
 use std::fmt::Display;
 
@@ -20,7 +20,7 @@ pub(super) struct RefusalLog {
     other: LogPace,
 }
 
-/// One refusal.
+/// The details of one refused request, for its log line.
 pub(super) struct Refused<'a> {
     /// What was refused, such as "an envelope".
     pub(super) what: &'static str,

@@ -78,7 +78,7 @@ pub struct Service {
     transport: TransportLimits,
     pools: Pools,
     throttle: Option<Arc<Throttle>>,
-    /// The other end of the connection that this clone serves, if the process has an audit log.
+    /// The client of the connection that this clone serves, as the audit log names it. `None` without an audit log.
     caller: Option<Arc<Caller>>,
 }
 
@@ -103,20 +103,21 @@ impl ServiceLimits {
     #[must_use]
     pub fn for_connections(connections_max: usize) -> Self {
         let open_max = descriptors::connections(connections_max);
-        // Keep a sixteenth for new connections that wait while an idle one is evicted.
+        // Keep a sixteenth of the connections in reserve, for new clients that wait while an idle connection is
+        // evicted.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
 }
 
 impl Service {
-    /// Services over these channels, whose envelopes go out by `submit`. Configuration updates are not taken; see
-    /// [`Service::signing_with`].
+    /// Creates the services for these channels. Admitted envelopes are passed to `submit`. Configuration updates are
+    /// refused unless [`Service::signing_with`] is called.
     #[must_use]
     pub fn new(channels: Channels, submit: Arc<dyn Submit>, counters: Arc<Counters>) -> Self {
         Self::with_limits(channels, submit, counters, ServiceLimits::default())
     }
 
-    /// Like [`Service::new`], with these limits on connections and streams.
+    /// Creates the services for these channels, with these limits on connections and streams.
     #[must_use]
     pub fn with_limits(
         channels: Channels,
@@ -148,7 +149,7 @@ impl Service {
         self
     }
 
-    /// Validates clients by these rules, Fabric's `General.Authentication`.
+    /// Sets how clients' timestamps and certificates are checked (Fabric's `General.Authentication`).
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.broadcast = Arc::new(Arc::unwrap_or_clone(self.broadcast).authenticating(authentication));
@@ -188,7 +189,8 @@ impl Service {
         self
     }
 
-    /// The services for one connection. The audit log names this caller for its updates, instead of only its address.
+    /// Sets the client of the connection that this clone serves. The audit log names that caller for its updates,
+    /// instead of only its address.
     #[must_use]
     pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
         self.caller = self.recorders.audit.as_ref().map(|_| Arc::new(caller()));
@@ -230,7 +232,8 @@ impl Service {
         }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
-            // Count this as a pool's rejection, so that the alerts that Fabric recommends cover this limit too.
+            // Count the refusal as a rejection by the stream's pool, so that the alerts that Fabric recommends cover
+            // the process's limit on streams too.
             if let Some(pool) = Pool::first_of(method) {
                 self.counters.pool(pool).on_rejected();
             }
@@ -267,8 +270,8 @@ impl Service {
                 };
                 let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
                 let mut answers = Box::new(answers.called_by(self.caller.clone()).traced_by(tracer));
-                // The headers leave with the first answer, as from Fabric, if an envelope has come and is answered
-                // soon.
+                // Send the response headers together with the first answer, as Fabric does, if an envelope has come and
+                // is answered soon.
                 let first = poll_fn(|cx| match answers.poll_next_unpin(cx) {
                     Poll::Pending if !answers.owes_answer() => Poll::Ready(None),
                     first => first,
@@ -305,7 +308,8 @@ impl Service {
     }
 }
 
-/// Frames small messages, and joins those that are there at the same time into one piece for the connection.
+/// Adds the gRPC prefix to small messages, and joins those that are ready at the same time into one buffer for the
+/// connection.
 fn coalesce<E>(messages: impl Stream<Item = Result<Bytes, E>> + Unpin) -> impl Stream<Item = Result<Bytes, E>> {
     let (mut messages, mut error) = (messages.fuse(), None);
     futures::stream::poll_fn(move |cx| {

@@ -17,19 +17,19 @@ use crate::limits::BROADCAST_IDLE_TIMEOUT;
 /// How many streams of each kind a process serves at a time. `None` is no limit.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct StreamLimits {
-    /// Streams of any kind on one connection. Without it, [`crate::limits::STREAMS_PER_CONNECTION_MAX`] applies.
+    /// The most streams of any kind on one connection. The default is [`crate::limits::STREAMS_PER_CONNECTION_MAX`].
     pub per_connection: Option<NonZeroU32>,
-    /// See [`Pool::DeliverWaiting`].
+    /// The most Deliver streams that wait for a request.
     pub deliver_waiting: Option<NonZeroU32>,
-    /// See [`Pool::DeliverBlocks`].
+    /// The most Deliver streams that serve whole blocks.
     pub deliver_blocks: Option<NonZeroU32>,
-    /// See [`Pool::DeliverHeaders`].
+    /// The most Deliver streams that serve headers.
     pub deliver_headers: Option<NonZeroU32>,
-    /// See [`Pool::Replication`]. It limits [`Pool::ConsenterWaiting`] too.
+    /// The most Deliver streams that serve a consenter. It also limits the reserve [`Pool::ConsenterWaiting`].
     pub replication: Option<NonZeroU32>,
-    /// See [`Pool::BroadcastWaiting`].
+    /// The most Broadcast streams that wait for their first envelope.
     pub broadcast_waiting: Option<NonZeroU32>,
-    /// See [`Pool::BroadcastActive`].
+    /// The most Broadcast streams that have received an envelope.
     pub broadcast_active: Option<NonZeroU32>,
     /// How long a Deliver stream may wait for a request.
     pub seek_timeout: Option<Duration>,
@@ -42,11 +42,11 @@ pub(crate) struct Pools {
     counters: Arc<Counters>,
 }
 
-/// A stream's place in a pool; dropping frees it. It is empty if the pool has no limit.
+/// A stream's slot in a pool, released on drop. It holds nothing if the pool has no limit.
 #[derive(Debug)]
 pub(crate) struct Place(Option<(Arc<Counters>, Pool)>);
 
-/// The place of a Broadcast stream, which lasts until the last answer. `None` if no limit applies to Broadcast.
+/// The slot of a Broadcast stream, which is held until the last answer. `None` if no limit applies to Broadcast.
 pub(crate) type BroadcastPlace = Option<Arc<Mutex<Place>>>;
 
 /// A pool has no slot left for a stream. The text is Fabric's.
@@ -62,7 +62,7 @@ impl Pools {
         Self { limits: StreamLimits::default(), counters }
     }
 
-    /// Takes a place, or counts and logs the rejection.
+    /// Takes a slot in a pool. If the pool is full, counts and logs the rejection.
     pub(crate) fn enter(&self, pool: Pool) -> Result<Place, PoolFull> {
         self.try_enter(pool).inspect_err(|full| self.reject(full))
     }
@@ -76,8 +76,8 @@ impl Pools {
         }
     }
 
-    /// Takes a place for a new Broadcast stream. The stream of its envelopes ends with an error if the first finds no
-    /// place among the active streams, or if the client keeps its place and stays idle.
+    /// Takes a slot for a new Broadcast stream. The returned stream of envelopes ends with an error if no slot for
+    /// active streams is free when the first envelope comes, or if the client stays idle.
     pub(crate) fn enter_broadcast<M, S>(
         &self,
         envelopes: S,

@@ -29,7 +29,8 @@ pub struct Throttling {
     pub inactivity_timeout: Duration,
 }
 
-/// The identity under which a connection is throttled: the key of its certificate, and that of the issuer.
+/// The identity under which a connection is throttled: hashes that stand for the key of its certificate and for the
+/// issuer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThrottledAs {
     client: Key,
@@ -54,7 +55,7 @@ impl ThrottledAs {
     }
 }
 
-/// The shares of all clients of a process.
+/// The rate limits of a process: one share for each client, and one for each organisation.
 #[derive(Debug)]
 pub(crate) struct Throttle {
     clients: Arc<Shares>,
@@ -67,7 +68,7 @@ impl Throttle {
         Self { clients: shares(), organisations: shares() }
     }
 
-    /// Passes envelopes on as fast as their sender may send.
+    /// Delays the envelopes of a stream so that their sender and its organisation keep within their shares of the rate.
     pub(crate) fn slow<S, M, E>(
         self: Arc<Self>,
         envelopes: S,
@@ -106,10 +107,11 @@ struct Known {
     swept: Instant,
 }
 
-/// What one client or organisation has used.
+/// How much of its share of the rate one client or organisation has used in this period.
 #[derive(Debug)]
 struct Budget {
-    /// Held by the stream that waits for the next period. The others queue behind it; a dropped one leaves the queue.
+    /// The count of this period. The stream that waits for the next period holds the lock, and the others queue behind
+    /// it. A dropped stream leaves the queue.
     turn: tokio::sync::Mutex<Turn>,
     seen: Mutex<Instant>,
 }
@@ -132,8 +134,8 @@ impl Shares {
         if budget.turn.try_lock().is_ok_and(|mut turn| self.take(&budget, &mut turn)) {
             return;
         }
-        // Wait in a task of its own. A stream whose client reads no answers is not polled, and would hold the turn for
-        // ever.
+        // Wait in a task of its own. A stream whose client reads no answers is not polled, and would hold the budget's
+        // lock for ever.
         let shares = Arc::clone(self);
         let waiting = tokio::spawn(async move {
             let mut turn = budget.turn.lock().await;
@@ -170,13 +172,13 @@ impl Shares {
         let mut known = self.known();
         if now >= known.swept + self.period {
             known.swept = now;
-            // A waiting client stays active, however long it waits.
+            // Forget inactive clients. A client that waits for its share stays active, however long it waits.
             known.budgets.retain(|_, budget| {
                 Arc::strong_count(budget) > 1 || now < budget.seen() + self.throttling.inactivity_timeout
             });
         }
         let is_full = known.budgets.len() >= THROTTLED_CLIENTS_MAX && !known.budgets.contains_key(&key);
-        // Clients beyond the bound share one budget.
+        // Clients beyond `THROTTLED_CLIENTS_MAX` share one budget.
         let key = if is_full { Key::default() } else { key };
         let budget = known.budgets.entry(key).or_insert_with(|| {
             let turn = tokio::sync::Mutex::new(Turn { began: now, used: 0 });

@@ -26,7 +26,7 @@ pub enum CertificateBinding {
     NotRequired,
 }
 
-/// Serves Fabric clients over TLS until `shutdown`. A client that cannot be accepted changes nothing for the others.
+/// Serves Fabric clients over TLS until `shutdown`. A failed `accept` or handshake does not affect other clients.
 pub async fn serve_tls(
     service: &Service,
     listener: TcpListener,
@@ -66,7 +66,7 @@ async fn serve(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!("a client could not be accepted: {error}");
-                // Most likely there are no file descriptors left: the next try would fail as fast.
+                // Pause, because most likely no file descriptors are left, and the next `accept` would fail at once.
                 tokio::time::sleep(ACCEPT_PAUSE).await;
                 continue;
             }
@@ -80,7 +80,8 @@ async fn serve(
                     let service = service.called_by(|| caller_showing(&client.address, chain, binding));
                     tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
                 }
-                // A health probe that only connects fails with another kind of error, and is not counted.
+                // Count only failures of the TLS protocol. A health probe that merely connects fails with another kind
+                // of error.
                 Err(TlsError::Protocol(error)) => service.on_handshake_failed(&address, &error),
                 Err(error) => tracing::debug!("no TLS with {address}: {error}"),
             }
@@ -88,14 +89,14 @@ async fn serve(
     }
 }
 
-/// What is known of the client of a TLS connection.
+/// Describes the client of a TLS connection by its address and its certificate.
 #[must_use]
 pub fn client_connection(address: String, connection: &CommonState, binding: CertificateBinding) -> ClientConnection {
     client_showing(address, connection.peer_certificates().unwrap_or_default(), binding)
 }
 
-/// What is known of a client that has shown this chain, its own certificate first. A certificate that is not required
-/// binds no request, but its holder is throttled.
+/// Describes a client by its address and its certificate chain, which begins with its own certificate. If the listener
+/// requires no certificate, requests need not name it, but its holder is still throttled.
 #[must_use]
 pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
     match (binding, chain.first()) {

@@ -18,7 +18,7 @@ use tokio::net::UnixStream;
 use super::text::{CertificateSummary, Text};
 use super::update::Update;
 
-/// One event.
+/// One event in the audit log.
 #[derive(Debug, Serialize)]
 pub struct Entry {
     way: Way,
@@ -29,7 +29,7 @@ pub struct Entry {
     /// Method and path of an HTTP request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub request: Option<Text>,
-    /// The other end of the connection.
+    /// The client that made the call.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub caller: Option<Arc<Caller>>,
     /// The number of a join block, or of the config block that has come into force.
@@ -50,7 +50,7 @@ pub struct Entry {
     /// What the caller was told.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Answer>,
-    /// How many entries were lost.
+    /// In a `lost` entry: how many entries were lost.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) entries: Option<u64>,
 }
@@ -61,13 +61,13 @@ pub struct Entry {
 pub enum Way {
     /// The channel participation API.
     Osnadmin,
-    /// The Unix socket of the operator.
+    /// A command on the status socket.
     StatusSocket,
     /// A Broadcast stream.
     Broadcast,
     /// A block that the group has ordered.
     Ordering,
-    /// The process itself.
+    /// An event of the process itself, such as its start or stop.
     Process,
 }
 
@@ -100,7 +100,7 @@ impl Entry {
         }
         let millis = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_millis() as u64;
         let time = prost_types::Timestamp::from(UNIX_EPOCH + Duration::from_millis(millis)).to_string();
-        // Texts and numbers always serialise.
+        // Serialising cannot fail, because an entry holds only texts and numbers.
         let json = serde_json::to_string(&Timed { time, entry: self }).unwrap_or_default();
         format!("{}\n", in_json(&json))
     }
@@ -122,7 +122,7 @@ impl Answer {
     }
 }
 
-/// The other end of a connection.
+/// The client of a connection, as the audit log describes it.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Caller {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -138,7 +138,7 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A caller of which only the address is known.
+    /// A caller that is known only by its address.
     #[must_use]
     pub fn at(address: impl Display) -> Self {
         Self { address: Some(address.to_string()), ..Self::default() }

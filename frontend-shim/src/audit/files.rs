@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use replica_host::disk::presence::may_exist;
 use replica_host::disk::private::{AUDIT_FILE_MODE, AUDIT_FOLDER_MODE};
 
-/// A bounded number of files of bounded size. None stays open, so an operator may move them away at any time.
+/// The rotated files of one log, bounded in number and size. No file stays open, so an operator may move them away at
+/// any time.
 #[derive(Debug)]
 pub(super) struct Files {
     dir: PathBuf,
@@ -23,7 +24,7 @@ pub(super) struct Files {
 }
 
 impl Files {
-    /// `count` is the number of files, at least 2.
+    /// Describes a log of `count` files, at least 2. Creates nothing yet.
     pub(super) fn new(dir: &Path, name: &'static str, count: u32, file_bytes_max: u64) -> Self {
         Self { dir: dir.to_owned(), name, count, file_bytes_max, is_synced: false }
     }
@@ -71,8 +72,9 @@ impl Files {
         DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(&self.dir)?;
         let (path, mut options) = (self.path(0), OpenOptions::new());
         options.read(true).append(true).mode(AUDIT_FILE_MODE);
-        // Whoever may write to the folder must not direct the lines into another file of this user. `create_new`
-        // follows no link, and a file that is exchanged after the first look has another inode.
+        // Follow no symbolic link: whoever may write to the folder must not redirect the lines into another file of
+        // this user. `create_new` follows no link, and a file that is swapped after `symlink_metadata` has another
+        // inode.
         let mut file = match fs::symlink_metadata(&path) {
             Ok(seen) if seen.is_file() => {
                 let file = options.open(&path)?;
@@ -96,8 +98,8 @@ impl Files {
         Ok((file, bytes + 1))
     }
 
-    /// Renames each file to the next age. Stops at the first gap, so that repeating a rotation that failed halfway
-    /// drops no further file.
+    /// Renames each file to the next higher suffix. Stops at the first missing file, so that repeating a rotation that
+    /// failed halfway drops no further file.
     fn rotate(&self) -> io::Result<()> {
         let oldest = self.count - 1;
         let gap = (1..oldest).find(|age| !may_exist(&self.path(*age))).unwrap_or(oldest);

@@ -20,13 +20,13 @@ use crate::status::PeerUser;
 pub struct AuditedRequest(Arc<Mutex<Call>>);
 
 impl AuditedRequest {
-    /// Adds to the entry.
+    /// Lets `add` fill in fields of the request's audit entry.
     pub fn note(&self, add: impl FnOnce(&mut Entry)) {
         add(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner).entry);
     }
 }
 
-/// Answers a request, and records the call with the answer.
+/// Passes a request to its handler, and records the request and the answer in the audit log.
 pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Response {
     call.entry.request = Some(Text::prose(&format!("{} {}", request.method(), request.uri())));
     let (is_read, audited) = (request.method().is_safe(), AuditedRequest(Arc::new(Mutex::new(call))));
@@ -35,7 +35,7 @@ pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Respons
     let (text, body) = if is_read && head.status.is_success() {
         (String::new(), body)
     } else {
-        // The handlers' answers are whole and in memory, so this cannot fail.
+        // Reading the body cannot fail, because the handlers' answers are complete and in memory.
         let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
         (text_of(&bytes), Body::from(bytes))
     };
@@ -63,7 +63,8 @@ async fn on_command(
     let channel = parameters.iter().flatten().find(|(name, _)| *name == "channel");
     entry.channel = channel.map(|(_, channel)| Text::name(channel));
     entry.caller = request.extensions().get::<ConnectInfo<Caller>>().map(|caller| Arc::new(caller.0.clone()));
-    // The socket may be open to monitoring, whose commands must not displace an administrator's.
+    // Only root and the process's user count as administrators. The socket may be open to monitoring, whose commands
+    // must not displace an administrator's entries.
     let user = request.extensions().get::<PeerUser>().copied();
     let is_owner = user.is_some_and(PeerUser::is_owner_or_root);
     let mut call = log.begin(if is_owner { Standing::Administrator } else { Standing::Other }, entry);
@@ -77,7 +78,7 @@ impl Connected<IncomingStream<'_, UnixListener>> for Caller {
     }
 }
 
-/// The reason of a refusal in JSON, or else the whole body.
+/// The field `error` of a JSON body, or else the whole body as text.
 fn text_of(body: &[u8]) -> String {
     let json = serde_json::from_slice::<serde_json::Value>(body).unwrap_or_default();
     json["error"].as_str().map_or_else(|| String::from_utf8_lossy(body).trim_end().to_owned(), str::to_owned)

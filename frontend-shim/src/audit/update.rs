@@ -10,7 +10,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::text::{CertificateSummary, Text};
 
-/// The parties to an update.
+/// The submitter and the signers of a configuration update, as the audit log records them.
 #[derive(Debug, Serialize)]
 pub struct Update {
     /// The hash of the envelope's payload, which is the same at submission and in the config block.
@@ -24,12 +24,14 @@ pub struct Update {
     signers_omitted: Option<usize>,
 }
 
-/// How many signatures are worth verifying.
+/// How many of an update's signatures the audit log verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Scrutiny {
-    /// Verify as many as an update of its size may have: the update is valid, or comes from an administrator.
+    /// Verify as many signatures as an update of its size may have. For an update that is valid, or comes from an
+    /// administrator.
     Full,
-    /// Verify the first few, and only if the submitter's signature counts: anybody may have sent the update.
+    /// Verify the first few signatures, and only if the submitter's signature counts. For an update that anybody may
+    /// have sent.
     Brief,
 }
 
@@ -45,8 +47,8 @@ struct Party {
 }
 
 impl Update {
-    /// Verifies the signatures of a CONFIG_UPDATE envelope under the configuration that it is to change. Without one,
-    /// none counts. Blocks the thread.
+    /// Verifies the signatures of a CONFIG_UPDATE envelope under the configuration that it is to change. Without a
+    /// configuration, no signature counts. Blocks the thread.
     #[must_use]
     pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: Scrutiny) -> Self {
         let creator = envelope.signature_header().map(|header| &header.creator[..]).unwrap_or_default();
@@ -62,7 +64,8 @@ impl Update {
                 (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
             }
         };
-        // Field by field: decoding all of a hostile message would take many times its size.
+        // Walk the message field by field, because decoding all of a hostile message would take many times its size in
+        // memory.
         let fields = |number: u64| {
             let fields = wire::fields(envelope.data()).map_while(Result::ok);
             fields.filter(move |field| field.number == number).filter_map(|field| field.content())
@@ -78,7 +81,7 @@ impl Update {
             Party::new(&creator, flaw(&mut verdicts, &signed))
         };
         let mut signers: Vec<Party> = fields(SIGNATURES_FIELD).take(examined_max).map(signer).collect();
-        // Worthless signatures must not push those that count out of the entry.
+        // Put the signatures that count first, so that invalid ones cannot push them out of the entry.
         signers.sort_by_key(|signer| !signer.counted);
         signers.truncate(SIGNERS_MAX);
         let omitted = fields(SIGNATURES_FIELD).count() - signers.len();
@@ -105,7 +108,7 @@ fn flaw(verdicts: &mut Result<SignatureVerdicts<'_>, &str>, entry: &SignedData<'
     verdicts.as_mut().map_or_else(|why| Some((*why).to_owned()), |verdicts| verdicts.examine(entry).flaw)
 }
 
-/// The fields of `ConfigUpdateEnvelope`.
+/// Field numbers of `ConfigUpdateEnvelope`.
 const CONFIG_UPDATE_FIELD: u64 = 1;
 const SIGNATURES_FIELD: u64 = 2;
 

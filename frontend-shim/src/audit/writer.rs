@@ -12,7 +12,8 @@ use super::AuditReport;
 use super::entry::{Entry, Way};
 use super::files::Files;
 
-/// Takes lines without waiting for the disk. Its thread ends when it is closed or dropped.
+/// Queues the lines of one log for a thread that writes them, so that no caller waits for the disk. The thread ends
+/// when the writer is closed or dropped.
 #[derive(Debug)]
 pub(super) struct Writer {
     name: &'static str,
@@ -93,7 +94,7 @@ impl Shared {
         loop {
             let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.unreported == 0 && !queue.is_closed;
             let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
-            // While the disk fails, adding a `lost` line at each attempt would let the queue grow.
+            // While the disk fails, add no `lost` line at each attempt: the queue would grow without bound.
             if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
                 queue.report_losses();
             }

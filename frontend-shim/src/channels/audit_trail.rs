@@ -21,16 +21,18 @@ use crate::audit::{AuditLog, Entry, Scrutiny, Standing, Text, Update, Way};
 pub(super) struct AuditTrail {
     channel: Arc<Channel>,
     log: AuditLog,
-    /// Blocks below this one were stored before the channel was added.
+    /// The ledger's height when the channel was added. Older blocks get no audit entries.
     first: u64,
-    /// The newest config sequence that needs no entry any more.
+    /// The newest config sequence that is recorded, or was in force when the channel was added.
     recorded: u64,
-    /// The number and the sequence of the ledger's newest config block at the last look. Parsing one is expensive.
+    /// The number and the sequence of the config block that was parsed last. They are cached, because parsing a config
+    /// block is expensive.
     parsed: Option<(u64, u64)>,
 }
 
 impl AuditTrail {
-    /// Follows a channel that has just been added, until it is removed or the log is closed.
+    /// Starts the task that audits the configurations of a newly added channel, until the channel is removed or the log
+    /// is closed.
     pub(super) fn start(channel: &Arc<Channel>, log: &AuditLog) {
         let (first, recorded) = (channel.ledger().height(), channel.config().sequence());
         let trail = Self { channel: Arc::clone(channel), log: log.clone(), first, recorded, parsed: None };
@@ -42,8 +44,8 @@ impl AuditTrail {
         loop {
             let recorded = self.recorded;
             tokio::select! {
-                // Prefer a new sequence to the closing: the update that removes this node from the channel needs its
-                // entry too.
+                // Handle a new configuration before the channel's closing, because the update that removes this node
+                // from the channel needs its entry too.
                 biased;
                 _ = sequences.wait_for(|sequence| *sequence > recorded) => {}
                 _ = states.wait_for(|state| *state == ChannelState::Closed) => return,
@@ -81,7 +83,7 @@ impl AuditTrail {
         self.parsed = Some((number, sequence));
         let reached = sequence.min(in_force).max(self.recorded);
         let mut blocks = Vec::new();
-        // Each config block raises the sequence by one.
+        // Walk back through the config blocks. Each has a sequence one higher than the one before.
         while number >= self.first && sequence > self.recorded {
             if sequence <= in_force {
                 blocks.push((number, sequence));
@@ -167,12 +169,12 @@ mod tests {
         let (log, _guard) = AuditLog::open(&settings).unwrap();
         let channel = Channels::new().unwrap().unlisted(config(0), Arc::clone(&ledger));
         AuditTrail::start(&channel, &log);
-        // As after a state transfer.
+        // The configuration runs ahead of the ledger, as after a state transfer.
         channel.install_config(config(3));
         for number in 1..=3 {
             store(number);
             let recorded = async {
-                // The first entry is the start.
+                // The log's first entry is `start`, so block `number` makes entry `number + 1`.
                 while log.report()[0].written <= number as u64 {
                     tokio::time::sleep(Duration::from_millis(5)).await;
                 }

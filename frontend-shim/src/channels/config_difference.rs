@@ -3,7 +3,7 @@
 use fabric_channel::Bundle;
 use fabric_channel::config_tree::Group;
 
-/// The paths of the elements that differ, the first few of them.
+/// Names the elements that differ between two configurations, in one line. Shows at most `PATHS_SHOWN_MAX` paths.
 pub(crate) fn difference(before: &Bundle, after: &Bundle) -> String {
     let mut paths = Vec::new();
     if let (Some(before), Some(after)) = (&before.tree().root, &after.tree().root) {

@@ -1,4 +1,4 @@
-//! The envelopes that this process has recently found permitted, so that a copy needs no hash, signature or policy.
+//! A cache of recently validated envelopes, so that a copy needs no hashing, signature check or policy evaluation.
 //!
 //! A gateway sends each envelope to every orderer, so a member gets it twice: from the client, and in the leader's
 //! request. Either may come first. A copy is found by the end of its signature, and compared byte for byte. A verdict
@@ -12,7 +12,7 @@ use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use frontend_client::dispatch::EnvelopeDigest;
 
-/// A cache of bounded size that forgets its oldest entries. Clones share it.
+/// The cache of validated envelopes. It is bounded in bytes, and evicts its oldest entries. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct KnownEnvelopes(Arc<Shared>);
 
@@ -34,7 +34,8 @@ struct Entries {
     bytes: usize,
 }
 
-/// An ordinary envelope in canonical form that has passed all filters but that of expiry.
+/// A cached envelope: ordinary, in canonical form, and past all filters. Only its creator's expiry must be checked
+/// again.
 #[derive(Clone, Debug)]
 pub struct Known {
     envelope: Bytes,
@@ -122,7 +123,7 @@ fn end_of(envelope: &[u8]) -> Option<u64> {
 /// The size of the cache: 3,500 transactions of usual size, more than arrive between two copies of one envelope.
 const KNOWN_BYTES_MAX: usize = 16 << 20;
 
-/// The memory of one entry in both tables, which are up to half empty.
+/// The memory that one entry takes in the map and the queue together, which may be half empty.
 const ENTRY_BYTES: usize = 256;
 
 #[cfg(test)]

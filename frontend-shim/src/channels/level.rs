@@ -1,7 +1,7 @@
 //! The compatibility level of a channel.
 //!
-//! Admission refuses what the first release would validate differently, before it is acknowledged. Skipping it after
-//! ordering would lose it.
+//! Admission refuses an envelope that the first release would validate differently. Skipping such an envelope after
+//! ordering would lose it, although it was acknowledged.
 
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -18,10 +18,10 @@ pub struct ChannelLevel {
     executed: AtomicU16,
     /// The level that the nodes of the channel's present group report.
     reported: AtomicU16,
-    /// The highest level that the nodes of any of the channel's groups have reported. It stands in for `carried`, which
-    /// a standalone frontend lacks.
+    /// The highest level that the nodes of any of the channel's groups have reported. A standalone frontend uses it
+    /// instead of `carried`, which only a node knows.
     highest_reported: AtomicU16,
-    /// The config sequence that was looked at last, and whether the first release can read its configuration.
+    /// A cache of the last config sequence that was checked, and whether the first release can read that configuration.
     readable: Mutex<Option<(u64, bool)>>,
 }
 
@@ -37,7 +37,8 @@ impl ChannelLevel {
         self.carried.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Resets the level in force: the next group may have a member of the first release until its level rises.
+    /// Resets the level in force when the channel has moved. The next group may have a member of the first release
+    /// until its level rises.
     pub fn on_moved(&self) {
         self.executed.store(Level::FIRST.0, Ordering::Relaxed);
         self.on_reported(Level::FIRST);
@@ -60,14 +61,15 @@ impl ChannelLevel {
         self.highest_reported.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Refuses what `unsupported` finds, as long as a node of the first release may order this channel.
+    /// Refuses a certificate that the first release does not support, as long as a node of that release may order this
+    /// channel. `unsupported` looks for such a certificate.
     pub(crate) fn admit(
         &self,
         config: &ChannelConfig,
         unsupported: impl FnOnce() -> Option<Unsupported>,
     ) -> Result<(), String> {
-        // The first release cannot read a group mark, so it is no member of such a group. A change of settings
-        // therefore refuses no client, even though its new group stays at level 1 while a member is down.
+        // The first release cannot read a group mark, so none of its nodes is a member of a marked group. A change of
+        // settings therefore refuses no client, even though its new group stays at level 1 while a member is down.
         if self.in_force() > Level::FIRST || config.has_group_marks() {
             return Ok(());
         }

@@ -12,7 +12,7 @@ use super::Channel;
 pub enum Outage {
     /// No quorum of the channel's consenters answers: envelopes are refused.
     NoQuorum,
-    /// The other consenters may go on without this process: readers get no blocks.
+    /// This process has lost contact with the other consenters, which may go on without it: readers get no blocks.
     CutOff,
     /// The block signatures of this node do not count: envelopes are refused, and readers get only the blocks that are
     /// here.
@@ -21,7 +21,8 @@ pub enum Outage {
     Stalled,
     /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.
     Unserved,
-    /// The nodes have another chain of this name: readers get no blocks, or a peer that was reset would commit the old one.
+    /// The nodes have another chain of this name. Readers get no blocks, because a peer that was reset would commit the
+    /// old chain.
     OtherChain,
 }
 

@@ -39,7 +39,7 @@ pub(crate) struct UpdateDigests {
 }
 
 impl UpdateDigests {
-    /// None if the envelope holds no update.
+    /// Computes the digests of a CONFIG_UPDATE envelope. `None` if the envelope holds no update.
     pub(crate) fn of(update: &Envelope) -> Option<Self> {
         let unsigned = UnsignedUpdate::decode(update.data().clone()).ok()?;
         Some(Self {

@@ -13,7 +13,8 @@ pub struct Room(Arc<ArcSwapOption<Lack>>);
 pub struct Lack {
     /// The explanation for clients and the log.
     pub reason: String,
-    /// Whether space is so low that requests of remote frontends are refused too. They get no reason, and send again.
+    /// Whether space is so low that requests of remote frontends are refused too. Those frontends are told no reason,
+    /// and send their requests again.
     pub is_urgent: bool,
 }
 

@@ -1,4 +1,5 @@
-//! The verdict on whether this process serves a channel, and the evidence for it that no other module keeps.
+//! The serving verdict of a channel, which says whether this process serves it, and the evidence for it that no other
+//! module keeps.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,17 +14,17 @@ use fabric_channel::{ConsensusType, Consenter, go_duration};
 
 use super::{Channel, ChannelState};
 
-/// A channel's verdict and the evidence for it. Every envelope reads the verdict, so reading it takes no lock.
+/// A channel's serving verdict and the evidence for it. Every envelope reads the verdict, so reading it takes no lock.
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    /// `None` in a program that has no registrar to compute a verdict.
+    /// The serving verdict. `None` in a program that has no registrar to compute one.
     verdict: ArcSwapOption<Verdict>,
     is_said_to_be_open: AtomicBool,
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
-    /// Peers' requests, keyed by MSP ID and by whether the block was pruned. So the channel's organisations bound the
-    /// size.
+    /// Peers' requests, keyed by MSP ID and by whether the block was pruned. So the map has at most two entries for
+    /// each organisation of the channel.
     peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
 }
 
@@ -34,8 +35,8 @@ impl Channel {
         self.service.verdict.load_full()
     }
 
-    /// Puts a verdict in force. From the first one on, only a verdict opens the channel. Wakes the subscribers of
-    /// [`Channel::watch_state`] if it is a change.
+    /// Sets the channel's serving verdict. Once a verdict is set, the nodes' reports do not open the channel: only a
+    /// verdict does. A change wakes the subscribers of [`Channel::watch_state`].
     pub fn set_verdict(&self, verdict: &Verdict) {
         if self.service.verdict.load().as_deref() != Some(verdict) {
             self.service.verdict.store(Some(Arc::new(verdict.clone())));
@@ -52,7 +53,8 @@ impl Channel {
         self.service.is_said_to_be_open.load(Ordering::Relaxed)
     }
 
-    /// Notes that the group's state goes on from this height. The ledger gets the blocks below it from other nodes.
+    /// Records the height from which the group's state continues the channel. The ledger gets the blocks below that
+    /// height from other nodes.
     pub fn note_taken_up(&self, height: u64) {
         self.service.taken_up.fetch_max(height, Ordering::Relaxed);
         self.note_cut(height);
@@ -63,7 +65,8 @@ impl Channel {
         self.service.cut.fetch_max(height, Ordering::Relaxed);
     }
 
-    /// The header hash of block 0, if that is stored. It is read once, so later troubles of the disk do not hide it.
+    /// The header hash of block 0, if that is stored. The hash is cached, so it stays available if the disk fails
+    /// later.
     pub fn genesis_hash(&self) -> Result<Option<[u8; 32]>, LedgerError> {
         let known = &self.service.genesis_hash;
         if let Some(hash) = known.get() {
@@ -80,7 +83,8 @@ impl Channel {
         Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
     }
 
-    /// Notes the identity that a member reports, if any. On type BFT it may be a renewal of the configured one.
+    /// Records the identity with which a member says that it signs blocks; empty if it reports none. On a BFT channel
+    /// this may be a renewal of the configured identity.
     pub fn note_reported_signer(&self, consenter: &Consenter, identity: &Bytes) {
         if !identity.is_empty() {
             self.note_signer(consenter, identity);
@@ -89,8 +93,8 @@ impl Channel {
         }
     }
 
-    /// How long a Raft orderer of Fabric waits at least without hearing from a leader before it starts an election.
-    /// `None` on type BFT.
+    /// The least time that one of Fabric's Raft orderers waits without hearing from a leader before it starts an
+    /// election. `None` on a BFT channel.
     #[must_use]
     pub fn election_timeout(&self) -> Option<Duration> {
         let config = self.config.load();
@@ -118,7 +122,7 @@ impl Channel {
         }
     }
 
-    /// The verdict, if it refuses an envelope.
+    /// The serving verdict, if it makes the channel refuse an update (`is_update`) or an ordinary envelope.
     pub(crate) fn refusal(&self, is_update: bool) -> Option<Verdict> {
         let verdict = self.service.verdict.load();
         let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };

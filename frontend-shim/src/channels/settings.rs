@@ -10,9 +10,10 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelSettings {
     pub channel: String,
-    /// The settings as the channel or the file names them. Weights among them may have lapsed.
+    /// The settings as the channel or the local file names them. They may include voting weights that are not in force,
+    /// see `lapsed`.
     pub settings: GroupSettings,
-    /// Decisions between checkpoints. A standalone frontend knows them only from the channel.
+    /// The decisions between checkpoints. A standalone frontend knows this number only if the channel names it.
     pub checkpoint_interval: Option<u64>,
     /// The config block that named the settings; none if they come from the file of this process.
     pub config_block: Option<u64>,
@@ -65,7 +66,7 @@ impl ChannelSettings {
         self.config_block.map_or_else(|| "from the local file".to_owned(), named)
     }
 
-    /// What to tell an operator whose file says something else.
+    /// Advice for an operator whose local file differs from the channel's settings. `None` if they agree.
     #[must_use]
     pub fn advice(&self) -> Option<String> {
         (!self.file_lacks.is_empty()).then(|| {

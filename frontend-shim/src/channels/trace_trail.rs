@@ -1,6 +1,6 @@
 //! Tells the tracer which envelopes each newly certified block of a channel holds.
 //!
-//! It reads the ledger, so it sees a block however that came here, and ordering does no work for it.
+//! The task reads the ledger. So it sees ordered and fetched blocks alike, and ordering does no work for traces.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -14,7 +14,8 @@ use prost::Message as _;
 use super::{Channel, ChannelState};
 use crate::traces::Tracer;
 
-/// Follows a channel that has just been added, until it is removed or the tracer is closed.
+/// Starts the task that reports a newly added channel's blocks to the tracer, until the channel is removed or the
+/// tracer is closed.
 pub(super) fn start(channel: &Arc<Channel>, tracer: &Tracer) {
     let following = follow(Arc::clone(channel), tracer.clone(), channel.ledger().certified_height());
     tokio::spawn(tracer.closed().clone().run_until_cancelled_owned(following));
@@ -24,7 +25,8 @@ async fn follow(channel: Arc<Channel>, tracer: Tracer, mut next: u64) {
     let (mut heights, mut states) = (channel.ledger().watch_certified(), channel.watch_state());
     loop {
         tokio::select! {
-            // Prefer a new block to the closing: the block that removes this node from the channel has a trace too.
+            // Handle a new block before the channel's closing, because the block that removes this node from the
+            // channel has a trace too.
             biased;
             _ = heights.wait_for(|height| *height > next) => {}
             _ = states.wait_for(|state| *state == ChannelState::Closed) => return,

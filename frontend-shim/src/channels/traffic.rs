@@ -27,7 +27,7 @@ pub use self::pools::{Pool, PoolSnapshot};
 pub use self::production::{Production, ProductionSnapshot};
 use crate::channels::Channel;
 
-/// The counts of one channel. They begin anew when a channel is removed and joined again.
+/// The client metrics of one channel. They start from zero when the channel is removed and joined again.
 #[derive(Debug, Default)]
 pub struct ChannelTraffic {
     /// The counts by message type and status. Most pairs never occur, so each is allocated on first use.
@@ -40,7 +40,7 @@ pub struct ChannelTraffic {
     production: Production,
 }
 
-/// Messages of one type that were answered with one status.
+/// The counts of the Broadcast messages of one type that were answered with one status.
 #[derive(Debug, Default)]
 struct BroadcastCounts {
     processed: AtomicU64,
@@ -48,7 +48,7 @@ struct BroadcastCounts {
     enqueue: Histogram,
 }
 
-/// How long one message took.
+/// How long the validation and the submission of one Broadcast message took.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct BroadcastTimes {
     /// The time until the message was validated.
@@ -60,33 +60,35 @@ pub(crate) struct BroadcastTimes {
 /// The counts of one channel at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TrafficSnapshot {
-    /// Name of the channel, or [`UNKNOWN`], which is in capitals while a channel has that name.
+    /// The channel's name, or [`UNKNOWN`] for requests that name no channel of this process. That label is in capitals
+    /// while a channel is called "unknown".
     pub channel: String,
     /// `broadcast_processed_count`, `broadcast_validate_duration` and `broadcast_enqueue_duration`, for the pairs that
     /// have happened.
     pub broadcast: Vec<BroadcastSnapshot>,
-    /// `deliver_requests_received`.
+    /// Deliver requests that were received. Fabric's metric of this name.
     pub deliver_requests_received: u64,
-    /// `deliver_requests_completed` with `success="true"`.
+    /// Deliver requests that were served to their last block: `deliver_requests_completed` with `success="true"`.
     pub deliver_requests_succeeded: u64,
-    /// `deliver_requests_completed` with `success="false"`: refused, or left before the last block.
+    /// Deliver requests that were refused, or left before their last block: `deliver_requests_completed` with
+    /// `success="false"`.
     pub deliver_requests_failed: u64,
-    /// `deliver_blocks_sent`.
+    /// Blocks that were sent to Deliver streams. Fabric's metric of this name.
     pub deliver_blocks_sent: u64,
 }
 
-/// Messages of one type that were answered with one status.
+/// The counts of the Broadcast messages of one type that were answered with one status, at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct BroadcastSnapshot {
     /// Fabric's name of the header type; [`UNKNOWN`] for an envelope that does not parse, or a number without a name.
     pub message_type: &'static str,
     /// Fabric's name of the status.
     pub status: &'static str,
-    /// The number of such messages.
+    /// The number of messages of this type and status.
     pub processed: u64,
-    /// How long these messages took until they were validated.
+    /// How long the messages took until they were validated.
     pub validate_duration: HistogramSnapshot,
-    /// How long the submitted ones among these messages took from submission to their result.
+    /// How long the submitted messages took from submission to their result.
     pub enqueue_duration: HistogramSnapshot,
 }
 

@@ -12,7 +12,8 @@ use replica_host::tls::trusted_clients::ChainVerifier;
 use rustls::{CertificateError, OtherError};
 use rustls_pki_types::{CertificateDer, UnixTime};
 
-/// The rules for [`replica_host::tls::TrustedClients::verifying_with`].
+/// Makes a verifier of client certificates that follows Fabric's rules, for
+/// [`replica_host::tls::TrustedClients::verifying_with`].
 #[must_use]
 pub fn as_fabric(authorities: &[CertificateDer<'static>]) -> Arc<dyn ChainVerifier> {
     let parse = |der: &CertificateDer<'_>| {

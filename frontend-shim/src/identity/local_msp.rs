@@ -64,7 +64,7 @@ pub enum KeyError {
         /// Why the MSP rejects the certificate.
         source: InvalidIdentity,
     },
-    /// There are keys, but not the one of the certificate.
+    /// The keystore has private keys, but none belongs to the certificate.
     #[error(
         "certificate and key do not match: none of the {keys} private keys in {} belongs to {}",
         keystore.display(), certificate.display()
@@ -91,13 +91,14 @@ impl LocalMsp {
         Self::load_with_keystore(dir, &dir.join("keystore"), msp_id)
     }
 
-    /// As [`LocalMsp::load`], with the private key in another folder.
+    /// Reads the folder `dir` as a local MSP, with the private key in the folder `keystore`.
     pub fn load_with_keystore(dir: &Path, keystore: &Path, msp_id: &str) -> Result<Self, KeyError> {
         Self::load_with_token(dir, keystore, None, msp_id)
     }
 
-    /// As [`LocalMsp::load_with_keystore`], with the private key in a token if one is given. The keystore need not
-    /// exist then; see [`SigningKey::in_token`] for what it is read for. Blocks until the token has answered.
+    /// Reads the folder `dir` as a local MSP, with the private key in `token` if one is given, or else in `keystore`.
+    /// With a token the keystore need not exist; see [`SigningKey::in_token`] for what it is read for. Blocks until the
+    /// token has answered.
     ///
     /// # Errors
     /// See [`KeyError`]; the text names the file, folder or token.
@@ -217,9 +218,9 @@ impl<'a> Authorities<'a> {
         })
     }
 
-    /// A copy in which every certificate of every file counts, as a root if it is self-issued. This is only the
-    /// fallback, because a bundle may hold a renewed authority beside the old one, and an identity must have exactly
-    /// one chain.
+    /// A copy of the authorities in which every certificate of every file counts, as a root if it is self-issued. This
+    /// is only the fallback, because a file may hold a renewed authority beside the old one, and an identity must have
+    /// exactly one chain.
     fn unbundled(&self) -> Self {
         let bundles = self.roots.iter().chain(&self.intermediates);
         let all = bundles.flat_map(|pem| credentials::certificates(pem).unwrap_or_default());
@@ -234,8 +235,8 @@ impl<'a> Authorities<'a> {
     /// Validates the certificate without regard to roles, and returns it in its sanitised form.
     fn validate(&self, certificate: &Certificate, path: &Path, msp_id: &str) -> Result<Certificate, KeyError> {
         let pem = Bytes::from(certificate.to_pem());
-        // Each channel's capabilities decide whether it takes Ed25519. The MSP version that supports it needs an
-        // administrator, so the certificate stands in as one.
+        // Accept Ed25519 here, because each channel's capabilities decide on it. The MSP version that supports Ed25519
+        // needs an administrator, so the certificate itself stands in as one.
         let (version, admins) = match certificate.public_key().algorithm() {
             KeyAlgorithm::Ed25519 => (MspVersion::V3_0, vec![pem.clone()]),
             _ => (MspVersion::V1_0, Vec::new()),
@@ -296,7 +297,8 @@ fn find_key(keystore: &Path, certificate: &Certificate, path: &Path) -> Result<S
     }))
 }
 
-/// What `parse` finds in the files of a folder, at least one. A damaged file is an error only if there is no other.
+/// Parses the files of a folder, and fails unless at least one holds a `what`. A file that does not parse is an error
+/// only if no other file does.
 fn parsed_files<T>(
     folder: &Path,
     what: &'static str,
@@ -307,7 +309,8 @@ fn parsed_files<T>(
         let content = match content_of(&path) {
             Ok(Some(content)) => content,
             Ok(None) => continue,
-            // Editors, rsync and Kubernetes leave hidden files. Any other may be a new certificate or a revocation.
+            // Skip an unreadable hidden file: editors, rsync and Kubernetes leave those. Any other file may be a new
+            // certificate or a revocation list, so it must be readable.
             Err(error) if path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b".")) => {
                 tracing::debug!(%error, "passed over");
                 continue;

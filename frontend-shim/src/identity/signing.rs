@@ -72,7 +72,7 @@ impl SigningKey {
     /// Reads the first private key in the bytes of a file: PKCS#8, SEC 1 or PKCS#1, in PEM or DER.
     ///
     /// # Errors
-    /// There is none, or it is of a kind that cannot sign here.
+    /// The bytes hold no private key, or one of a kind that cannot sign here.
     pub fn from_pem(pem: &[u8]) -> Result<Self, SigningKeyError> {
         Ok(Self::all_in(pem)?.swap_remove(0))
     }
@@ -100,7 +100,7 @@ impl SigningKey {
         Self { private: Private::Token(key, file), spki_der: spki_der.to_vec(), msp_dir: None }
     }
 
-    /// Names the folder of the local MSP, which keeps the secrets that the key's token cannot.
+    /// Sets the folder of the local MSP. Secrets that the key's token cannot store are kept there.
     #[must_use]
     pub fn with_msp_dir(mut self, dir: &Path) -> Self {
         self.msp_dir = Some(dir.to_owned());
@@ -162,7 +162,7 @@ impl SigningKey {
     /// Makes sure that [`Self::secret`] gives this secret from now on. A token blocks the thread.
     ///
     /// # Errors
-    /// The token can neither derive nor store it.
+    /// The token can neither derive nor store the secret.
     pub fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
         self.token().map_or(Ok(()), |key| key.keep_secret(label, secret))
     }
@@ -182,13 +182,13 @@ impl SigningKey {
         &self.spki_der
     }
 
-    /// Is this the private key of that certificate?
+    /// Whether this is the private key of `certificate`.
     #[must_use]
     pub fn is_key_of(&self, certificate: &Certificate) -> bool {
         certificate.spki_der() == &self.spki_der[..]
     }
 
-    /// The key pair itself.
+    /// The ECDSA key pair, for direct use with the crypto library.
     ///
     /// # Panics
     /// The key is not an ECDSA key from a file.
@@ -240,7 +240,7 @@ pub struct SigningIdentity {
 }
 
 impl SigningIdentity {
-    /// The identity of the owner of a certificate, in its sanitised form, that belongs to this MSP.
+    /// Makes the identity of a certificate's owner in the MSP `msp_id`. The certificate must be in its sanitised form.
     #[must_use]
     pub fn new(msp_id: &str, certificate: Certificate, key: Arc<SigningKey>) -> Self {
         let serialised = fabric_channel::serialise(msp_id, certificate.to_pem().as_bytes());
@@ -267,7 +267,7 @@ impl SigningIdentity {
         self.current.subscribe()
     }
 
-    /// Signs a message; see [`SigningKey::sign`].
+    /// Signs a message. The signature is empty if the key's token fails; see [`SigningKey::sign`].
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.key.sign(message)

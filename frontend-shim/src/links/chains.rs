@@ -11,7 +11,7 @@ use crate::admission::order::Order;
 /// name.
 #[derive(Debug, Default)]
 pub(crate) struct SequenceBases {
-    /// What requests add to the config sequences of each name, where that is not 0.
+    /// For each channel name, the number that requests add to its config sequences. Names with base 0 are left out.
     bases: ArcSwap<BTreeMap<ChannelId, u64>>,
 }
 

@@ -54,9 +54,9 @@ pub(crate) struct Collector {
     silence: Silence,
     /// The bytes received from each node when the search for a body began, or at the search's last deadline.
     received_bytes: Vec<u64>,
-    /// Size of recent bodies, leaning towards the large ones.
+    /// An estimate of the size of block bodies: the recent maximum, decaying by an eighth with each pushed body.
     usual_body_bytes: usize,
-    /// When to look again whether nodes need credit.
+    /// When the collector next offers the nodes credit to push more blocks.
     credit_due: Instant,
     error_pace: LogPace,
     stats: Arc<CollectorStats>,
@@ -70,7 +70,7 @@ pub(crate) struct CollectorStats {
     pub(crate) stopped: std::sync::OnceLock<String>,
 }
 
-/// What the block is waiting for.
+/// What the lowest uncertified block is waiting for.
 enum Phase {
     /// The block waits for signatures.
     Tallying(Tally<Signed>),
@@ -78,7 +78,7 @@ enum Phase {
     Certified(Arc<Certified<Signed>>, Option<BodySearch>),
 }
 
-/// Everything a collector begins with.
+/// The arguments of [`Collector::new`].
 pub(crate) struct CollectorSetup {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) group: Arc<OrderingGroup>,
@@ -95,7 +95,7 @@ struct Ready {
 
 /// Where the body of a block is. The body has not been compared with the certified header yet.
 enum Body {
-    /// In the ledger, from the node that shares it or from before a restart.
+    /// The block is in the ledger already, stored by the node that shares the ledger or before a restart.
     Stored,
     /// The node that shares the ledger has signed the block, but not decided it yet.
     Tentative(Bytes),
@@ -110,7 +110,8 @@ impl Collector {
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
         let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
-        // The channel may have been added with an older configuration, that of its first block.
+        // Install the ledger's configuration, because the channel may have been added with an older one, that of its
+        // first block.
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
@@ -134,7 +135,7 @@ impl Collector {
         })
     }
 
-    /// Runs until `stop`, or until it cannot go on: the channel is marked as errored then.
+    /// Collects blocks until `stop`. A lasting failure ends the collector, and marks the channel as errored.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let (channel, stats) = (self.channel.clone(), self.stats.clone());
         tokio::select! {
@@ -142,7 +143,7 @@ impl Collector {
             ended = self.collect(&stop) => if let Err(error) = ended {
                 tracing::error!("channel {}: no more blocks are collected: {error}", channel.id());
                 channel.enter_state(ChannelState::Errored);
-                // The first reason is the one that counts.
+                // Keep the first error as the reason why the collector stopped.
                 let _ = stats.stopped.set(error.to_string());
             }
         }
@@ -177,7 +178,8 @@ impl Collector {
             }
         };
         tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
-        // Install the last configuration: only from that does the channel's host learn of the move.
+        // Install the configuration of the last block, because the channel's host learns of the move only from that
+        // configuration.
         let config = loop {
             match config_of(self.channel.ledger(), last) {
                 Ok(config) => break config,
@@ -208,7 +210,8 @@ impl Collector {
             _ = heights.changed() => {}
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
-        // Credit that could not be given to a node that lags is tried again, however much else happens meanwhile.
+        // Offer credit again at regular times, however often the collector is woken: a node that lags may not have
+        // taken the last offer.
         let now = Instant::now();
         if now >= self.credit_due {
             self.inbox.extend_credit();
@@ -234,7 +237,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Counts the signatures of the next block, and looks for its body.
+    /// Counts the signatures of the next block, and looks for its body. Returns the block once it has both.
     fn next_ready(&mut self) -> Result<Option<Ready>, CollectorError> {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
@@ -270,7 +273,7 @@ impl Collector {
         Some(Body::Tentative(block.data.clone()))
     }
 
-    /// Finds a body that a node pushed, or asks for one.
+    /// Finds a pushed body that claims the certified data hash. If there is none, asks a node for the body.
     fn pushed_body(&mut self, certified: &Certified<Signed>, pushes: &[(ReplicaId, Push)]) -> Option<Body> {
         let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
         if let Phase::Certified(_, seeking @ None) = &mut self.phase {
@@ -370,7 +373,7 @@ impl Collector {
         }
     }
 
-    /// Moves past the block, and returns it unless it is pruned.
+    /// Moves on to the next block. Returns the block that was just certified, unless it is pruned.
     fn advance(&mut self, certified: &Certified<Signed>) -> Result<Option<Arc<StoredBlock>>, CollectorError> {
         let stored = self.channel.ledger().read_unless_pruned(self.number)?;
         if stored.as_ref().is_some_and(|stored| stored.config) {
@@ -430,8 +433,8 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     counted.collect()
 }
 
-/// A node is busy sending if this many bytes have come from it: what the slowest usable link carries in the shortest
-/// timeout.
+/// A node counts as busy sending if this many bytes have come from it. The slowest usable link carries this much within
+/// the shortest timeout.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
 
 /// A trip to the blocking thread ends after `TRIP_BLOCKS_MAX` blocks, or with the block that reaches `TRIP_BYTES`.

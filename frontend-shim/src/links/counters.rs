@@ -31,10 +31,10 @@ pub struct FrontendCounters {
     /// Envelopes forwarded to the leader's frontend.
     #[serde(default)]
     pub envelopes_forwarded: u64,
-    /// Times that an envelope waited for another frontend's request in vain.
+    /// How often an envelope waited in vain for another frontend's request to order it.
     #[serde(default)]
     pub envelopes_overdue: u64,
-    /// Waiting envelopes that were put into an abridged request of the leader.
+    /// Waiting envelopes that were used to complete an abridged request of the leader.
     #[serde(default)]
     pub envelopes_restored: u64,
     /// Requests sent.
@@ -56,9 +56,9 @@ pub struct NodeCounters {
     pub name: String,
     /// Whether the frontend has a session with the node.
     pub connected: bool,
-    /// Whether frames wait that the node has not read.
+    /// Whether the node is too slow to read the frames that are queued for it.
     pub lagging: bool,
-    /// Sessions so far.
+    /// The sessions that the frontend has opened with the node.
     pub sessions: u64,
     /// Requests that the node has acknowledged.
     pub held: u64,
@@ -66,19 +66,19 @@ pub struct NodeCounters {
     pub overloaded: u64,
     /// Blocks that the node has pushed.
     pub pushes: u64,
-    /// See [`Misbehaviour::WrongSignature`].
+    /// Block signatures that did not verify, or were another node's.
     pub wrong_signatures: u64,
-    /// See [`Misbehaviour::WrongHeader`].
+    /// Pushed headers that differed from the certified header, or from the node's own earlier push.
     pub wrong_headers: u64,
-    /// See [`Misbehaviour::WrongBody`].
+    /// Pushed bodies that did not belong to their header.
     pub wrong_bodies: u64,
-    /// See [`Misbehaviour::SilentBody`].
+    /// Bodies that the node did not send although it was its turn or it was asked.
     pub silent_bodies: u64,
-    /// See [`Misbehaviour::BeyondCredit`].
+    /// Blocks that the node pushed although they were not asked for.
     pub beyond_credit: u64,
-    /// See [`Misbehaviour::Garbage`].
+    /// Frames from the node that were malformed or out of place.
     pub garbage: u64,
-    /// See [`Misbehaviour::Refused`].
+    /// Sessions that the node refused.
     pub refused: u64,
 }
 
@@ -88,7 +88,7 @@ pub struct ChannelCounters {
     pub channel: String,
     /// Blocks certified by this collector since it started.
     pub certified: u64,
-    /// Bodies that had to be asked for.
+    /// Block bodies that the collector had to request from a node.
     pub bodies_fetched: u64,
     /// Why the collector has stopped, if it has.
     pub stopped: Option<String>,

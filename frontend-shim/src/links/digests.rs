@@ -11,7 +11,7 @@ use fabric_proto::Envelope;
 use frontend_client::dispatch::EnvelopeDigest;
 use mod_smart::Digest;
 
-/// A cache of bounded size that forgets its oldest entries. Clones share it.
+/// The cache of envelope digests by request. It is bounded in bytes, and evicts its oldest entries. Clones share it.
 #[derive(Clone, Debug, Default)]
 pub struct RequestDigests(Arc<Mutex<Entries>>);
 
@@ -29,8 +29,8 @@ impl RequestDigests {
         self.entries().by_request.get(request).cloned()
     }
 
-    /// The digests of the ordinary envelopes of the request with these commands. On a miss, hashes each envelope whose
-    /// position in `known` has no digest.
+    /// The digests of the ordinary envelopes of the request with these commands. If they are not cached, takes each
+    /// digest from `known` by position, and hashes the envelopes that have none there.
     #[must_use]
     pub fn of(&self, request: Digest, commands: &[Command], known: &[Option<EnvelopeDigest>]) -> Arc<[EnvelopeDigest]> {
         self.get(&request).unwrap_or_else(|| {
@@ -62,7 +62,7 @@ impl RequestDigests {
     }
 }
 
-/// The memory of one entry. Its key is stored twice, in tables that are up to half empty.
+/// The memory of one cache entry. Its key is stored twice, in tables that may be half empty.
 const fn weight(digests: &[EnvelopeDigest]) -> usize {
     size_of_val(digests) + 6 * size_of::<Digest>()
 }

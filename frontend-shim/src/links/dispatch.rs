@@ -27,7 +27,7 @@ use crate::links::relay::{Queue, Waiting};
 /// Tells who leads the group at our node; `None` while the leader is being replaced.
 pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 
-/// Gives the arguments of [`Dispatcher::on_progress`].
+/// Gives the last instance that our node has delivered, and the highest that enough other nodes have delivered.
 type ProgressOf = Box<dyn Fn() -> (InstanceId, InstanceId) + Send + Sync>;
 
 /// The shared handle to a frontend's [`Dispatcher`], through which its node reports requests and decisions.
@@ -43,7 +43,7 @@ pub struct Dispatch {
     /// Wakes the timer when a deadline comes up that is earlier than the armed one.
     earlier: Notify,
     started: Instant,
-    /// Until which second after the start the frontend follows the group's requests.
+    /// The frontend follows the group's requests until this many seconds after `started`.
     active_until: AtomicU64,
 }
 
@@ -83,7 +83,8 @@ impl Dispatch {
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
-    /// Sets the source for [`Dispatcher::on_progress`]. Without one, our node is never taken to lag.
+    /// Sets the function that reports how far our node and the others have delivered. Without it, our node is never
+    /// taken to lag.
     pub fn follow_progress(&self, progress: impl Fn() -> (InstanceId, InstanceId) + Send + Sync + 'static) {
         drop(self.progress.set(Box::new(progress)));
     }
@@ -94,7 +95,8 @@ impl Dispatch {
         self.started.elapsed().as_secs() < self.active_until.load(Ordering::Relaxed)
     }
 
-    /// A valid request has reached our node. Hashes its envelopes, unless it is this frontend's own.
+    /// Reports a valid request that has reached our node. Hashes its envelopes, unless the request is this frontend's
+    /// own.
     pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
         let commands = command::decode(request.value().body.clone()).unwrap_or_default();
         let digests = if is_own { Arc::default() } else { self.digests().of(request.digest(), &commands, &[]) };
@@ -107,8 +109,8 @@ impl Dispatch {
         self.queue.digests()
     }
 
-    /// Like [`Self::on_request`], for a node that has decoded the body. `all` has the digests of the request's ordinary
-    /// envelopes, or is empty if the request is this frontend's own.
+    /// Reports a valid request whose body our node has decoded into `commands`. `all` has the digests of the request's
+    /// ordinary envelopes, or is empty if the request is this frontend's own.
     pub fn on_commands(&self, request: &Sealed<Request>, commands: &[Command], mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
@@ -125,7 +127,7 @@ impl Dispatch {
         });
     }
 
-    /// See [`Dispatcher::on_decision`].
+    /// Reports a decision that our node has executed. See [`Dispatcher::on_decision`] for the arguments.
     pub fn on_decision(
         &self,
         (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
@@ -134,12 +136,13 @@ impl Dispatch {
         self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
     }
 
-    /// See [`Executed::tell`].
+    /// Reports an executed decision, so that the clients of the ordered envelopes are answered. See [`Executed::tell`].
     pub fn on_executed(&self, executed: Executed<'_>) {
         self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
     }
 
-    /// Reports a restored state: see [`frontend_client::executed::tell_restored`].
+    /// Reports a state that our node has restored, so that the clients of the envelopes which that state has ordered
+    /// are answered.
     pub fn on_restored(&self, state: &GroupState) {
         self.with(|dispatcher, _, outlet| frontend_client::executed::tell_restored(state, dispatcher, outlet));
     }
@@ -157,23 +160,23 @@ impl Dispatch {
         });
     }
 
-    /// See [`Dispatcher::on_copy_reported`].
+    /// Passes on the leader's report that it already had an envelope which this frontend forwarded.
     pub fn on_copy_reported(&self, member: ReplicaId, digest: EnvelopeDigest) {
         self.with(|dispatcher, now, _| dispatcher.on_copy_reported((digest, member), now));
     }
 
-    /// See [`Dispatcher::on_announced`].
+    /// Passes on a member's announcement that the envelopes with these digests wait at its frontend.
     pub fn on_announced(&self, member: ReplicaId, digests: &[EnvelopeDigest]) {
         self.with(|dispatcher, now, outlet| dispatcher.on_announced((digests, member), now, outlet));
     }
 
-    /// The bytes of an envelope that waits here, and that this member may refer to.
+    /// The bytes of the waiting envelope with this digest, if this member may refer to it by digest.
     #[must_use]
     pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
         self.with_referred(member, digest, |waiting| waiting.order().envelope().clone())
     }
 
-    /// Completes a request of this member from the envelopes that wait here.
+    /// Completes a member's abridged request with the envelopes that wait in this frontend.
     pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
         abridged.restore(|digest, named| {
             self.with_referred(member, digest, |waiting| {
@@ -183,8 +186,8 @@ impl Dispatch {
         })
     }
 
-    /// Takes the request of this frontend that `reference` stands for. The session with its own node carries only such
-    /// references.
+    /// Takes the request of this frontend that `reference` stands for. The frontend sends its own node such references
+    /// instead of requests.
     #[must_use]
     pub fn take_own(&self, reference: &Abridged) -> Option<Arrived> {
         self.queue.hand_off().take(reference.digest()).map(Arrived::from)
@@ -216,12 +219,12 @@ impl Dispatch {
         self.queue.chains().raise_base(channel, base);
     }
 
-    /// See [`Dispatcher::flush_channel`].
+    /// Submits the envelopes of this channel that wait in the dispatcher.
     pub fn flush_channel(&self, channel: &ChannelId) {
         self.with(|dispatcher, now, outlet| dispatcher.flush_channel(channel, now, outlet));
     }
 
-    /// See [`Dispatcher::flush`].
+    /// Submits every envelope that waits in the dispatcher, so that no later submission overtakes one.
     pub fn flush(&self) {
         self.with(|dispatcher, now, outlet| dispatcher.flush(now, outlet));
     }
@@ -286,7 +289,7 @@ impl Dispatch {
     }
 }
 
-/// The relay and the links, as the dispatcher sees them.
+/// The dispatcher's output: envelopes go to the relay, and dispatch messages to the links.
 struct RelayOutlet<'a>(&'a Dispatch);
 
 impl Outlet<Waiting> for RelayOutlet<'_> {
@@ -343,7 +346,7 @@ mod tests {
         let mut fillings = 0..u8::MAX;
         let mut forward = |member, count| {
             for filling in fillings.by_ref().take(count) {
-                // A member that forwards faster is refused for its rate.
+                // Pause between envelopes, because a member that forwards faster is refused for its rate.
                 std::thread::sleep(Duration::from_millis(10));
                 let envelope = vec![filling; FORWARDED_ENVELOPE_BYTES_MAX - ENVELOPE_OVERHEAD_BYTES];
                 leader.on_forwarded(ReplicaId(member), "ch1".parse().unwrap(), 0, envelope.into());

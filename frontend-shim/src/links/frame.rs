@@ -37,9 +37,9 @@ pub enum ToNode {
     /// Requests pushes of a channel's blocks from `from` on, below `until`.
     Subscribe {
         channel: ChannelId,
-        /// The first block wanted; counts in the first subscription only.
+        /// The first block that the frontend wants. Only a session's first subscription to the channel sets the start.
         from: u64,
-        /// The first block not to be pushed yet.
+        /// The frontend's credit: the node pushes only blocks below this number.
         until: u64,
     },
     /// Stops the pushes of a channel. The next subscription to it begins anew.
@@ -48,14 +48,14 @@ pub enum ToNode {
     FetchBlock { channel: ChannelId, number: u64 },
     /// A liveness probe, answered by [`ToFrontend::Pong`] with the same number.
     Ping(u64),
-    /// In the place of a Hello: the caller is no frontend and only reads blocks, see [`block_store::fetch`].
+    /// Sent instead of a Hello by a caller that is no frontend and only reads blocks. See [`block_store::fetch`].
     Read(Read),
 }
 
-/// The first frame of a reader.
+/// The first frame of a caller that only reads blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Read {
-    /// [`VERSION`] of the caller.
+    /// The version of the session protocol that the caller speaks, see [`VERSION`].
     pub version: u16,
     /// The ordering group whose blocks the reader wants.
     pub group: GroupId,
@@ -64,7 +64,7 @@ pub struct Read {
 /// The first frame of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// [`VERSION`] of the caller.
+    /// The version of the session protocol that the frontend speaks, see [`VERSION`].
     pub version: u16,
     /// The ordering group that the frontend wants a session with.
     pub group: GroupId,
@@ -72,9 +72,10 @@ pub struct Hello {
     pub credential: Credential,
     /// Whether the frontend wants the bodies of blocks.
     pub bodies: Bodies,
-    /// The group's parameters as the frontend has them.
+    /// The group's parameters as the frontend knows them, for the node to compare with its own.
     pub terms: Box<HandshakeParameters>,
-    /// Who reads through this session. Only a node that speaks `ordering-frontend/3` can decode a hello with one.
+    /// The proof of the identity with which the frontend reads blocks. Only a node that speaks `ordering-frontend/3`
+    /// can decode a hello with a proof.
     pub proof: Option<EnrolmentProof>,
 }
 
@@ -85,7 +86,7 @@ pub enum ToFrontend {
     Welcome(Welcome),
     /// The node refuses the session for this reason, and closes the connection.
     Refused(String),
-    /// What became of a request.
+    /// The node's answer to a submitted request.
     Answer(RequestAnswer),
     /// A block as this node signed it.
     Push(Push),
@@ -98,9 +99,9 @@ pub enum ToFrontend {
 /// A node's answer to [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// [`VERSION`] of the node.
+    /// The version of the session protocol that the node speaks, see [`VERSION`].
     pub version: u16,
-    /// The node's place in the view.
+    /// The node's replica number in the group.
     pub replica: ReplicaId,
     /// The channels of the group that are open at the node.
     pub channels: Vec<Opened>,
@@ -119,8 +120,8 @@ pub struct Opened {
 /// Most channels a node may name: more than one ordering group serves.
 pub const CHANNELS_MAX: usize = 4096;
 
-/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, they do not wait for the
-/// requests that were sent before. A node of the first release answers it like any other Ping.
+/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, heartbeats do not queue
+/// behind the requests that were sent before. A node of the first release treats this Ping like any other.
 pub const HEARTBEATS_WANTED: u64 = u64::MAX;
 
 /// A Pong of this number is a heartbeat.

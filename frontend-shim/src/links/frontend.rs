@@ -50,12 +50,12 @@ use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
 use crate::links::trial::OwnNode;
 
-/// Everything a frontend begins with.
+/// The arguments for starting a frontend.
 #[derive(Debug)]
 pub struct FrontendSetup {
-    /// The nodes' group.
+    /// The ordering group whose nodes the frontend talks to.
     pub group: OrderingGroup,
-    /// How each node is reached; one that is missing counts as down.
+    /// How each node is reached. A member that is not listed counts as down.
     pub nodes: Vec<NodeEndpoint>,
     /// The frontend's TLS identity. It is shown to the nodes, and certifies the key that seals requests.
     pub identity: TlsIdentity,
@@ -70,7 +70,7 @@ pub struct FrontendSetup {
 /// One node, and how it is reached.
 #[derive(Debug)]
 pub struct NodeEndpoint {
-    /// The node's place in the view.
+    /// The node's replica number in the group.
     pub replica: ReplicaId,
     /// How the frontend connects to the node.
     pub address: NodeAddress,
@@ -79,7 +79,7 @@ pub struct NodeEndpoint {
 /// Where a node is.
 #[derive(Debug)]
 pub enum NodeAddress {
-    /// At the directory's address, over TLS.
+    /// The node is dialled over TLS, at its address in the directory.
     Dial(Arc<Directory>),
     /// In this process: the frontend's end of a stream whose other end serves the node's session.
     InProcess(DuplexStream),
@@ -100,7 +100,7 @@ pub enum FrontendError {
     /// The frontend's key or credential cannot be made.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A node that is no member of the group, or named twice.
+    /// An endpoint names a replica that is no member of the group, or that another endpoint names too.
     #[error("replica {0} is not in the group or is named twice")]
     Node(ReplicaId),
     /// The channel is served already.
@@ -111,7 +111,7 @@ pub enum FrontendError {
     Channel { channel: ChannelId, reason: String },
 }
 
-/// A frontend before it runs. See [`Frontend::start`].
+/// The entry point for starting a frontend. See [`Frontend::start`].
 #[derive(Debug)]
 pub struct Frontend;
 
@@ -123,14 +123,15 @@ struct Running {
     id: FrontendId,
     group: Arc<OrderingGroup>,
     identity: TlsIdentity,
-    /// Weak, because the directory may hold the ledgers, which must close when the links have ended.
+    /// The addresses of the group's nodes. The reference is weak, because the directory may hold the ledgers, which
+    /// must close when the links have ended.
     directory: Weak<Directory>,
     bodies: Bodies,
     relay: Relay,
     dispatch: OnceLock<Arc<Dispatch>>,
     own_node: OnceLock<OwnNode>,
-    /// The secret hasher that turns a connection and a channel into a [`Source`], so that no client can collide with
-    /// another's.
+    /// The randomly keyed hasher that turns a connection and a channel into a [`Source`]. The secret key keeps a client
+    /// from causing a collision with another client's source.
     sources: RandomState,
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
@@ -187,7 +188,7 @@ impl MemberFrontend {
         self.prepared.start()
     }
 
-    /// Starts the frontend without dispatch, in a node that reports no requests or decisions.
+    /// Starts a frontend that submits all its envelopes itself, for a node that reports no requests or decisions.
     #[must_use]
     pub fn start_alone(self) -> FrontendHandle {
         self.prepared.start()
@@ -314,16 +315,16 @@ impl FrontendHandle {
         self.0.subscriptions.remove(id);
     }
 
-    /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at
-    /// once.
+    /// Signals that a node is up, which a node in this process may learn first. If the link to that node is pausing
+    /// before a reconnect, it dials at once.
     pub fn on_node_up(&self, replica: ReplicaId) {
         if let Some(node) = self.0.nodes.get(replica.index()) {
             node.signal_up();
         }
     }
 
-    /// Tells a frontend that shares the ledger of a node which members that node is linked with, itself included. Only
-    /// these count towards a quorum then. Only the first call counts.
+    /// Sets the function that lists the members with which the node in this process has links, itself included. The
+    /// frontend then counts only those towards a quorum. Later calls are ignored.
     pub fn follow_links(&self, linked: impl Fn() -> Voters + Send + Sync + 'static) {
         drop(self.0.linked.set(Box::new(linked)));
     }
@@ -354,7 +355,7 @@ impl FrontendHandle {
         self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
     }
 
-    /// What each node says of a channel, with its consenter id.
+    /// For each consenter id, what that node reports of the channel.
     #[must_use]
     pub fn claims(&self, id: &ChannelId) -> Vec<(u32, Claim)> {
         let nodes = self.0.group.consenters().iter().zip(&self.0.nodes);
@@ -372,7 +373,7 @@ impl FrontendHandle {
         self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
-    /// Tells a frontend inside a node how to reach that node for a trial. Only the first call counts.
+    /// Sets how a frontend inside a node connects to that node for a trial. Later calls are ignored.
     pub fn reach_own_node(&self, connect: OwnNode) {
         drop(self.0.own_node.set(connect));
     }
@@ -470,7 +471,8 @@ impl FrontendHandle {
                 return relay
                     .submit_by(channel, order, deadline, |waiting| dispatch.on_client(waiting, digest, source));
             }
-            // Envelopes that were admitted before a configuration are ordered before it.
+            // Flush the dispatcher first, so that envelopes which were admitted before a configuration are ordered
+            // before it.
             (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
             _ => {}
         }
@@ -534,7 +536,7 @@ impl Running {
     }
 }
 
-/// How soon a frontend that waits for its nodes looks again.
+/// The interval at which a frontend polls whether enough nodes have opened a channel.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
 /// The transport of each link. Fails if a node is named twice, or is no member.

@@ -1,7 +1,7 @@
 //! Hands a frontend's sealed requests to the node in its own process, which then neither copies nor hashes them.
 //!
-//! Their session carries only a reference, in the form of an abridged request. If the request is no longer here when
-//! that arrives, the node refuses it as usual and is sent the bytes.
+//! The session between the two carries only a reference, in the form of an abridged request. If the request has been
+//! evicted when the reference arrives, the node refuses the reference and is sent the bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -12,7 +12,7 @@ use mod_smart::{Digest, ReplicaId, Request, Sealed};
 
 use crate::links::hint::{Abridged, Hint};
 
-/// The requests that the node has not taken yet. Clones share them.
+/// The sealed requests that the node in this process has not taken yet. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HandOff(Arc<Shared>);
 

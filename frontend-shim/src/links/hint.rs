@@ -22,9 +22,9 @@ pub const COOPERATES: u8 = 140;
 pub enum Hint {
     /// To the leader: the body of a request, whose envelopes it should put into one of its own.
     Forward(Bytes),
-    /// From the leader: it already had the forwarded envelope with this digest.
+    /// From the leader to a member: the leader already had the forwarded envelope with this digest.
     Copy(EnvelopeDigest),
-    /// To the leader: these envelopes wait at the sender.
+    /// To the leader: the envelopes with these digests wait at the sender.
     Announce(Vec<EnvelopeDigest>),
     /// From the leader: a request without the envelopes that the receiver has announced.
     Abridged(Abridged),
@@ -44,7 +44,7 @@ pub struct Abridged {
 /// A sealed request that is still to be verified, with what this process knows of its envelopes.
 #[derive(Clone, Debug)]
 pub struct Arrived {
-    /// The encoded request, as its frontend has sealed it if that frontend is correct.
+    /// The encoded request. Its seal has not been verified yet.
     pub bytes: Bytes,
     /// The request itself, if the frontend in this process has handed it over.
     pub sealed: Option<Sealed<Request>>,
@@ -68,8 +68,8 @@ impl From<Sealed<Request>> for Arrived {
 
 impl Arrived {
     /// For each ordinary envelope of the opened request, in order: its digest if this process has admitted it. Empty if
-    /// the opened body is not the restored one: a faulty sender can hide the start of the body in the head, which would
-    /// shift the positions.
+    /// the opened request's body differs from the body that was completed here. A faulty sender can cause that by
+    /// hiding the start of the body in the head, which would shift the positions.
     #[must_use]
     pub fn admitted(&self, opened: &Request) -> &[Option<EnvelopeDigest>] {
         let is_same = std::ptr::eq(&opened.body[..], &self.body[..]) || opened.body == self.body;
@@ -92,7 +92,6 @@ pub enum Incomplete {
 }
 
 impl Hint {
-    /// Encodes the message as a frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         match self {
@@ -144,7 +143,8 @@ impl Abridged {
         Self { session: id.session, sequence: id.sequence, digest: request.digest(), head, body }
     }
 
-    /// The bytes of the sealed request, which must then be verified like any other.
+    /// Replaces the references by the envelopes that `find` gives for their digests. Returns the bytes of the sealed
+    /// request, which must then be verified like any other.
     pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
         self.restore(|digest, _| Some((find(digest)?, false))).map(|arrived| arrived.bytes)
     }
@@ -155,8 +155,8 @@ impl Abridged {
         &self,
         find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,
     ) -> Result<Arrived, Incomplete> {
-        // A request that is larger than a batch has only one envelope, which a reference replaces. So no abridged body
-        // is this long.
+        // Only a request of a single envelope is larger than a batch, and abridging replaces that envelope by a
+        // reference. So a correct frontend sends no abridged body of this length.
         if self.body.len() > 2 * BATCH_BYTES_MAX {
             return Err(Incomplete::TooLong(self.body.len()));
         }
@@ -187,7 +187,7 @@ impl Abridged {
         self.digest
     }
 
-    /// The answer that has the frontend send the whole request.
+    /// The answer that makes the sending frontend repeat the request with all its envelopes.
     #[must_use]
     pub const fn refusal(&self) -> RequestAnswer {
         RequestAnswer {
@@ -199,7 +199,7 @@ impl Abridged {
     }
 }
 
-/// What stands for an envelope in an abridged request.
+/// The bytes that stand for an envelope in an abridged request: a zero, and the envelope's digest.
 #[must_use]
 pub fn reference(digest: &EnvelopeDigest) -> Bytes {
     [&[REFERENCE], &digest[..]].concat().into()

@@ -22,7 +22,7 @@ pub(crate) struct Inbox {
     channel: Arc<Channel>,
     genesis: [u8; 32],
     nodes: Vec<Arc<NodeHandle>>,
-    /// For each node, whether it says that its channel of this name began with another block.
+    /// For each node, whether its channel of this name has another genesis block than ours.
     has_other_chain: Vec<AtomicBool>,
     other_chain_log: LogPace,
     state: Mutex<State>,
@@ -32,7 +32,7 @@ pub(crate) struct Inbox {
 #[derive(Debug)]
 struct State {
     blocks: PushedBlocks,
-    /// How far each node has been told that it may push.
+    /// For each node, the block number below which it has been allowed to push.
     credited: Vec<u64>,
 }
 
@@ -87,7 +87,8 @@ impl Inbox {
         }
     }
 
-    /// Notes the header hash of block 0 at a node, if the channel is open there.
+    /// Records the genesis hash that a node reports for the channel, and warns if it differs from ours. `None` if the
+    /// channel is not open at that node.
     pub(crate) fn note_genesis(&self, node: &NodeHandle, genesis: Option<[u8; 32]>) {
         let is_other = genesis.is_some_and(|theirs| theirs != self.genesis);
         let was_other = self.has_other_chain[node.replica.index()].swap(is_other, Ordering::Relaxed);
@@ -118,7 +119,7 @@ impl Inbox {
         self.changed.notified().await;
     }
 
-    /// The pushes of the next block.
+    /// Each node's push of the lowest uncertified block.
     pub(crate) fn of_next(&self) -> Vec<(ReplicaId, Push)> {
         self.lock().blocks.of_next().map(|(replica, push)| (replica, push.clone())).collect()
     }
@@ -164,7 +165,8 @@ impl Inbox {
         }
     }
 
-    /// Subscribes again: a new session has no subscriptions, nor has a node that just joined the channel.
+    /// Subscribes to the channel at a node. This must be repeated for a new session, and for a node that has just
+    /// joined the channel.
     pub(crate) fn on_connected(&self, node: &NodeHandle) {
         let mut state = self.lock();
         self.credit(&mut state, node);

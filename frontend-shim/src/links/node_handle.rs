@@ -1,7 +1,7 @@
 //! The handle through which the frontend sends to one node.
 //!
-//! Frames are accepted only during a session. So frames for an old session never leak into the next, which begins with
-//! what its node lacks.
+//! Frames are accepted only during a session. So frames for an old session never leak into the next one. A new session
+//! begins by sending the node whatever it lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -31,7 +31,7 @@ pub(crate) struct NodeHandle {
     is_heard: AtomicBool,
     /// The bytes received from the node in all sessions.
     received_bytes: AtomicU64,
-    /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether one has come.
+    /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether the first has come.
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
     /// Whether the node's heartbeats have been missing for some seconds.
@@ -41,7 +41,7 @@ pub(crate) struct NodeHandle {
     is_in_process: AtomicBool,
     /// Whether the node's last session showed a release that sends no reports and accepts no delegated TLS keys.
     is_of_earlier_release: AtomicBool,
-    /// The TLS key with which the node says that it dials.
+    /// The TLS client key that the node has reported as its own.
     client_key: ArcSwapOption<Bytes>,
 }
 
@@ -51,7 +51,7 @@ pub(crate) struct NodeHandle {
 pub(crate) struct NotSent;
 
 impl NodeHandle {
-    /// A node without a session.
+    /// Creates the handle of a node, initially without a session.
     #[must_use]
     pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
         Self {
@@ -79,7 +79,8 @@ impl NodeHandle {
 
     /// Puts a frame into the session's outbox.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
-        // Pings queue behind a large frame, so on a slow link the node would seem silent without heartbeats.
+        // Ask for heartbeats before sending a large frame. Pings queue behind it, so on a slow link the node would seem
+        // silent.
         if frame.len() > LARGE_FRAME_BYTES {
             self.ask_for_heartbeats();
         }
@@ -87,7 +88,7 @@ impl NodeHandle {
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
 
-    /// Notes that bytes of a session have come.
+    /// Records that bytes have arrived from the node, which is a sign of life.
     pub(crate) fn on_heard(&self, bytes: usize) {
         self.is_heard.store(true, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -148,7 +149,8 @@ impl NodeHandle {
         !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
     }
 
-    /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
+    /// Signals that the node is up, so that its link reconnects at once. One signal is stored until the link waits, so
+    /// a stale signal can cause one early attempt.
     pub(crate) fn signal_up(&self) {
         self.up_signal.notify_one();
     }
@@ -196,5 +198,6 @@ impl Link for NodeHandle {
     }
 }
 
-/// A longer frame needs more than four seconds on the slowest usable link.
+/// Frames above this size make the frontend ask for heartbeats: they need more than four seconds on the slowest usable
+/// link.
 const LARGE_FRAME_BYTES: usize = 256 << 10;

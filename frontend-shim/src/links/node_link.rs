@@ -1,8 +1,8 @@
 //! Keeps a session with one node, reconnecting when it ends.
 //!
 //! Each node has its own task, so a node that is down, slow or silent delays no other. Outgoing frames come from the
-//! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. A session begins with
-//! what the node lacks: its subscriptions from here, its requests from the relay.
+//! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. At the start of a
+//! session, the link repeats the subscriptions and the relay repeats the unacknowledged requests.
 
 use std::future::pending;
 use std::pin::{Pin, pin};
@@ -50,7 +50,7 @@ pub(crate) enum Transport {
         /// The TLS identity that is shown to the node.
         identity: TlsIdentity,
     },
-    /// To the node in this process: by this stream first, and then by [`NodeLink::own_session`].
+    /// The node is in this process. The first session uses this stream, and later ones [`NodeLink::own_session`].
     InProcess(Option<DuplexStream>),
 }
 
@@ -62,17 +62,17 @@ pub(crate) struct NodeLink {
     pub(crate) node: Arc<NodeHandle>,
     /// The first frame of every session, without the proof, which is made for each connection.
     pub(crate) hello: Hello,
-    /// The first frame for a connection that shows the identity's delegate. The credential must match the connection's
-    /// certificate.
+    /// The first frame for a connection on which the frontend shows its delegated TLS key. The credential in a hello
+    /// must match the connection's certificate.
     pub(crate) delegates_hello: Option<Hello>,
-    /// The identity with which this frontend reads.
+    /// The MSP identity that the node checks against each channel's `Readers` policy.
     pub(crate) enrolment: SigningIdentity,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
     pub(crate) subscriptions: Arc<Subscriptions>,
     /// Reconnects to the node in this process. Even that session ends if the process or its disk stalls for some
     /// seconds.
     pub(crate) own_session: Arc<OnceLock<OwnSession>>,
-    /// Does this frontend run apart from the nodes, so that they report to it?
+    /// Whether this frontend runs in a process of its own, and so expects reports from the nodes.
     pub(crate) is_standalone: bool,
     /// Set once the group has no channels left, so that a missing node is not worth a warning.
     pub(crate) is_quiescent: Arc<AtomicBool>,
@@ -109,7 +109,8 @@ enum LinkError {
 impl From<FrameError> for LinkError {
     fn from(error: FrameError) -> Self {
         match error {
-            // The text of rustls for a missing `close_notify` would alarm the operator.
+            // Report an unexpected end as a plain close, because the text of rustls for a missing `close_notify` would
+            // alarm the operator.
             FrameError::Io(error) if error.kind() == std::io::ErrorKind::UnexpectedEof => Self::Closed,
             error => Self::Frame(error),
         }
@@ -138,8 +139,9 @@ impl NodeLink {
                 }
             };
             if self.node.record.snapshot().sessions > sessions {
-                // Brief sessions have a backoff of their own, because a node may end each session at once. But a crash
-                // soon after a long absence must not inherit the long pause.
+                // Brief sessions have a backoff of their own, because a node may end each session at once. It is
+                // separate from the backoff of failed dials, so that a node which crashes soon after a long absence
+                // does not inherit the long pause.
                 if began.elapsed() >= RECONNECT_AFTER_MAX {
                     (pause_after_session, last_logged) = (RECONNECT_AFTER_MIN, None);
                 }
@@ -197,7 +199,8 @@ impl NodeLink {
         }
     }
 
-    /// One session, from Hello until it ends. It always ends in an error: a node has no reason to leave.
+    /// Runs one session, from Hello until it ends. The result is always an error, because a node has no reason to end a
+    /// session.
     async fn session<IO>(
         &self,
         stream: IO,
@@ -269,7 +272,7 @@ impl NodeLink {
                 }
                 () = &mut renewed => return Err(LinkError::Renewed),
                 _ = ping.tick() => {
-                    // A large frame may take minutes on a slow link.
+                    // Count partial frames as a sign of life, because a large frame may take minutes on a slow link.
                     if reader.arrived_bytes() > arrived {
                         last_received = Instant::now();
                     } else if last_received.elapsed() > SILENCE_MAX {
@@ -394,7 +397,7 @@ impl OpenSession {
     {
         let outbox = link.node.open();
         let draining = outbox.clone();
-        // A connection that cannot be written fails for the reader too.
+        // Ignore a write error: the broken connection fails the reader too, which ends the session.
         let writing = async move { drop(drain(&draining, writer).await) };
         let writer = Writer(tokio::spawn(Stage::SessionSocket.follow(writing)));
         link.subscriptions.subscribe_all(&link.node);
@@ -410,7 +413,8 @@ impl OpenSession {
     }
 }
 
-/// Queues frames that are repeated anyway. A full outbox drops them: the node then has enough to answer already.
+/// Queues frames that are repeated anyway, such as pings. If the outbox is full they are dropped, since the node then
+/// has enough to answer already.
 fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
     for frame in frames {
         let _ = outbox.push(frame);
@@ -422,6 +426,6 @@ async fn next_message<R: AsyncRead + Unpin>(reader: &mut FrameReader<R>) -> Resu
     Ok(ToFrontend::decode(frame)?)
 }
 
-/// After a renewal, the delay between the restarts of two nodes' sessions. Long enough for one to begin anew before the
-/// next ends.
+/// After a certificate renewal, the delay between restarting the sessions with two nodes. It is long enough for one
+/// session to be back before the next ends.
 const RENEWAL_STAGGER: Duration = Duration::from_secs(1);

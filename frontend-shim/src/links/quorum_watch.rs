@@ -30,13 +30,14 @@ pub(crate) struct QuorumWatch {
     pub(crate) view: View,
     pub(crate) nodes: Vec<Arc<NodeHandle>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// Set inside a node, whose ledger grows by the votes on its links. A standalone frontend has only its sessions to
-    /// go by.
+    /// The members that the node in this process has links with; its ledger grows by their votes. Unset in a standalone
+    /// frontend, which goes by its own sessions.
     pub(crate) linked: Arc<OnceLock<Linked>>,
 }
 
 impl QuorumWatch {
-    /// Never ends. Time is counted in ticks, so a pause of this process is not taken for silence of the nodes.
+    /// Checks at every tick which nodes answer, and sets the channels' outages. Never returns. Time is counted in
+    /// ticks, so a pause of this process is not taken for silence of the nodes.
     pub(crate) async fn run(self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -45,7 +46,8 @@ impl QuorumWatch {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
-            // A standalone frontend does not vote, so its verdict on a channel of any type rests on the sessions.
+            // A standalone frontend does not vote, so its serving verdict rests on its sessions. It needs the nodes'
+            // heartbeats for channels of any consensus type.
             let has_verdict = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
             if has_verdict || timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
@@ -58,7 +60,7 @@ impl QuorumWatch {
         }
     }
 
-    /// Advances by a tick the silence of each node that is out of reach.
+    /// Adds one tick to the silence of each node that is unreachable, and resets the silence of the others.
     fn listen(&self, silences: &mut [Duration]) {
         let linked = self.linked.get().map(|linked| linked());
         for (node, silence) in self.nodes.iter().zip(silences) {
@@ -70,8 +72,8 @@ impl QuorumWatch {
         }
     }
 
-    /// Whether enough nodes are in reach: a quorum, or for a standalone frontend as many as acknowledge an envelope.
-    /// Its verdict shows separately whether it gets blocks.
+    /// Whether enough nodes are reachable: a quorum, or for a standalone frontend as many as must acknowledge an
+    /// envelope. Whether a standalone frontend gets blocks shows separately, in its serving verdict.
     fn is_enough(&self, in_reach: Voters) -> bool {
         if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
@@ -83,7 +85,8 @@ impl QuorumWatch {
         if is_lost {
             channel.note_absent(Outage::NoQuorum, self.subscriptions.names_outside(heard().collect()));
         }
-        // Of two consenters neither goes on without the other, and Fabric's orderer keeps its readers.
+        // With two consenters, neither can go on without the other, so Fabric's orderer keeps serving its readers. Cut
+        // them off only if neither node answers.
         channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
         if !channel.set_outage(Outage::NoQuorum, is_lost) {
             return;
@@ -103,6 +106,6 @@ impl QuorumWatch {
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// How long a connected node must be silent to count as mute. Long enough for TCP to retransmit a lost heartbeat
-/// several times.
+/// How long a connected node must be silent before its heartbeats count as missing. Long enough for TCP to retransmit a
+/// lost heartbeat several times.
 const MUTE_AFTER: Duration = Duration::from_secs(5);

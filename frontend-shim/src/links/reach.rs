@@ -77,8 +77,8 @@ impl ConsenterProber<'_> {
         self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
-    /// Whether every consenter of `next` answers at its address with the named key. Dials this node too, which nobody
-    /// may have had to reach so far.
+    /// Whether every consenter of `next` answers at its address with the TLS key that `next` names. This node is
+    /// dialled too, because nobody may have had to reach it so far.
     async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
@@ -101,8 +101,8 @@ impl ConsenterProber<'_> {
             _ => return (Reply::None, None),
         };
         match trial::inquire(route, coming, next.channel_id()).await {
-            // No earlier release runs at this level. Treat the reply as none, so that a faulty member cannot skip the
-            // trial.
+            // No earlier release runs at this level, so the member is faulty. Treat it as not having replied, so that
+            // it cannot make us skip the trial.
             (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
             answer => answer,
         }
@@ -115,7 +115,8 @@ impl ConsenterProber<'_> {
     async fn look_for(&self, consenter: &Consenter) -> Sighting {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
-            // A change to type BFT pins other keys of the same nodes, and has a check of its own.
+            // Look for a member with another signing key at this consenter's address. A change from etcdraft to BFT is
+            // exempt: it pins other keys of the same nodes, and has a check of its own.
             let in_its_place = |member: &Consenter, replica| {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
@@ -125,10 +126,12 @@ impl ConsenterProber<'_> {
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
-        // A node may have replaced the keys that the channel names, but those that an update brings must be its own.
+        // A member may use delegated TLS keys instead of those that the channel already names. But keys that the update
+        // introduces must be the ones that it really uses.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
-        // At this level only a faulty member can say that it runs an earlier release.
+        // From level `GUARDED` on, only a faulty member can say that it runs an earlier release, so such a claim is
+        // ignored.
         let all_take_delegates =
             self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
@@ -145,7 +148,7 @@ impl ConsenterProber<'_> {
             None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        // Wait briefly: the node's session may just be opening and its report on the way, as after a crash or a move.
+        // Wait briefly for the member's session and its report. Both may be on the way, as after a crash or a move.
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {

@@ -53,7 +53,7 @@ pub(crate) struct Relay {
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
 }
 
-/// The path to the relay's task, for envelopes that have their quota.
+/// The queue into the relay's task, for envelopes that already hold their quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
@@ -81,7 +81,7 @@ pub(crate) struct RelayCounters {
 pub(crate) enum LinkEvent {
     /// A session with this node has begun.
     Connected(ReplicaId),
-    /// The session has ended.
+    /// The session with this node has ended.
     Disconnected(ReplicaId),
     /// A node has answered a request.
     Answer(ReplicaId, RequestAnswer),
@@ -96,10 +96,10 @@ pub(crate) struct RelayTask {
     sessions: SessionPace,
     /// Whether the session with the highest possible number has ended, so that no further one can begin.
     has_no_session_left: bool,
-    /// A copy of [`Lanes::blocked`] for the verdicts.
+    /// The channels whose requests the nodes keep ignoring: a copy of [`Lanes::blocked`] for the serving verdicts.
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
     sealer: Sealer,
-    /// The requests that have a number and are not sent yet.
+    /// The requests that have a sequence number and are still being sealed, in the order in which they must be sent.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
     hand_off: HandOff,
     counters: Arc<RelayCounters>,
@@ -120,12 +120,13 @@ pub(crate) struct Waiter {
     done: Option<oneshot::Sender<Result<(), SubmitError>>>,
     /// The ticket of the envelope's request, once it is in one.
     ticket: Option<Ticket>,
-    /// The time by which the client, at whichever frontend it waits, has been answered with a timeout.
+    /// The time at which the envelope's client is answered with a timeout, whether it waits at this frontend or
+    /// another.
     deadline: Instant,
     _permit: OwnedSemaphorePermit,
 }
 
-/// Where a client learns whether its envelope is held.
+/// The receiver on which a client learns whether enough nodes have stored its envelope.
 type Outcome = oneshot::Receiver<Result<(), SubmitError>>;
 
 /// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
@@ -213,7 +214,7 @@ impl Waiter {
     fn acknowledge(self, counters: &RelayCounters) -> bool {
         let Some(done) = self.done else { return false };
         counters.held.fetch_add(1, Ordering::Relaxed);
-        // The client may have gone.
+        // Sending fails only if the client has stopped waiting.
         drop(done.send(Ok(())));
         true
     }
@@ -304,7 +305,7 @@ impl Relay {
         self.view.can_acknowledge(connected.map(|node| node.replica).collect())
     }
 
-    /// See [`Lanes::blocked`].
+    /// Whether the nodes keep ignoring this frontend's requests for the channel.
     pub(crate) fn is_blocked(&self, channel: &ChannelId) -> bool {
         self.blocked.load().contains(channel)
     }
@@ -337,7 +338,8 @@ impl Relay {
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
         }
-        // An envelope above the whole bound takes all of it: it can be sent when nothing else is.
+        // Cap the charge at the whole quota, so that an even larger envelope can still be sent when nothing else is in
+        // flight.
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes as u32) else {
             self.queue.counters.overloaded.fetch_add(1, Ordering::Relaxed);
@@ -372,7 +374,7 @@ impl RelayTask {
                 }
                 Some(sealed) = self.sealing.next() => match sealed {
                     Ok(ready) => self.send(ready),
-                    // The runtime is going down.
+                    // Sealing fails only when the tokio runtime is shutting down, or by a panic.
                     Err(_) => return,
                 },
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
@@ -410,8 +412,8 @@ impl RelayTask {
         }
     }
 
-    /// Schedules a new session after the nodes have ended ours. After the highest session number the group would refuse
-    /// any further session too, so that is only logged.
+    /// Schedules a new session after the nodes have ended ours. If ours had the highest possible number, the group
+    /// would refuse any further session, so an error is logged instead.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
@@ -431,7 +433,8 @@ impl RelayTask {
 
     fn give_up_if_due(&mut self, now: Instant) {
         let Some(dropped) = self.table.give_up(Waiter::deadline, session_of_now(), now) else { return };
-        // A blocked channel drops a probe every few seconds, and its verdict reports that already. So do not warn then.
+        // Do not warn while a channel is blocked. It drops a probe request every few seconds, and its serving verdict
+        // reports that already.
         if !dropped.is_empty() && self.blocked.load().is_empty() {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
         }
@@ -505,8 +508,8 @@ fn ticket_of(waiters: &[Waiter]) -> Option<Ticket> {
     waiters.first()?.ticket
 }
 
-/// Whether the envelope fits into the batch. The first always does: admission keeps it within the bounds of a request's
-/// body.
+/// Whether the envelope fits into the batch. The first envelope always fits, because admission keeps it within the
+/// bounds of a request's body.
 fn fits(batch: &RequestBatchBuilder, next: &Entry) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
@@ -528,7 +531,7 @@ async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
-/// Envelopes, or answers, taken from their queue in one turn.
+/// The most queue entries, whether envelopes or link events, that the relay takes in one turn of its loop.
 const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 
 #[cfg(test)]

@@ -17,16 +17,16 @@ use tokio::time::{Instant, timeout_at};
 use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::submission::{Submission, impl_submit};
 
-/// A table from channels to where their envelopes go.
+/// Maps each channel to the frontend that takes its envelopes. Clones share the table.
 pub struct Router(Arc<Shared>);
 
 struct Shared {
     routes: ArcSwap<BTreeMap<ChannelId, Route>>,
-    // Held while the table is changed; submitters never wait for it.
+    // Serialises changes of `routes`. Submitters never take this lock.
     change: Mutex<()>,
     /// A counter that grows with every change of the routes.
     revision: watch::Sender<u64>,
-    /// Bytes of envelopes that may wait for a channel to arrive.
+    /// The quota, in bytes, for envelopes that wait while their channel moves.
     quota: Semaphore,
 }
 
@@ -90,7 +90,7 @@ impl Shared {
             match self.route(channel) {
                 Some(Route::Open(submitter)) => return Some(submitter),
                 None => return None,
-                // The sender lives as long as this table.
+                // `changed` cannot fail, because the sender lives as long as the router.
                 Some(Route::Moving) => changes.changed().await.ok()?,
             }
         }

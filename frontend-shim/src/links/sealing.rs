@@ -37,7 +37,7 @@ pub(super) struct Entry {
     pub(super) gathered: Option<Voters>,
 }
 
-/// A request that is ready to be sent, with what waits for it.
+/// A sealed request that is ready to be sent, with the clients that wait for it.
 pub(super) struct Ready<W> {
     pub(super) frame: Bytes,
     pub(super) request: Sealed<Request>,
@@ -47,7 +47,7 @@ pub(super) struct Ready<W> {
 }
 
 impl Sealer {
-    /// Starts to seal the batch of these entries.
+    /// Builds and seals a request in a new task, on a blocking thread if the request is large.
     pub(super) fn start<W: Send + 'static>(
         &self,
         id: RequestId,
@@ -83,7 +83,7 @@ impl Entry {
     }
 }
 
-/// The body with references in the place of the envelopes that this node has.
+/// Encodes a request's body for one node, with references in the place of the envelopes that this node already has.
 fn abridged_body(entries: &[Entry], node: ReplicaId) -> Bytes {
     let mut batch = RequestBatchBuilder::new();
     for entry in entries {
@@ -95,6 +95,6 @@ fn abridged_body(entries: &[Entry], node: ReplicaId) -> Bytes {
     batch.finish()
 }
 
-/// The largest request that is sealed on an async task. It takes about 0.2 ms, too little for a trip to a blocking
+/// The largest request that is sealed on an async task. Sealing it takes about 0.2 ms, too little to justify a blocking
 /// thread.
 const SEALED_IN_TASK_BYTES_MAX: usize = 256 << 10;

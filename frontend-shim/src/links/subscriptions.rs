@@ -1,8 +1,9 @@
 //! Dispatches the nodes' messages to a frontend's channels.
 //!
 //! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
-//! as open with the same genesis block as here: one of them is correct. A standalone frontend takes none while nodes
-//! lack the channel or report that they do not serve it, unless a correct one is among the others.
+//! as open with the same genesis block as here: one of them is correct. A standalone frontend refuses envelopes while
+//! some node lacks the channel or reports that it does not serve it, and the nodes that serve it are too few to
+//! acknowledge an envelope.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -24,7 +25,7 @@ use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 
-/// The channels of a frontend.
+/// The channels that a frontend is subscribed to, and what each node has reported about them.
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
@@ -36,20 +37,20 @@ pub(crate) struct Subscriptions {
 #[derive(Debug)]
 struct State {
     inboxes: BTreeMap<ChannelId, Arc<Inbox>>,
-    /// For each replica, the channels that it reports as open. Also channels that we do not
-    /// have yet: a node reports each once.
+    /// For each replica, the channels that it reports as open. This includes channels that the frontend does not have
+    /// yet, because a node reports each channel only once.
     opened: Vec<BTreeMap<ChannelId, Opened>>,
-    /// The channels that were removed here. Blocks that were asked for before may still come.
+    /// The channels that were removed from this frontend. Late pushes of their blocks are no misbehaviour.
     removed: BTreeSet<ChannelId>,
-    /// Our channels that have been open in this group.
+    /// The subscribed channels that enough nodes have at some time reported as open.
     were_open: BTreeSet<ChannelId>,
     /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
     /// For each replica, the latest report of its session. An empty report if the node sends none, and `None` until
     /// that is known.
     reports: Vec<Option<FrontendReport>>,
-    /// For each replica, the tips from its latest report. They are kept apart from `reports`, because they change all
-    /// the time.
+    /// For each replica, the newest block of each channel in its latest report. The tips are kept apart from `reports`,
+    /// because they change all the time.
     tips: Vec<BTreeMap<ChannelId, Tip>>,
 }
 
@@ -75,8 +76,8 @@ impl Subscriptions {
         Self { group, chains, state: Mutex::new(state) }
     }
 
-    /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
-    /// if it is subscribed to already.
+    /// Subscribes to a channel at every connected node; the other nodes follow when their sessions begin. Returns false
+    /// if the channel is subscribed to already.
     pub(crate) fn add(&self, inbox: Arc<Inbox>) -> bool {
         let id = inbox.channel().id().clone();
         let mut state = self.lock();
@@ -161,7 +162,7 @@ impl Subscriptions {
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
-    /// Records a node's report, or that its session has ended.
+    /// Records a node's report, and updates the channels from it. `None` means that the node's session has ended.
     pub(crate) fn on_report(&self, node: &NodeHandle, mut report: Option<FrontendReport>) {
         let mut state = self.lock();
         state.tips[node.replica.index()] = report.as_mut().map(|it| std::mem::take(&mut it.tips)).unwrap_or_default();
@@ -200,7 +201,8 @@ impl Subscriptions {
             let bases =
                 bases.filter(|(_, (genesis, _))| *genesis == inbox.genesis()).map(|(node, (_, base))| (node, base));
             chains.raise_base(id, view.highest_believable(bases).unwrap_or(0));
-            // Until the channel opens, a node that lacks it neither serves nor refuses it.
+            // Until the channel has been open, ignore the nodes that lack it: they count as neither serving nor
+            // refusing it.
             let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));
             let serves = counted.map(|(node, report)| (node, has_it(node) && !report.unserved.contains(id)));
             let serves: Vec<_> = serves.collect();
@@ -264,7 +266,7 @@ impl Subscriptions {
         Level::vouched(self.group.view(), |replica| state.levels[replica.index()])
     }
 
-    /// A node has pushed a block.
+    /// Passes a pushed block to its channel's inbox. A push for a channel that was never subscribed to is misbehaviour.
     pub(crate) fn on_push(&self, node: &NodeHandle, push: Push) {
         node.record.pushes.fetch_add(1, Ordering::Relaxed);
         let inbox = self.lock().inboxes.get(&push.channel).cloned();

@@ -1,4 +1,4 @@
-//! The asking side of a [trial](channel_life::trial).
+//! The frontend's side of a [trial](channel_life::trial), which tests a new group before a channel moves to it.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ pub enum Route<'a> {
     /// Dial this contact with our TLS identity. The member must show its TLS key, or a key delegated by the given
     /// enrolment key.
     Dial(Contact, Option<Spki>, &'a TlsIdentity),
-    /// Inside this process.
+    /// The member is the node in this process.
     Own(&'a OwnNode),
 }
 
@@ -36,7 +36,8 @@ pub struct Line {
     writer: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
-/// Asks a future member of `group` for its standing in that group and channel.
+/// Asks a future member of `group` for its state in that group and channel. Returns the reply, and the connection if
+/// the member has answered.
 pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<Line>) {
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
@@ -54,8 +55,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Has the members try the group, and returns as soon as enough of them have seen it decide. `outcomes` has the results
-/// that are known without asking.
+/// Sends the members the proposal of the trial, and returns as soon as enough of them have seen the group decide.
+/// `outcomes` has the results that are known without asking.
 ///
 /// # Errors
 /// Too few members have seen the group decide.
@@ -100,7 +101,7 @@ impl Line {
     }
 }
 
-/// How long to wait for a node's answer. A working node answers sooner.
+/// How long to wait for a node's answer to a probe or an inquiry. A working node answers sooner.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The longest that a trial takes, with its inquiry and its proposal.

@@ -15,10 +15,10 @@ use replica_host::net::framing::{encode_frame, small_bytes};
 
 use super::VERSION;
 
-/// The kind of a [`Notice`].
+/// The frame kind of a [`Notice`].
 pub const RELEASE_NOTICE: u8 = 129;
 
-/// A release, and the rules that it has.
+/// The message in which a process names its release, its levels, and the limits that both ends must share.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The release's version, escaped for a log line.
@@ -31,13 +31,13 @@ pub struct Notice {
 }
 
 impl Notice {
-    /// This release's control message between a frontend and a node.
+    /// The notice that this release sends in a session between a frontend and a node.
     #[must_use]
     pub fn in_session(level: Level) -> Self {
         Self::new(level, shared::built_in(&Limits::default()))
     }
 
-    /// This release's control message among the members of a group with these limits.
+    /// The notice that this release sends to the other members of a group with these limits.
     #[must_use]
     pub fn among_members(limits: &Limits) -> Self {
         Self::new(Level::FIRST, shared::of_members(limits))
@@ -48,7 +48,7 @@ impl Notice {
         Self { release: VERSION.to_owned(), highest: Level::HIGHEST, level, shared }
     }
 
-    /// Describes the first shared number that differs between the two messages.
+    /// Describes the first shared limit whose value differs between the two notices.
     #[must_use]
     pub fn difference(&self, theirs: &Self) -> Option<String> {
         self.shared.iter().find_map(|(name, here)| {
@@ -57,7 +57,6 @@ impl Notice {
         })
     }
 
-    /// Encodes the message as a frame.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();

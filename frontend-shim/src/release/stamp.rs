@@ -41,7 +41,7 @@ impl Stamp {
     pub fn read(dir: &Path) -> io::Result<Self> {
         let file = dir.join(FILE);
         let found = match std::fs::read(&file) {
-            // Every other file has a version of its own, so a damaged stamp need not stop the start.
+            // Treat a damaged stamp as missing. Every other file has a version of its own, so the start can go on.
             Ok(bytes) => toml::from_slice::<Written>(&bytes).ok(),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()))),
@@ -60,24 +60,24 @@ impl Stamp {
         format!("{} was written by {writer}, start that one", self.dir.display())
     }
 
-    /// Notes that this release uses the folder, unless a later one has.
+    /// Writes this release's version into the stamp, unless a later release has used the folder.
     pub fn renew(&self) {
         if self.later().is_some() || self.found.as_ref().is_some_and(|found| found.release == VERSION) {
             return;
         }
-        // The layout may have changed during the start.
+        // Read the stamp again, because its layout may have changed since the start began.
         if let Err(error) = Self::read(&self.dir).map_err(Into::into).and_then(|now| now.write(now.layout())) {
             tracing::warn!(%error, "cannot note the release in the data folder");
         }
     }
 
-    /// Makes earlier releases refuse the folder. This is for states that they would overlook: the folder's chains were
-    /// exported, or its groups have lost their journals.
+    /// Makes earlier releases refuse the folder. This is needed in states that they would not notice: the folder's
+    /// chains were exported, or its groups have lost their journals.
     pub fn bar_earlier_releases(dir: &Path) -> anyhow::Result<()> {
         Self::read(dir)?.set_layout(LAYOUT_BARRED)
     }
 
-    /// Takes [`Self::bar_earlier_releases`] back.
+    /// Lets earlier releases use the folder again, undoing [`Self::bar_earlier_releases`].
     pub fn admit_earlier_releases(dir: &Path) -> anyhow::Result<()> {
         Self::read(dir)?.set_layout(LAYOUT)
     }
@@ -92,7 +92,7 @@ impl Stamp {
 
     fn write(&self, layout: u32) -> anyhow::Result<()> {
         let text = toml::to_string(&Written { release: self.later().unwrap_or(VERSION).to_owned(), layout })?;
-        // The audit log may be kept in this folder, and then holds its lock.
+        // Open the folder without its exclusive lock, which the audit log holds if it is kept in this folder.
         Ok(DirDisk::open_shared(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
     }
 

@@ -31,7 +31,8 @@ pub async fn order(path: &Path, route: &str) -> Result<Result<String, String>, F
     call(path, Method::POST, route).await
 }
 
-/// Like [`order`], for a route that changes nothing.
+/// Sends a read-only query to the process that listens on the Unix socket `path`. Returns its answer: `Ok` with the
+/// result, `Err` if it refused.
 ///
 /// # Errors
 /// [`FetchError`]. A refused query is not an error.
@@ -52,7 +53,7 @@ async fn call(path: &Path, method: Method, route: &str) -> Result<Result<String,
 type Answer = Result<(StatusCode, Bytes), FetchError>;
 
 /// Sends one request. The future is boxed, or each calling crate would compile the HTTP client again. It is `Sync`,
-/// because the released futures are.
+/// because the futures of the published functions are.
 fn ask<'a>(path: &'a Path, method: Method, route: &'a str) -> Pin<Box<dyn Future<Output = Answer> + Send + Sync + 'a>> {
     Box::pin(exchange(path, method, route))
 }
@@ -64,7 +65,7 @@ async fn exchange(path: &Path, method: Method, route: &str) -> Answer {
         source,
     };
     let uri: axum::http::Uri = Uri::new(path, route).into();
-    // A command may take long, such as a pruning.
+    // Only queries have a time limit, because a command such as `prune` may take long.
     let time_max = if method == Method::GET { QUERY_TIME_MAX } else { Duration::MAX };
     let request = Request::builder().method(method).uri(uri).body(Empty::new()).map_err(|e| unreachable(e.into()))?;
     let asking = async {
@@ -95,7 +96,7 @@ pub enum FetchError {
     Json(#[from] serde_json::Error),
 }
 
-/// Longest report a client of ours reads.
+/// The longest answer that is read from the status socket.
 const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
 /// How long a query may take. Longer than the process itself waits for a report.

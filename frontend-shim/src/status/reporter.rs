@@ -1,6 +1,7 @@
-//! Makes reports away from the runtime's workers.
+//! Builds status reports on blocking threads instead of the runtime's workers.
 //!
-//! A report may meet a disk that hangs. Each probe would then take one more worker, until none is left for any channel.
+//! Building a report may block on a disk that hangs. On the workers, each health probe would then block one more of
+//! them, until none is left for any channel.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +11,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use tokio::sync::Semaphore;
 
-/// Makes a few reports at a time. Clones share the bound.
+/// Builds reports, at most `AT_ONCE_MAX` at a time. Clones share that bound.
 #[derive(Clone)]
 pub struct Reporter<T> {
     make: Arc<dyn Fn() -> T + Send + Sync>,
@@ -29,10 +30,10 @@ impl<T: Send + 'static> Reporter<T> {
         Self { make, turns: Arc::new(Semaphore::new(AT_ONCE_MAX)) }
     }
 
-    /// A fresh report.
+    /// Builds a fresh report.
     ///
     /// # Errors
-    /// This report or earlier ones hang.
+    /// No report was ready within `TIME_MAX`, because this one or earlier ones hang.
     pub async fn report(&self) -> Result<T, NoReport> {
         let making = async {
             let (turn, make) = (Arc::clone(&self.turns).acquire_owned().await.ok()?, Arc::clone(&self.make));

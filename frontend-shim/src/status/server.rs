@@ -25,7 +25,7 @@ use crate::status::{NoReport, Reporter, StatusReport};
 /// Makes a fresh report; called for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
 
-/// The user at the other end of a connection. Further routes find it among the extensions of a request.
+/// The user at the other end of a connection to the status socket. Handlers find it among the extensions of a request.
 #[derive(Clone, Copy, Debug)]
 pub struct PeerUser(
     /// The user's id, if the operating system reports it.
@@ -49,7 +49,7 @@ pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()>
     serve_with(listener, report, Router::new()).await
 }
 
-/// Like [`serve`], with further routes of the process.
+/// Answers status requests on `listener`, and serves the routes `others` too.
 pub async fn serve_with(listener: UnixListener, report: MakeReport, others: Router) -> io::Result<()> {
     serve_boxed(listener, report, others).await
 }

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::identity::token::TokenKey;
 use crate::status::StatusReport;
 
-/// The section `token`. A process whose key is in a file has none.
+/// The section `token` of the status report. It is absent if the signing key is in a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenReport {
     /// The label of the token.
@@ -15,7 +15,7 @@ pub struct TokenReport {
 }
 
 impl TokenReport {
-    /// The complaint of a process whose token only a restart can reach again.
+    /// The health complaint when calls to the token hang, which only a restart can end.
     pub const HANGS: &str = "calls to the PKCS#11 token have not returned for minutes: restart this process";
 
     /// Adds the section of this token to a report.
@@ -26,7 +26,7 @@ impl TokenReport {
         report.complaints.extend(token.hangs().then(|| Self::HANGS.to_owned()));
     }
 
-    /// The section, if the report has it.
+    /// Reads the token's section from a status report, if it has one.
     #[must_use]
     pub fn find_in(report: &StatusReport) -> Option<Self> {
         Self::deserialize(report.sections.get(SECTION)?).ok()

@@ -39,7 +39,7 @@ impl<T> InOrder<T> {
         self.len() == 0
     }
 
-    /// Polls the oldest future. `None` if there is none.
+    /// Polls the oldest future, and removes it once it is ready. `None` if the queue is empty.
     pub(super) fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<T>> {
         match self {
             Self::Empty => Poll::Ready(None),

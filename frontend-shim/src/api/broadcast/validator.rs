@@ -18,7 +18,7 @@ use crate::audit::{Entry, Scrutiny, Text, Update, Way};
 use crate::channels::Channels;
 use crate::traces::{Subject, SubjectSlot};
 
-/// What the threads of a pool validate envelopes with.
+/// The state that a pool's threads need to validate envelopes.
 #[derive(Clone)]
 pub(super) struct Validator {
     pub(super) channels: Channels,
@@ -61,7 +61,8 @@ pub(super) struct Verdict {
     pub(super) validation: ValidationResult,
     /// The audit entry, if the envelope is a config update and the process has an audit log.
     pub(super) entry: Option<Box<Entry>>,
-    /// The envelope's digest, if a member has admitted it as an ordinary envelope, or has refused a known one.
+    /// The digest of an ordinary envelope that was admitted, or found in the cache of validated envelopes. Always
+    /// `None` in a standalone frontend.
     pub(super) digest: Option<EnvelopeDigest>,
 }
 
@@ -83,7 +84,8 @@ impl Validator {
         let _entered = Stage::Admission.enter();
         let copies = Vec::from_iter(jobs.iter().map(|job| copies::admit(&self.channels, &job.begin(), &self.timing)));
         let new = jobs.iter().zip(&copies).filter(|(_, copy)| copy.is_none()).map(|(job, _)| job.bytes.clone());
-        // Without a signer, a config update is refused as soon as its type is known.
+        // Pass no signer: a config update is then refused as soon as its type is known, and `finish` validates it in
+        // the signer's pool.
         let mut results = self.validate_with(new.collect(), None).into_iter();
         let finish = |(job, copy): (Job, Option<(ValidationResult, EnvelopeDigest)>)| match copy {
             Some((validation, digest)) => Some(Validation::Done((self.logged(validation, &job), digest).into())),

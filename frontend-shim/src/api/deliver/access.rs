@@ -9,8 +9,8 @@ use crate::admission::pool::ValidationPool;
 use crate::api::read_permit::ReadPermit;
 use crate::channels::Channel;
 
-/// The right of one request to be served. The policy's verdict holds until the channel has another configuration; the
-/// creator's certificate may expire at any time.
+/// The read permission of one Deliver request. The Readers policy is evaluated again only when the channel has another
+/// configuration. The creator's certificate may expire at any time.
 pub(super) struct Access {
     request: Envelope,
     pool: ValidationPool,

@@ -28,7 +28,7 @@ pub(super) fn note(
     let config = channel.config();
     let identity = config.msps().deserialise(&header.creator).ok()?;
     let organisations = || config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
-    // Without node OUs an orderer may be a peer too.
+    // Only peers of application organisations count. Without node OUs, an orderer's identity may pass for a peer's too.
     if !identity.may_be_peer() || !organisations().any(|it| it == identity.msp_id()) {
         return None;
     }

@@ -18,7 +18,7 @@ use crate::limits::DELIVER_BYTES_IN_FLIGHT;
 pub(super) struct InFlight {
     bytes: AtomicUsize,
     written: Notify,
-    /// Where the bytes of all streams are counted.
+    /// The process's counters, which sum the unwritten bytes of all streams.
     counters: Arc<Counters>,
 }
 
@@ -35,10 +35,10 @@ impl InFlight {
         Bytes::from_owner(Tracked { message, in_flight: Arc::clone(self), _block: block })
     }
 
-    /// Waits until there is capacity for the next block.
+    /// Waits until so few of the stream's bytes are unwritten that it may take the next block.
     pub async fn settle(&self) {
         while self.bytes.load(Ordering::Acquire) >= DELIVER_BYTES_IN_FLIGHT {
-            // A notification that comes between the check and the wait is kept.
+            // No wake-up is lost: `Notify` keeps a notification that comes between the check and the wait.
             self.written.notified().await;
         }
     }

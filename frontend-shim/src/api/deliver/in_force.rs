@@ -5,7 +5,8 @@ use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::{Envelope, metadata};
 use prost::Message;
 
-/// The number of the config block that this block names as the last one; its own if it is one.
+/// The number of the config block that governs this block: its own if it is a config block, or else the last config
+/// block that its metadata names.
 pub(super) fn config_block_of(block: &StoredBlock) -> Result<u64, String> {
     if block.config {
         return Ok(block.number);
@@ -15,7 +16,7 @@ pub(super) fn config_block_of(block: &StoredBlock) -> Result<u64, String> {
     metadata::last_config_index(&block).map_err(|error| error.to_string())
 }
 
-/// The sequence of the configuration in a config block. The configuration itself is skipped.
+/// Reads the config sequence from a config block, without decoding the configuration itself.
 pub(super) fn governing_sequence(config_block: &StoredBlock) -> Result<u64, String> {
     let number = config_block.number;
     let block = Block::decode(config_block.encoded()).map_err(|error| error.to_string())?;
@@ -26,14 +27,14 @@ pub(super) fn governing_sequence(config_block: &StoredBlock) -> Result<u64, Stri
     Ok(content.config.unwrap_or_default().sequence)
 }
 
-/// The one field of a `common.ConfigEnvelope` that is read.
+/// A `common.ConfigEnvelope` reduced to its field `config`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ConfigEnvelope {
     #[prost(message, optional, tag = "1")]
     config: Option<Config>,
 }
 
-/// The one field of a `common.Config` that is read.
+/// A `common.Config` reduced to its field `sequence`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Config {
     #[prost(uint64, tag = "1")]

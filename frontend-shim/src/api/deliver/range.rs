@@ -25,18 +25,19 @@ use crate::limits::DELIVER_READS_MAX;
 
 /// A block that is ready to be sent.
 pub(super) enum Block {
-    /// The block's whole message, and the stored block if the message shares its memory. While that is held, other
-    /// streams find it in the cache.
+    /// The block's whole message, and the stored block if the message shares its memory. While the stored block is
+    /// held, other streams find it in the cache.
     Whole(Bytes, Option<Arc<StoredBlock>>),
     InPieces(BlockPieces),
 }
 
-/// A request that is being served.
+/// The range of blocks that one Deliver request asks for, and the progress in serving it.
 pub(super) struct BlockRange {
     channel: Arc<Channel>,
     next: u64,
     stop: u64,
-    /// Has the newest configuration of the ledger been in force since the range began?
+    /// Whether the ledger's newest configuration has been seen in force. A range waits for that once, before its first
+    /// block.
     is_current: bool,
     is_done: bool,
     behavior: Behavior,
@@ -57,7 +58,7 @@ enum Behavior {
 }
 
 impl BlockRange {
-    /// Turns positions into numbers, or says why there is nothing to serve.
+    /// Turns the request's start and stop positions into block numbers, or returns the status that refuses the request.
     ///
     /// In a pruned ledger `oldest` is the first block of the unbroken chain. From `oldest` to `oldest` still means the
     /// genesis block, because scripts fetch it in that way.
@@ -119,7 +120,8 @@ impl BlockRange {
         }
         self.wait_for_next().await?;
         if !self.is_current {
-            // A reader that a later config block has removed gets no earlier blocks either.
+            // Wait for the ledger's newest configuration, so that a reader whom a later config block has removed gets
+            // no earlier blocks either.
             let height = *self.certified.borrow();
             if !self.channel.governed().covers_height(height) {
                 let newest = self.read(height.saturating_sub(1)).await?;
@@ -146,7 +148,7 @@ impl BlockRange {
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
         }
-        // The block is the one field of its message, after a tag and a length.
+        // The size of the response: the block is its only field, after a tag and a length.
         let bytes = 1 + prost::length_delimiter_len(stored.encoded_len()) + stored.encoded_len();
         if bytes > send_bytes_max && self.channel.traffic().on_block_unsent(bytes) {
             error!(channel = %self.channel.id(), bytes,
@@ -158,8 +160,8 @@ impl BlockRange {
         Ok(Block::Whole(stored.message(), Some(stored)))
     }
 
-    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a follower may look like a
-    /// peer, but fast-forwards by itself.
+    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a following orderer may look
+    /// like a peer, but skips pruned blocks by itself.
     fn note_pruned(&self) {
         if let (Some(peer), OutageTolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
             let pruned_below = Some(self.channel.ledger().first());
@@ -198,8 +200,9 @@ impl BlockRange {
         }
     }
 
-    /// Waits until the configuration that governs this block is in force here, so that a reader that it removes is not
-    /// checked against the older one. Blocks may reach the ledger earlier, for example after a restart.
+    /// Waits until the configuration that governs this block is in force here. Otherwise a reader whom that
+    /// configuration removes would be checked against the older one. A block may be in the ledger before its
+    /// configuration is in force, for example after a restart.
     async fn wait_for_config(&mut self, block: &StoredBlock) -> Result<(), Status> {
         let unusable = |why: String| {
             replica_host::paced!(
@@ -274,14 +277,15 @@ impl BlockRange {
                 self.channel.read_pace(),
                 error!(channel = %self.channel.id(), number, %error, "a block cannot be read")
             ),
-            // The runtime is going down.
+            // The task fails only when the tokio runtime is shutting down, or by a panic.
             Err(_) => {}
         }
         Err(Status::ServiceUnavailable)
     }
 }
 
-/// Permits to read a block from the disk. A block is read whole before it is known whether it may stay in memory.
+/// Bounds how many blocks are read from the disk at a time. A block is read whole before it is known whether it may
+/// stay in memory.
 static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
 /// How long a reader waits for a configuration before a warning is logged.

@@ -1,4 +1,5 @@
-//! The checks of a Deliver request that precede its positions, in Fabric's order (fabric-channel/CONTRACT.md#deliver).
+//! The checks of a Deliver request that come before its start and stop positions are resolved. Their order is Fabric's
+//! (fabric-channel/CONTRACT.md#deliver).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -32,14 +33,14 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    /// A connection whose requests need no binding.
+    /// A connection without a client certificate. Its requests need not name one.
     #[must_use]
     pub fn unbound(address: impl Into<String>) -> Self {
         Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None, key: None }
     }
 
-    /// A connection over TLS at a listener that requires certificates of clients and has verified this one, given in
-    /// DER.
+    /// A connection with mutual TLS, whose requests must name the client's certificate. `certificate` is in DER, and
+    /// the listener has verified it.
     #[must_use]
     pub fn over_tls(address: impl Into<String>, certificate: &[u8]) -> Self {
         let binding = TlsBinding::Required { certificate_hash: Sha256::digest(certificate).into() };
@@ -74,7 +75,7 @@ pub enum TlsBinding {
     },
 }
 
-/// The first checks: the envelope, its times and bindings, and the channel that it names.
+/// Decodes a request, checks its timestamp and its TLS binding, and finds the channel that it names.
 pub(super) fn open(
     request: Bytes,
     channels: &Channels,
@@ -97,7 +98,7 @@ pub(super) fn open(
     Ok((envelope, channel))
 }
 
-/// The next checks: the seek info, and whether the channel's state allows serving it.
+/// Decodes a request's seek info, and checks that the channel's state allows serving this reader.
 pub(super) fn seek(envelope: &Envelope, channel: &Channel) -> Result<(SeekInfo, OutageTolerance), RequestReject> {
     let seek = SeekInfo::decode(envelope.data().clone()).map_err(RequestReject::SeekInfo)?;
     let tolerance = OutageTolerance::of(envelope, &seek);

@@ -1,4 +1,4 @@
-//! Decides which troubles of a channel end a Deliver request (fabric-channel/CONTRACT.md#deliver).
+//! Decides which errors and outages of a channel end a Deliver request (fabric-channel/CONTRACT.md#deliver).
 
 use bytes::Bytes;
 use channel_life::serving::Reason;
@@ -15,7 +15,7 @@ use crate::channels::{Channel, ChannelState, Outage};
 /// Whether a reader still wants blocks from a channel that is in error or has an outage.
 #[derive(Clone, Debug)]
 pub(super) enum OutageTolerance {
-    /// The reader wants an error instead of blocks from such a channel.
+    /// The reader prefers an error to the blocks of a channel that is in error or has an outage.
     Strict {
         /// The hash of the TLS certificate that the request names; may be empty.
         tls_cert_hash: Vec<u8>,
@@ -47,8 +47,9 @@ impl OutageTolerance {
         !self.is_ended_by(channel, Outage::RejectedIdentity) && !self.is_ended_by(channel, Outage::Stalled)
     }
 
-    /// Whether a strict reader asks while this process knows that it lacks blocks. The missing blocks may admit the
-    /// reader, or include its first block. A best-effort reader asks only about the blocks that are here.
+    /// Whether this process knows that it lacks blocks, and the reader is strict. A 403 or 404 is not final then: the
+    /// missing blocks may admit the reader, or include its first block. A best-effort reader asks only about the blocks
+    /// that are here.
     pub(super) fn finds_outdated(&self, channel: &Channel) -> bool {
         let reason = channel.verdict().and_then(|verdict| verdict.reason());
         matches!((self, reason), (Self::Strict { .. }, Some(Reason::Behind | Reason::Fetching | Reason::CatchingUp)))
@@ -74,7 +75,8 @@ fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
 /// none. The MSP's name is compared first, which spares the validation of most readers' certificates.
 fn is_of_orderer(creator: &Bytes, config: &ChannelConfig) -> bool {
     let Ok(SerializedIdentity { mspid, .. }) = SerializedIdentity::decode(creator.clone()) else { return false };
-    // Without roles, a peer of the same organisation looks like an orderer, and peers must go elsewhere.
+    // Without node OUs, a peer of the same organisation looks like an orderer. It counts as a peer then, because peers
+    // must be sent to another orderer.
     let has_peers = config.bundle().application().is_some_and(|it| it.organizations.values().any(|id| *id == mspid));
     config.is_orderer_msp(&mspid)
         && config.msps().deserialise(creator).is_ok_and(|identity| identity.is_orderer().unwrap_or(!has_peers))

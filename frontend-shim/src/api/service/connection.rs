@@ -58,7 +58,8 @@ impl Service {
                 }
                 Err(error) => {
                     warn!(%error, "a client could not be accepted");
-                    // Most likely there are no file descriptors left: the next try would fail as fast.
+                    // Pause, because most likely no file descriptors are left, and the next `accept` would fail at
+                    // once.
                     tokio::time::sleep(ACCEPT_PAUSE).await;
                 }
             }
@@ -102,7 +103,7 @@ impl Service {
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
             Some(Ok(Ok(first))) if first.starts_with(&TLS_HANDSHAKE) => self.counters.on_tls_hello(),
             Some(Ok(Ok(first))) if !first.is_empty() => {}
-            // A client that connects and sends nothing is a probe, or not worth a slot.
+            // Close a connection that sends nothing. It is a health probe, or not worth a slot.
             _ => return,
         }
         self.counters.on_connection_opened();
@@ -149,7 +150,8 @@ impl Service {
                 ended = streams.run(connection.as_mut()) => return ended,
                 () = ending.cancelled() => connection.as_mut().graceful_shutdown(),
             }
-            // Streams that wait for the next block never end by themselves.
+            // Bound the graceful shutdown, because Deliver streams that wait for the next block never end by
+            // themselves.
             timeout(SHUTDOWN_GRACE, streams.run(connection)).await.unwrap_or(Ok(()))
         }
     }
@@ -203,13 +205,14 @@ fn http2_with(limits: TransportLimits, streams_max: u32, executor: NewStreams) -
     builder
 }
 
-/// Space for the first bytes, which are looked at before HTTP/2 begins; longer reads bypass it.
+/// The buffer for a connection's first bytes, which are checked for a TLS handshake before HTTP/2 begins. Longer reads
+/// bypass the buffer.
 const FIRST_READ_BYTES: usize = 1024;
-/// The type and the major version of the record with which TLS begins.
+/// The first two bytes of a TLS connection: the record type "handshake" and the major version.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
 /// Largest frame a client may send: large envelopes need fewer of them.
 const FRAME_BYTES: u32 = 64 * 1024;
-/// Bytes of a stream that HTTP/2 takes before they can leave.
+/// The most bytes of one stream that the HTTP/2 library buffers for sending.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;
 /// Pause after a client could not be accepted.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);

@@ -1,5 +1,4 @@
-//! Bounds the concurrency of clients, so that one host takes at most half of it.
-//! Connections and streams each have a bound.
+//! Bounds the numbers of client connections and of streams. One host may take at most half of each.
 //!
 //! A connection without a stream is evicted when a new one finds no slot. gRPC clients are notified and reconnect when
 //! they need to, so idle connections do no harm. Anyone can open streams, so they do not protect an unauthorised
@@ -52,7 +51,7 @@ struct Streams {
     idle_since: Instant,
 }
 
-/// The slot of a connection; dropping releases it.
+/// A connection's slot among the process's connections. Dropping it releases the slot.
 #[derive(Debug)]
 pub(super) struct Place {
     connections: Arc<Connections>,
@@ -134,13 +133,14 @@ impl Connections {
         busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
-    // No code panics while it holds the lock.
+    // Ignores poisoning: no code panics while it holds the lock.
     fn served(&self) -> MutexGuard<'_, Served> {
         self.served.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-/// A free slot, or one that is freed soon because `make_space` has evicted a connection.
+/// Takes a slot for a host. If none is free, has `make_space` evict a connection, and waits up to `PLACE_TIMEOUT` for a
+/// slot.
 async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce(Lack) -> bool) -> Result<Share, Lack> {
     match places.take(host, 1) {
         Ok(place) => return Ok(place),

@@ -22,7 +22,7 @@ impl Deadline {
         self.0.is_some_and(|end| end <= Instant::now())
     }
 
-    /// The messages up to the deadline, and then the status of the call.
+    /// Passes the messages on until the deadline. The last item is the call's status: OK or DEADLINE_EXCEEDED.
     pub(super) fn end<T>(
         self,
         messages: impl Stream<Item = Result<T, Status>>,

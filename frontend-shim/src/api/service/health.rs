@@ -35,7 +35,7 @@ pub(super) fn list(requests: impl Requests) -> impl Stream<Item = Result<Bytes, 
 }
 
 /// Answers `Watch`. The status never changes, so after one message the stream stays silent until its client or its
-/// connection leaves. It holds one of the connection's `places` that long.
+/// connection leaves. The stream holds one of the connection's watch permits, `places`, until then.
 pub(super) fn watch(
     requests: impl Requests,
     places: Arc<Semaphore>,
@@ -55,7 +55,7 @@ pub(super) fn watch(
     }))
 }
 
-/// The messages of a call.
+/// The stream of request messages of a health call.
 pub(super) trait Requests: Stream<Item = Result<Received, Status>> + Send + Unpin + 'static {}
 
 impl<R: Stream<Item = Result<Received, Status>> + Send + Unpin + 'static> Requests for R {}
@@ -74,21 +74,21 @@ fn answer(status: i32) -> Bytes {
     frame(&CheckResponse { status }.encode_to_vec())
 }
 
-/// `HealthCheckRequest`.
+/// gRPC's `HealthCheckRequest`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct CheckRequest {
     #[prost(string, tag = "1")]
     service: String,
 }
 
-/// `HealthCheckResponse`.
+/// gRPC's `HealthCheckResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct CheckResponse {
     #[prost(int32, tag = "1")]
     status: i32,
 }
 
-/// `HealthListResponse`.
+/// gRPC's `HealthListResponse`.
 #[derive(Clone, PartialEq, prost::Message)]
 struct ListResponse {
     #[prost(btree_map = "string, message", tag = "1")]

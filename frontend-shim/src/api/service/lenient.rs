@@ -12,7 +12,8 @@ use std::task::{Context, Poll, ready};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// A client's connection, whose inbound bytes are corrected.
+/// A client's connection whose inbound bytes are patched, so that the HTTP/2 library accepts what Fabric's server
+/// accepts.
 pub(super) struct Lenient<IO> {
     io: IO,
     frames: Frames,
@@ -73,8 +74,8 @@ impl Frames {
         let before = self.head_read;
         self.head_read += part.len();
         self.head[before..self.head_read].copy_from_slice(part);
-        // If a read ends between the frame's type and its flags, the frame stays as it is, and the HTTP/2 library
-        // counts it.
+        // Give an empty DATA frame a type that the HTTP/2 library skips. If a read ends between the frame's type and
+        // its flags, the frame stays as it is, and counts towards the library's limit.
         if before <= TYPE_AT && self.head_read > FLAGS_AT && self.head.starts_with(&EMPTY_DATA) {
             part[TYPE_AT - before] = UNKNOWN_TYPE;
         }
@@ -182,7 +183,8 @@ mod tests {
         [&[0x40], NAME, &length, value.as_bytes()].concat()
     }
 
-    /// A POST to `/` with a header `a: 5%`, whose body looks like all that is corrected.
+    /// A POST to `/` with a header `a: 5%`, and its body. The body imitates the frames that `Lenient` patches, and must
+    /// arrive unchanged.
     fn request(host: &str, empty_frames: usize) -> (Vec<u8>, Vec<u8>) {
         let headers = [&[0x83, 0x86, 0x84][..], &authority(host), b"\x00\x01a\x025%"].concat();
         let body = [frame(0, 0, 1, b""), frame(HEADERS, 4, 3, &authority("%"))].concat();
@@ -197,7 +199,7 @@ mod tests {
         (frames.concat(), body)
     }
 
-    /// The header and the body that the service gets.
+    /// Sends these bytes to an HTTP/2 server, and returns the header `a` and the body that its service gets.
     async fn served<IO>(sent: &[u8], wrap: impl FnOnce(tokio::io::DuplexStream) -> IO) -> Option<Vec<u8>>
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,

@@ -30,7 +30,7 @@ pub(super) struct MessageQuotas {
     unfinished: Mutex<UnfinishedMessages>,
 }
 
-/// The connection that messages come over. Clones share its state.
+/// The client connection that messages come over, as the quotas see it. Clones share its state.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
@@ -45,7 +45,7 @@ impl Sender {
     }
 }
 
-/// How long a message may stall.
+/// How long a message may stall before it is dropped: usually, and when others need its quota.
 #[derive(Clone, Copy, Debug)]
 struct StallTimeouts {
     usual: Duration,
@@ -61,7 +61,7 @@ struct UnfinishedMessages {
     searched: Instant,
 }
 
-/// A message of which a part has arrived.
+/// A message that has arrived only in part.
 #[derive(Debug)]
 pub(super) struct Unfinished {
     length: usize,
@@ -105,7 +105,8 @@ impl MessageQuotas {
         }
     }
 
-    /// Capacity for a message of `length` bytes; `None` if there is none now.
+    /// Takes quota for a message of `length` bytes, dropping stalled messages if necessary. `None` if there is not
+    /// enough.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
         let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
@@ -116,13 +117,13 @@ impl MessageQuotas {
         taken.ok()
     }
 
-    /// Capacity for a message that has arrived in one piece; `None` if there is none now. Falls back to the usual
-    /// quota.
+    /// Takes quota for a message that has arrived in one piece: from the reserve for such messages, or else from the
+    /// usual quota. `None` if there is not enough.
     pub fn take_for_whole(&self, host: Host, length: usize) -> Option<Share> {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Capacity for a message to wait unread. An unauthorised connection gets none: unread bytes stay in the
+    /// Takes quota for a message that must wait unread. An unauthorised connection gets none: unread bytes stay in the
     /// connection's buffers, which are not accounted.
     pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
@@ -132,7 +133,7 @@ impl MessageQuotas {
         Some([sender.waiting.take(Host::Here, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
     }
 
-    /// Begins to keep the bytes of a message.
+    /// Allocates the buffer of a message that arrives in pieces, and registers it for the search for stalled messages.
     pub fn begin(&self, length: usize, share: Share) -> Arc<Unfinished> {
         let part = Part { bytes: BytesMut::with_capacity(length), share, step: (Instant::now(), 0) };
         let message = Arc::new(Unfinished { length, part: Mutex::new(Some(part)) });
@@ -145,13 +146,13 @@ impl MessageQuotas {
         message
     }
 
-    /// The time until a stalled message is given up; `None` if that is now.
+    /// The time until a message is dropped unless it makes progress. `None` if that time is over.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
         let still = message.stalled_for()?;
         self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Gives up the stalled messages whose quota is needed.
+    /// Drops the stalled messages that hold quota of the exhausted limit.
     fn make_space(&self, allowance: &Arc<Allowance>, lack: Lack) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
@@ -165,7 +166,7 @@ impl MessageQuotas {
         }
     }
 
-    // No code panics while it holds the lock.
+    // Ignores poisoning: no code panics while it holds the lock.
     fn unfinished(&self) -> MutexGuard<'_, UnfinishedMessages> {
         self.unfinished.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -226,7 +227,7 @@ mod tests {
         Some(quotas.begin(LONG, quotas.take(host(number), LONG)?))
     }
 
-    /// Moves all that has happened so far into the past.
+    /// Simulates the passing of `time`, by moving all recorded instants into the past.
     fn let_pass(quotas: &MessageQuotas, time: Duration) {
         let mut unfinished = quotas.unfinished();
         unfinished.searched -= time;

@@ -25,7 +25,7 @@ use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
 pub(super) struct Messages<B = Incoming> {
     /// The request's body. `None` once nothing more is read.
     body: Option<B>,
-    /// What was read and belongs to no message yet.
+    /// The bytes that were read from the body but not yet assigned to a message.
     arrived: Bytes,
     next: Next,
     bounds: Bounds,
@@ -34,15 +34,15 @@ pub(super) struct Messages<B = Incoming> {
     timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// How long messages may be.
+/// The two limits on the length of a request's messages.
 pub(super) struct Bounds {
-    /// A longer message ends the stream, as at Fabric's server.
+    /// The transport's limit. A longer message ends the stream, as at Fabric's server.
     pub bytes_max: usize,
-    /// A message that is too long to be of use is discarded, and the stream goes on.
+    /// The service's limit. A longer message is discarded, and the stream goes on.
     pub useful: UsefulLength,
 }
 
-/// The length up to which a message can be of use.
+/// The longest message that a service could accept.
 pub(super) enum UsefulLength {
     UpTo(usize),
     /// The length of the largest envelope that one of these channels allows.
@@ -65,7 +65,7 @@ impl UsefulLength {
     }
 }
 
-/// The progress of the next message.
+/// How far the next message has been read.
 enum Next {
     /// The message's flag and length are being read: the buffer, and how many of its bytes have arrived.
     Head([u8; HEAD_BYTES], usize),
@@ -113,7 +113,7 @@ where
         }
     }
 
-    /// The next message, if enough has arrived.
+    /// Takes the next message out of the bytes that have arrived, or says whether bytes or quota are missing.
     fn take_message(&mut self) -> Result<Result<Received, Lacking>, Status> {
         loop {
             match &mut self.next {
@@ -188,14 +188,15 @@ where
         }
     }
 
-    /// The next bytes, or the end. Gives up a stalled message.
+    /// Polls the next bytes of the request's body; `None` at its end. Fails if an unfinished message has stalled for
+    /// too long.
     fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Status>> {
         loop {
             let Some(body) = &mut self.body else { return Poll::Ready(Ok(None)) };
             match Pin::new(body).poll_frame(cx) {
                 Poll::Ready(Some(Ok(frame))) => match frame.into_data() {
                     Ok(data) if !data.is_empty() => return Poll::Ready(Ok(Some(data))),
-                    // A server ignores trailers.
+                    // Skip empty frames and trailers, which a gRPC server ignores.
                     _ => {}
                 },
                 Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(Status::from_error(error.into()))),
@@ -241,7 +242,7 @@ impl Next {
 }
 
 impl Bounds {
-    /// Reads the head of a message.
+    /// Returns the length that a message's prefix announces. Fails if the message is too long or compressed.
     fn announced(&self, [flag, length @ ..]: [u8; HEAD_BYTES]) -> Result<usize, Status> {
         let length = u32::from_be_bytes(length) as usize;
         match flag {
@@ -280,8 +281,8 @@ mod tests {
     use crate::api::allowance::Host;
     use crate::api::grpc_frame::frame;
 
-    /// What comes out of a body that arrives in pieces of this length: messages, lengths of those that were discarded,
-    /// and an error at most.
+    /// Reads a body that arrives in pieces of this length. Returns its messages, the lengths of discarded ones, and at
+    /// most one error.
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
         let pieces: Vec<_> =
             body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();

@@ -39,11 +39,11 @@ impl Streams {
         self.new.clone()
     }
 
-    /// Runs the connection that has this executor, with its streams, to its end.
+    /// Polls the connection and its streams until the connection ends. The connection must use [`Self::executor`].
     pub(super) async fn run<C: Future>(&mut self, mut connection: Pin<&mut C>) -> C::Output {
         poll_fn(|context| {
-            // Poll the streams first, so that the connection writes their answers at once. No limit counts cancelled
-            // streams, so no new streams are accepted until those have ended.
+            // Poll the streams first, so that the connection writes their answers at once. Cancelled streams count
+            // towards no limit, so accept no new streams until the cancelled ones have ended.
             ready!(self.poll_open(context));
             let ended = connection.as_mut().poll(context);
             self.open.extend(self.new.0.lock().unwrap_or_else(PoisonError::into_inner).drain(..));
@@ -53,7 +53,7 @@ impl Streams {
         .await
     }
 
-    /// Ready when no stream has anything left to do now.
+    /// Polls the open streams. Ready when none of them can make progress.
     fn poll_open(&mut self, context: &mut Context<'_>) -> Poll<()> {
         if (0..ENDED_AT_ONCE_MAX).any(|_| self.open.poll_next_unpin(context) != Poll::Ready(Some(()))) {
             return Poll::Ready(());

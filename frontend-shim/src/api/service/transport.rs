@@ -41,8 +41,8 @@ impl Default for TransportLimits {
 }
 
 impl TransportLimits {
-    /// Ends a stream of framed messages, some of them in pieces, at one that is too long to be sent, with the error
-    /// text of Fabric's server. Counts the others as sent.
+    /// Ends a stream with the error of Fabric's server at the first message above `send_bytes_max`, and counts the
+    /// other messages as sent. The items of `pieces` are framed messages, or parts of them.
     pub(super) fn bound_sent<S>(
         self,
         pieces: S,
@@ -70,7 +70,7 @@ impl TransportLimits {
     }
 }
 
-/// The length of a message with its head, which is in the first piece.
+/// The length of a framed message, prefix included, read from the message's first piece.
 fn frame_len(first: &[u8]) -> usize {
     let length = first.get(1..).and_then(<[u8]>::first_chunk).map_or(0, |length| u32::from_be_bytes(*length));
     FRAME_HEAD_BYTES + length as usize

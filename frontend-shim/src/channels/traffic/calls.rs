@@ -27,7 +27,7 @@ pub struct CallSnapshot {
     pub begun: u64,
     /// Messages read from clients.
     pub messages_received: u64,
-    /// Messages handed to their connections.
+    /// Messages handed to the clients' connections for sending.
     pub messages_sent: u64,
     /// The durations of the ended calls, by Go's name of their status code. Only codes that have occurred.
     pub ended: Vec<(&'static str, Distribution)>,

@@ -1,4 +1,4 @@
-//! The counters of the client side over all channels.
+//! The counters of client connections, streams and answers, over all channels.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,7 +14,8 @@ use super::{
 };
 use crate::channels::Channels;
 
-/// The counters of the client side. All reported counts only grow, except for the bytes in flight.
+/// The counters of client connections, streams and answers. All reported counts only grow, except for the bytes in
+/// flight.
 #[derive(Debug, Default)]
 pub struct Counters {
     broadcast: [AtomicU64; BROADCAST_STATUSES.len()],
@@ -89,7 +90,8 @@ impl Counters {
         *refused.by_limit.entry(limit).and_modify(|count| *count += 1).or_insert(1)
     }
 
-    /// How many connections each limit has refused, if any: `all`, or that of one `address`.
+    /// How many connections each limit has refused. The keys are `all` for the total and `address` for one host's
+    /// limit.
     #[must_use]
     pub fn refused_connections(&self) -> BTreeMap<&'static str, u64> {
         self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner).by_limit.clone()
@@ -102,12 +104,12 @@ impl Counters {
         refused.last.as_ref().filter(|(at, _)| at.elapsed() < time).map(|(_, text)| text.clone())
     }
 
-    /// A connection has begun with a TLS handshake where HTTP/2 was due.
+    /// Counts a client that began a TLS handshake at a plaintext port.
     pub(crate) fn on_tls_hello(&self) {
         add_one(&self.tls_hellos);
     }
 
-    /// One side has refused a TLS handshake, for this reason. Returns how many have failed.
+    /// Counts a TLS handshake that either side refused, and keeps the reason. Returns the number of failed handshakes.
     pub(crate) fn on_handshake_failed(&self, why: String) -> u64 {
         let mut failed = self.failed_handshakes.lock().unwrap_or_else(PoisonError::into_inner);
         *failed = (failed.0 + 1, why);
@@ -174,12 +176,13 @@ impl Counters {
     pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
         let channels = channels.list();
         let known = channels.iter().map(|channel| channel.traffic().snapshot(channel.id().as_str()));
-        // No two series may have the same labels, and no channel has capitals in its name.
+        // Rename the label for unknown channels if a channel is called "unknown". No two series may have the same
+        // labels, and no channel has capitals in its name.
         let is_taken = channels.iter().any(|channel| channel.id().as_str() == UNKNOWN);
         known.chain([self.unknown.snapshot(if is_taken { "UNKNOWN" } else { UNKNOWN })]).collect()
     }
 
-    /// The counts now.
+    /// A snapshot of the counters, for the status report.
     #[must_use]
     pub fn report(&self) -> CountersReport {
         let counts = BROADCAST_STATUSES.iter().zip(&self.broadcast);

@@ -29,7 +29,7 @@ pub struct PoolSnapshot {
     pub pool: Pool,
     /// The streams in the pool. They are counted only if the pool has a limit.
     pub held: u64,
-    /// Streams that were turned away.
+    /// Streams that were refused for lack of a slot.
     pub rejected: u64,
 }
 

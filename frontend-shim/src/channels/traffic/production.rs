@@ -11,7 +11,8 @@ use bytes::Bytes;
 use mod_smart::Epoch;
 use replica_host::histogram::{Distribution, Histogram};
 
-/// The live counts. The lock is taken a few times for each block, never for an envelope.
+/// The counts of the blocks that were cut for one channel. The lock is taken a few times for each block, never for an
+/// envelope.
 #[derive(Debug, Default)]
 pub struct Production {
     state: Mutex<State>,
@@ -49,7 +50,7 @@ pub struct ProductionSnapshot {
 }
 
 impl Production {
-    /// Envelopes wait for the cut of block `number` from now on.
+    /// Records that block `number` has got its first envelope, which starts its fill time.
     pub fn on_cut_opened(&self, number: u64, now: Instant) {
         self.state().filling = Some((number, now));
     }
@@ -60,7 +61,7 @@ impl Production {
         if block.is_config {
             counts.config_blocks += 1;
         } else {
-            // A block whose cut never stood open was filled by a single request.
+            // A block that was never reported as open was filled by a single request, so its fill time is zero.
             let since = filling.take_if(|(number, _)| *number == block.header.number);
             self.fill_time.observe(since.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since)));
         }
@@ -82,7 +83,7 @@ impl Production {
         ProductionSnapshot { fill_time: self.fill_time.read(), ..self.state().counts }
     }
 
-    // No code panics while it holds the lock.
+    // Ignores poisoning: no code panics while it holds the lock.
     fn state(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -28,7 +28,7 @@ fn made(issuer: Option<&Made>, change: impl Fn(&mut CertificateParams)) -> Made 
     Made { der: certificate.unwrap().der().to_vec(), params, key }
 }
 
-/// Without the version and the extensions.
+/// Makes an X.509 certificate of version 1, which has neither a version field nor extensions.
 fn of_version_1(issuer: Option<&Made>) -> Made {
     let mut made = made(issuer, plain);
     let mut parts = Elements::new(&made.der).inside(der::SEQUENCE).unwrap();
@@ -134,7 +134,7 @@ async fn only_a_valid_authority_issues_certificates() {
     }
 }
 
-/// Here Fabric goes on, up to 100.
+/// This limit is stricter than Fabric's, whose search for a chain goes on for up to 100 checks.
 #[tokio::test(start_paused = true)]
 async fn a_client_has_at_most_ten_of_its_intermediates_tried() {
     let mut authorities = vec![made(None, authority)];

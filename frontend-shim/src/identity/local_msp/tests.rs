@@ -13,7 +13,7 @@ fn sample() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../orderer-node/tests/data/msp")
 }
 
-/// A copy of the sample to spoil.
+/// Copies the sample MSP folder, so that a test can damage it.
 fn copy() -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for folder in ["signcerts", "keystore", "cacerts"] {
@@ -58,7 +58,7 @@ fn the_key_is_found_among_others_whatever_its_name() {
     LocalMsp::load(copy.path(), "OrdererMSP").unwrap();
 }
 
-/// PEM that says it is a private key and is none.
+/// A PEM block that is labelled as a private key but holds none.
 fn no_key() -> String {
     let certificate = fs::read_to_string(sample().join("cacerts/ca.orderer.example.com-cert.pem")).unwrap();
     certificate.replace("CERTIFICATE", "PRIVATE KEY")
@@ -146,7 +146,7 @@ fn folders_as_kubernetes_mounts_them_and_the_roles_of_config_yaml_are_tolerated(
 #[test]
 fn an_unreadable_file_is_refused_only_if_it_may_be_needed() {
     let copy = copy();
-    // Not even root can read these.
+    // Dangling links make files that not even root can read.
     let dangle = |name: &str| std::os::unix::fs::symlink("nowhere", copy.path().join(name)).unwrap();
     for name in ["keystore/priv_sk.bak", "signcerts/.#cert.pem", "cacerts/..data_tmp"] {
         dangle(name);
@@ -202,7 +202,7 @@ fn an_expired_certificate_is_taken_and_known_to_have_expired() {
     }
 }
 
-/// An authority of this name, under another or under itself.
+/// Makes a certificate authority of this name, issued by `above` or else self-signed.
 fn authority(name: &str, above: Option<&Issuer>) -> (String, Issuer) {
     let (mut params, key) =
         (rcgen::CertificateParams::default(), rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap());

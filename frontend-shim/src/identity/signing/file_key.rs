@@ -80,8 +80,8 @@ impl FileKey {
 
 fn sign_ecdsa(pair: &EcdsaKeyPair, curve: Curve, message: &[u8]) -> Result<Vec<u8>, Unspecified> {
     let signature = if curve == Curve::P384 {
-        // The library signs on this curve with SHA-384 only. ECDSA treats a digest as a number, which leading zeros do
-        // not change.
+        // The library signs on P-384 with SHA-384 only, so pad the SHA-256 digest. ECDSA treats a digest as a number,
+        // which leading zeros do not change.
         let padded = [&[0; 16], &Sha256::digest(message)[..]].concat();
         pair.sign_digest(&Digest::import_less_safe(&padded, &digest::SHA384)?)?
     } else {

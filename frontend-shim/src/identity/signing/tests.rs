@@ -96,7 +96,7 @@ fn every_kind_of_key_signs_what_its_certificate_verifies() {
     }
 }
 
-/// Pins the derivation for the other kinds.
+/// Pins the derivation of secrets for the other kinds of keys.
 #[test]
 fn the_secret_of_a_key_is_the_hash_of_one_of_its_numbers_in_every_encoding() {
     let secret_of = |der: &[u8]| SigningKey::from_pem(der).unwrap().derive_secret(b"label");

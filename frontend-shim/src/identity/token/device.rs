@@ -15,7 +15,7 @@ pub trait Device: Send + Sync + 'static {
     /// Signs a message as Fabric does.
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Cause>;
 
-    /// The secret of the key under a label. Stores nothing.
+    /// The secret that belongs to the key under `label`: read from the token, derived, or newly made. Stores nothing.
     fn secret(&self, label: &[u8]) -> Result<Secret, Cause>;
 
     /// Stores the secret of a label.

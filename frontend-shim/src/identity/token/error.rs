@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-/// A token that does not do what is asked.
+/// A failure of a token, with the token's label.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("PKCS#11 token {label:?}: {cause}")]
 pub struct TokenError {
@@ -28,7 +28,7 @@ pub enum Cause {
     /// No private key has the `CKA_ID`, given in hexadecimal.
     #[error("no private key has the CKA_ID {0}; give the certificate's key this ID, or name its ID in AltID or KeyIDs")]
     NoKey(String),
-    /// A signature does not verify.
+    /// The token's signature does not verify under the certificate. Holds the key's `CKA_ID` in hexadecimal.
     #[error("the private key with the CKA_ID {0} does not belong to the certificate")]
     WrongKey(String),
     /// The data objects of this label do not hold one secret.
@@ -45,7 +45,7 @@ pub enum Cause {
         /// The token's answer.
         why: String,
     },
-    /// A call has not returned in this time.
+    /// A call to the token has not returned within this time.
     #[error("no answer within {0:?}; check the device, the connection to it and the log of its library")]
     Silent(Duration),
     /// Any other failure.

@@ -25,7 +25,8 @@ use super::settings::TokenSettings;
 /// A private key in a token. Its methods block the thread, but never for long.
 pub struct TokenKey {
     shared: Arc<Shared>,
-    /// The only lasting strong reference, so that the thread that drops the key closes the device's sessions.
+    /// The only lasting strong reference to the device. So the thread that drops the key is the one that closes the
+    /// device's sessions.
     _device: Arc<dyn Device>,
 }
 
@@ -111,8 +112,8 @@ impl TokenKey {
         self.shared.health().failure.clone().map(|cause| self.shared.named(cause))
     }
 
-    /// Whether the token fails while a call hangs. Only a restart ends such a call, and the library cannot be
-    /// initialised again until it has ended.
+    /// Whether the token is failing and a call to it has hung for minutes. Only a restart ends such a call, and the
+    /// library cannot be initialised again until the call has ended.
     pub(crate) fn hangs(&self) -> bool {
         self.failure().is_some()
             && self.shared.ongoing.oldest().is_some_and(|((), lasted)| lasted >= self.shared.times.hang)
@@ -221,7 +222,7 @@ impl Shared {
     }
 }
 
-/// Counts a call until it is dropped.
+/// A guard that counts one pending call to the token until it is dropped.
 struct Counted(Arc<AtomicUsize>);
 
 impl Counted {
@@ -286,8 +287,8 @@ const OPEN_TIME_MAX: Duration = Duration::from_secs(60);
 
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The most calls that may be pending: more than there are threads to wait for a token. The rest are abandoned calls,
-/// which are short probes.
+/// The most calls to the token that may be pending. This is more than there are threads that could wait for the token,
+/// so the excess consists of abandoned probes, which are short.
 const CALLS_MAX: usize = 1024;
 
 #[cfg(test)]

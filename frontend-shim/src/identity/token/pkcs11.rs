@@ -19,7 +19,8 @@ use super::device::{Device, Secret, SecretSource};
 use super::error::Cause;
 use super::settings::TokenSettings;
 
-/// What is signed to see that a token works. No protobuf message begins with a zero, so it means nothing in Fabric.
+/// The message that is signed to test a token. No protobuf message begins with a zero byte, so the signature means
+/// nothing in Fabric.
 pub(super) const PROBE: &[u8] = b"\0probe of a token";
 
 pub(super) struct Pkcs11Key {
@@ -115,7 +116,8 @@ impl Device for Pkcs11Key {
                 secret::write(&writable, &object, value)?;
                 tracing::info!(object, "stored a secret in the PKCS#11 token; back it up together with the key");
             }
-            // Another process with the same key may have stored one meanwhile.
+            // Read the secret back, because another process with the same key may have stored a different one
+            // meanwhile.
             if secret::read(session, &object)? == Some(value) { Ok(()) } else { Err(Cause::Secrets(object.clone())) }
         })
     }

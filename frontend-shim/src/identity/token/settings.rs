@@ -1,4 +1,4 @@
-//! Where a token's key is found: what matters of Fabric's `BCCSP.PKCS11`.
+//! The settings that locate a key in a token: the relevant part of Fabric's `BCCSP.PKCS11`.
 //!
 //! `Security`, `Hash` and `Immutable` only affect keys that Fabric generates, and `SoftwareVerify` has no effect on an
 //! orderer, which always verifies in software. They have no field here.

@@ -19,7 +19,7 @@ pub(super) fn check_body(body: &Bytes, expected: &[u8; 32]) -> Result<BlockData,
     Ok(data)
 }
 
-/// The whole block as every node writes it.
+/// Encodes the complete block from its certified header, its signatures and its data, exactly as every node writes it.
 pub(super) fn assemble(number: u64, certified: &Certified<Signed>, data: BlockData) -> Result<Bytes, CollectorError> {
     let malformed = || CollectorError::Metadata(number);
     let value = OrdererBlockMetadata::decode(certified.value.clone()).map_err(|_| malformed())?;

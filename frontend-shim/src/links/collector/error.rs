@@ -24,7 +24,7 @@ pub(crate) enum CollectorError {
 }
 
 impl CollectorError {
-    /// Whether the error is that of a file, which may be readable later, or repaired.
+    /// Whether the error is a failed or damaged ledger file, which may become readable again or be repaired.
     pub(super) const fn is_transient(&self) -> bool {
         matches!(
             self,

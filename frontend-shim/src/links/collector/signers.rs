@@ -1,5 +1,5 @@
-//! Learns from block signatures by which identities the members of an etcdraft channel sign. Members of earlier releases
-//! tell it in no other way.
+//! Learns from block signatures which identities the members of an etcdraft channel sign with. Members of earlier
+//! releases do not report their identity in any other way.
 
 use block_store::certificate::PushVerifier;
 use block_store::group::OrderingGroup;

@@ -18,7 +18,6 @@ impl ToNode {
         frame_head(kind::SUBMIT, request_bytes)
     }
 
-    /// The frame of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -109,7 +108,6 @@ impl Hello {
 }
 
 impl ToFrontend {
-    /// The frame of this message.
     #[must_use]
     pub fn encode(&self) -> Bytes {
         let mut writer = Writer::default();
@@ -255,7 +253,7 @@ fn decode_answer(reader: &mut Reader) -> Result<RequestAnswer, CodecError> {
     Ok(RequestAnswer { session, sequence, digest, answer })
 }
 
-/// Kinds of frames. The two directions do not share numbers, so a frame that comes back is refused.
+/// The kind bytes of frames. The two directions share no numbers, so a frame that is echoed back is refused.
 mod kind {
     pub(super) const HELLO: u8 = 1;
     pub(super) const SUBMIT: u8 = 2;

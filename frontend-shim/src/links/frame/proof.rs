@@ -17,7 +17,8 @@ pub struct EnrolmentProof {
     pub signature: Bytes,
 }
 
-/// What a proof signs. Each end computes it from its own view of the connection, so a proof is worthless on any other.
+/// The bytes that an enrolment proof signs. Each end computes them from its own view of the connection, so a proof is
+/// worthless on any other connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement(Vec<u8>);
 

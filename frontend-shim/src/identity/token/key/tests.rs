@@ -11,7 +11,7 @@ struct Fake {
     is_broken: AtomicBool,
     /// Write-locked to make signing hang.
     gate: RwLock<()>,
-    /// Only the first call waits at the gate.
+    /// Whether only the first call blocks on `gate`.
     hangs_once: bool,
     asked: AtomicUsize,
     derives: bool,

@@ -21,7 +21,7 @@ pub(super) fn object_label(label: &[u8], ski: &[u8; 32]) -> String {
 /// The secret in the data object of this label, if there is one. Several objects with the same value are accepted.
 pub(super) fn read(session: &Session, object: &str) -> Result<Option<[u8; 32]>, Cause> {
     let found = match session.find_objects(&[Attribute::Class(ObjectClass::DATA), Attribute::Label(object.into())]) {
-        // The token has no data objects.
+        // A token that refuses the search supports no data objects, so it holds no secret.
         Err(error) if is_refusal(&error) => return Ok(None),
         found => found?,
     };
@@ -81,7 +81,7 @@ pub(super) fn derive(session: &Session, key: ObjectHandle, curve: Curve) -> Resu
         Attribute::Token(false),
         Attribute::Sensitive(false),
         Attribute::Extractable(true),
-        // The whole coordinate, because tokens differ in the end at which they truncate.
+        // Ask for the whole x coordinate, because tokens differ in the end at which they truncate it.
         Attribute::ValueLen((point.len() / 2).try_into()?),
     ];
     let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), &point));

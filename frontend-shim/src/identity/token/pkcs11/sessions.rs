@@ -26,7 +26,7 @@ pub(super) struct Sessions {
     count_max: usize,
     idle: Mutex<Vec<Connection>>,
     returned: Condvar,
-    /// Held during a login, so that a wrong PIN is tried only once.
+    /// The token's refusal of the PIN, if any. The lock is held during a login, so that a wrong PIN is tried only once.
     refused_pin: Mutex<Option<Cause>>,
 }
 
@@ -79,7 +79,7 @@ impl Sessions {
             let connection = self.take(*generation, &find)?;
             let result = work(&connection.session, connection.key);
             if matches!(result, Err(Cause::Failed(_) | Cause::WrongKey(_))) {
-                // The other sessions have probably ended too.
+                // Close the idle sessions too, because they have probably ended with the failed one.
                 let ended = std::mem::take(&mut *self.idle());
                 drop(ended);
             } else {
@@ -105,7 +105,8 @@ impl Sessions {
         find: impl Fn(&Session) -> Result<ObjectHandle, Cause>,
     ) -> Result<Connection, Cause> {
         let mut idle = self.idle();
-        // Finalising has closed the older sessions, and their handles may now name other ones.
+        // Forget sessions from before the library was initialised again, without closing them. Finalising has closed
+        // them, and their handles may name other sessions.
         idle.extract_if(.., |connection| connection.generation != generation).for_each(std::mem::forget);
         if let Some(connection) = idle.pop() {
             return Ok(connection);
@@ -151,7 +152,7 @@ impl Sessions {
     fn initialise_again(&self) {
         let Some(mut generation) = self.owns_library.then(|| GENERATION.try_write().ok()).flatten() else { return };
         *generation += 1;
-        // A failure shows in the next call.
+        // Ignore errors: a library that failed to initialise fails the next call to the token.
         drop(self.library.clone().finalize());
         drop(initialise(&self.library));
     }
