@@ -63,7 +63,8 @@ impl Artifact {
                 let tree = ConfigTree::decode(bytes).ok()?;
                 tree.group("Orderer").is_some().then_some(Self::Config(tree))
             }
-            // `SignedUpdate::read` accepts every form of an update; here they are told apart.
+            // `SignedUpdate::read` accepts every form of an update, so compare the bytes to tell which form the file
+            // has.
             Kind::UpdateEnvelope => {
                 let update = SignedUpdate::read(bytes).ok()?;
                 let outer = ConfigUpdateEnvelope::decode(bytes.clone()).ok()?;
@@ -120,7 +121,8 @@ pub(crate) fn read_bundle(path: &Path, channel: Option<&str>) -> anyhow::Result<
     Bundle::from_stored(channel, tree).with_context(|| format!("{}: not a valid configuration", path.display()))
 }
 
-/// The channel, if the file names it, and its configuration.
+/// Reads a configuration from a config block, a CONFIG envelope or a bare `Config`. Also returns the channel's name, if
+/// the file has it.
 pub(crate) fn read_config(path: &Path) -> anyhow::Result<(Option<String>, ConfigTree)> {
     let found = match Artifact::read(path, None)? {
         Artifact::Config(tree) => return Ok((None, tree)),

@@ -13,7 +13,7 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Bytes> {
     Ok(replica_host::files::read_at_most(path, FILE_BYTES_MAX)?.into())
 }
 
-/// Reads a certificate for a channel configuration.
+/// Reads a certificate file, and returns it as PEM that can go into a channel configuration.
 pub(crate) fn read_certificate(path: &Path) -> anyhow::Result<Bytes> {
     let pem = credentials::certificates_for_fabric(&replica_host::files::read(path)?);
     Ok(pem.with_context(|| path.display().to_string())?.into())

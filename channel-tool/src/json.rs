@@ -1,7 +1,7 @@
 //! JSON in the shape of Fabric's `configtxlator`: nested messages decoded, bytes in Base64, 64-bit numbers as strings.
 //!
-//! What cannot be decoded stays Base64. Fields of the configuration tree that are not known, which Fabric's tool
-//! drops, are shown under `unknown_fields`.
+//! Bytes that cannot be decoded stay Base64. Unknown fields of the configuration tree, which Fabric's tool drops, are
+//! shown under `unknown_fields`.
 
 mod definition;
 mod lazy;

@@ -68,16 +68,16 @@ pub fn write_update(
     crate::report::write_update(current, out, report, edit)
 }
 
-/// The whole command line. [`Arguments`] is released and cannot grow, so later subcommands are added here.
+/// The whole command line. [`Arguments`] is a published interface and cannot grow, so later subcommands are added here.
 #[must_use]
 pub fn command_line() -> clap::Command {
     Arguments::command().mut_subcommand("update", MarkCommand::augment_subcommands)
 }
 
-/// Runs what [`command_line`] has matched.
+/// Runs the subcommand that [`command_line`] has parsed.
 ///
 /// # Errors
-/// As [`run`].
+/// [`Usage`] if the arguments are invalid, anything else if the input is invalid or what is asked for is refused.
 pub fn run_matched(matches: &ArgMatches, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match matches
         .subcommand_matches("update")

@@ -21,7 +21,7 @@ pub fn main() -> ExitCode {
     }
 }
 
-/// The standard output, or its first error.
+/// The buffered standard output, replaced by the error once a write has failed.
 struct Output(io::Result<BufWriter<StdoutLock<'static>>>);
 
 impl Output {

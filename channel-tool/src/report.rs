@@ -1,6 +1,6 @@
-//! What administrators read about a channel's configuration and its updates.
+//! The text reports for administrators about a channel's configuration and its updates.
 //!
-//! The commands `channel` and `orderer settings` share it. It is no interface for other programs.
+//! The commands `channel` and `orderer settings` share this module. It is no interface for other programs.
 
 pub mod display;
 mod draft;

@@ -34,7 +34,7 @@ pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report
     }
 }
 
-/// The version of each element, under its kind and path.
+/// The version of each element of a configuration tree, keyed by the element's kind and path.
 fn versions(root: &Group) -> BTreeMap<String, u64> {
     let mut found = BTreeMap::new();
     collect("/Channel", root, &mut found);

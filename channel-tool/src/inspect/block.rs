@@ -39,7 +39,7 @@ pub(super) fn describe(block: &Block, report: &mut Report) {
             Err(why) => line!(report, "    {index}: {why}"),
         }
     }
-    // Peers do not check the encoding of a lone CONFIG envelope, so this does not either.
+    // Every entry must be canonical, except that a lone CONFIG envelope may lack its signature, as in a genesis block.
     if let Err(why) = block::check_entries(block.entries()) {
         line!(report, "  data form      {why}");
     }

@@ -1,6 +1,7 @@
 //! A JSON value whose lists and maps are made while they are written.
 //!
-//! As a `serde_json::Value`, an entry of two bytes would take up to a KiB, and as much again as text.
+//! This bounds memory. As a `serde_json::Value`, a protobuf entry of two bytes would take up to a KiB, and as much
+//! again as text.
 
 use std::cell::Cell;
 use std::io;

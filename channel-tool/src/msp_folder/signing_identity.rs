@@ -21,8 +21,8 @@ pub(crate) struct SigningIdentity {
 }
 
 impl SigningIdentity {
-    /// The first certificate in `signcerts`, and the key in `keystore` that belongs to it, whatever its file is
-    /// called.
+    /// Reads the first certificate in `signcerts`, and the key in `keystore` that belongs to it, whatever the key's
+    /// file is called.
     pub(crate) fn read(folder: &Path, msp_id: &str) -> anyhow::Result<Self> {
         let name = || folder.display().to_string();
         let pem = pem_files(&folder.join("signcerts"))?.into_iter().next();

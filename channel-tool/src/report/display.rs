@@ -17,8 +17,8 @@ pub use value::{Lines, value_lines};
 
 use crate::report::time;
 
-/// Where a report goes. It can be far longer than the file that it describes, so it is written line by line. A writer
-/// that can fail keeps its own error.
+/// The destination of a report. A report can be far longer than the file that it describes, so it is written line by
+/// line. Write errors are ignored, so a writer that can fail must remember its error.
 pub type Report<'a> = dyn fmt::Write + 'a;
 
 /// Appends a line to a report.
@@ -49,7 +49,7 @@ pub fn name(certificate: &Certificate) -> &str {
     parts.last().unwrap_or(subject)
 }
 
-/// The first octets of SHA-256 over the public key.
+/// A short fingerprint of a certificate's public key: the first octets of its SHA-256, in hexadecimal.
 pub fn fingerprint(certificate: &Certificate) -> String {
     let hash = Sha256::digest(certificate.spki_der());
     hex::encode(&hash[..FINGERPRINT_OCTETS])

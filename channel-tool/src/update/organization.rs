@@ -66,7 +66,8 @@ fn definition(arguments: &OrgAddArgs, side: OrganizationSide) -> anyhow::Result<
     })
 }
 
-/// Addresses from the command line replace those in the definition.
+/// Replaces the endpoints and anchor peers in an organisation's definition by those from the command line, if any are
+/// given.
 fn with_addresses(mut group: Group, endpoints: &[String], anchor_peers: &[(String, u16)]) -> Group {
     let value = |message: Vec<u8>| Value { value: message.into(), mod_policy: "Admins".to_owned(), ..Value::default() };
     if !endpoints.is_empty() {

@@ -47,8 +47,9 @@ impl Chain {
         self.config.sequence()
     }
 
-    /// The time of the last block. Unless the configuration names its settings, the group is taken to have equal
-    /// weights and Byzantine faults: no group of these consenters needs more clocks.
+    /// The time of the last block, from its signers' clocks. Unless the configuration names its settings, the group is
+    /// assumed to have equal weights and Byzantine faults, because no other group of these consenters needs more
+    /// clocks.
     pub(super) fn time(&self) -> Option<BlockTime> {
         let (header, metadata, config) = self.last.as_ref()?;
         let verifier = PushVerifier::new(config, Arc::new(ordering_group(config).ok()?));
@@ -139,7 +140,8 @@ mod tests {
         assert!(text.contains("the update that it names leads to another configuration"), "{text}");
         let text = refusal(&self::altered(|content| content.last_update = None));
         assert!(text.contains("does not say which update led to its configuration"), "{text}");
-        // Signed again without a change, it is accepted: the refusals above do not come from re-signing.
+        // The block is accepted when it is signed again without a change, so the refusals above do not come from
+        // re-signing.
         assert!(chain().next_config(&self::altered(|_| {})).is_ok());
     }
 
@@ -164,7 +166,7 @@ mod tests {
         assert!(refusal(&unsigned).contains("signature of the CONFIG envelope"));
     }
 
-    /// The channel before its real change.
+    /// The test channel at its genesis block, before the recorded configuration change.
     fn chain() -> Chain {
         let genesis = block("bft/genesis");
         Chain::new(ChannelConfig::from_block(&genesis).unwrap(), 0, 0, [0; 32])
@@ -178,7 +180,8 @@ mod tests {
         format!("{:#}", chain().next_config(block).unwrap_err())
     }
 
-    /// The real change with another content, signed by one of the real orderers.
+    /// The recorded config block with its content altered by `change`, and signed again by one of the channel's
+    /// orderers.
     fn altered(change: impl FnOnce(&mut ConfigContent)) -> Block {
         let mut block = real();
         let envelope = Envelope::decode(block.entries()[0].clone()).unwrap();

@@ -16,7 +16,7 @@ use crate::failure::usage;
 use crate::files;
 
 /// Whether the file begins with the magic bytes of evidence, which no block does, or is named `*.evidence`. The name
-/// counts so that a block under such a name fails, instead of passing for a proof.
+/// counts too, so that a block with such a name fails to verify instead of seeming to be valid evidence.
 pub(super) fn is_evidence(path: &Path) -> bool {
     let mut beginning = [0; Evidence::MAGIC.len()];
     path.is_file()

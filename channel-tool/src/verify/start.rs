@@ -11,7 +11,7 @@ use fabric_proto::metadata::last_config_index;
 use super::chain::Chain;
 use super::read_block;
 
-/// A block that the user trusts.
+/// A block that the user trusts, named by its number and header hash.
 #[derive(Debug)]
 pub(super) struct Trusted {
     pub(super) number: u64,
@@ -72,7 +72,7 @@ pub(super) fn from_trusted(
     Ok(Chain::new(config, config_number, number, header.hash()))
 }
 
-/// The header, if its data hash matches the data.
+/// The block's header. Fails unless the header's data hash matches the block's data.
 fn checked_header(block: &Block) -> anyhow::Result<&BlockHeader> {
     let header = block.header.as_ref().context("no header")?;
     ensure!(header.fits_trusted(block.entries()), "the data hash in the header is not that of the data");

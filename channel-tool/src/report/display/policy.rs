@@ -76,8 +76,8 @@ fn write_rule(rule: &SignaturePolicy, principals: &[String], limit: usize, text:
     ControlFlow::Continue(())
 }
 
-/// A principal as text. The decoder sees the parts of a combined principal as opaque bytes, so `depth` bounds their
-/// nesting here.
+/// A principal as text. Combined principals nest inside opaque bytes, where the protobuf decoder's recursion limit does
+/// not apply, so `depth` bounds their nesting.
 fn principal(message: &MspPrincipal, depth: usize) -> String {
     let bytes = &message.principal[..];
     let words = match Classification::try_from(message.principal_classification) {

@@ -67,8 +67,8 @@ fn one(line: impl Into<String>) -> Lines {
     Box::new(once(line.into()))
 }
 
-/// Lists the capabilities. A mark that holds shared settings gets a line for each setting, so that a comparison shows
-/// those that change.
+/// Lists the capabilities. A group mark that holds shared settings gets a line for each setting, so that a diff shows
+/// the settings that change.
 fn capabilities(message: Capabilities) -> Lines {
     let (mut names, mut settings) = (Vec::new(), Vec::new());
     for name in message.capabilities.into_keys() {

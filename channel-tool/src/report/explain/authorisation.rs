@@ -19,8 +19,8 @@ use crate::report::display::{Report, line};
 /// The verified signatures of an update.
 #[derive(Debug, Default)]
 pub struct Signers {
-    /// The valid identities whose signatures count. Only a principal of nominal anonymity would take an invalid one, and
-    /// the verdict on the update does not rest on this list.
+    /// The valid identities whose signatures count. Invalid identities are left out, although a principal of nominal
+    /// anonymity would accept one. That affects only the report: the verdict on the update does not use this list.
     good: Vec<Identity>,
     lines: Vec<String>,
 }

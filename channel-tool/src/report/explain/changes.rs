@@ -46,7 +46,7 @@ fn describe_change(path: &str, old: Content<'_>, new: Content<'_>, report: &mut 
     }
     // Print only the lines that differ, because lists may be long.
     for (side, these, others) in [("old", old, new), ("new", new, old)] {
-        // Not `collect`, which would hold all repeated lines at once.
+        // Use `extend`, because `collect` would hold all repeated lines in memory at once.
         let mut distinct = BTreeSet::new();
         distinct.extend(lines(path, others));
         lines(path, these)

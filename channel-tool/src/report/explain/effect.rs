@@ -1,4 +1,6 @@
-//! The part of a report that says whether the channel can go on: the nodes' guard, without what only they know.
+//! The part of a report that says whether the channel could go on after an update.
+//!
+//! It runs the nodes' own checks (`guard`), without the facts that only running nodes know.
 
 use blockcutter::update_rule::Signers;
 use channel_life::guard::{self, Authors, Known};
@@ -8,7 +10,7 @@ use fabric_channel::{Bundle, ChannelConfig};
 use crate::report::display::{Report, line};
 use crate::report::time;
 
-/// Runs the nodes' guard on an update, and prints its warnings.
+/// Runs the checks by which nodes refuse an update that would stop the channel, and prints their warnings.
 ///
 /// # Errors
 /// The channel would stop, so the nodes refuse the update.

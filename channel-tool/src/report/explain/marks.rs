@@ -29,7 +29,7 @@ pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) 
     if next.named_settings().is_none() {
         return Ok(());
     }
-    // If no group can be formed, as when two consenters share a key, the part on the consenters reports that.
+    // If no group can be formed, as when two consenters share a key, the report's part on the consenters says so.
     let Ok(group) = ordering_group(next) else { return Ok(()) };
     if let Some(misfit) = group.misfit() {
         line!(report, "note: the channel's weights lapse: {misfit}");
@@ -46,7 +46,7 @@ pub fn check_marks(current: &Bundle, next: &ChannelConfig, report: &mut Report) 
     Ok(())
 }
 
-/// How many members the group of this configuration needs to begin, in words.
+/// How many members a new group of this configuration needs to begin: a number, or "all".
 pub(super) fn founders(config: &ChannelConfig) -> String {
     let fewer_than_all = ordering_group(config).ok().and_then(|group| {
         let view = group.view();

@@ -33,7 +33,8 @@ pub fn check_consenters(current: &Bundle, next: &ChannelConfig, report: &mut Rep
     }
 }
 
-/// Warns when the last application organisation is removed: Fabric's ANY policies over them then accept every signer.
+/// Warns when the last application organisation is removed: Fabric's ANY policies over those organisations then accept
+/// every signer.
 pub fn check_members(current: &Bundle, next: &ChannelConfig, report: &mut Report) {
     let organizations =
         |bundle: &Bundle| bundle.tree().group("Application").map_or(0, |application| application.groups.len());
