@@ -75,15 +75,15 @@ pub use self::write::SettingsFile;
 /// The settings in force. Every path is absolute or relative to the working directory, and every address is parsed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Config {
-    /// Where clients, peers and (without `cluster`) other nodes connect.
+    /// Where clients and peers connect. Other nodes connect here too, unless `cluster` is set.
     pub listen_address: ListenAddress,
-    /// TLS of that listener; without it the listener speaks gRPC in the clear and nothing else.
+    /// The TLS settings for `listen_address`. Without TLS, that listener serves only plaintext gRPC.
     pub tls: Option<TlsFiles>,
-    /// A listener of its own for other nodes and frontends.
+    /// A separate listener for other nodes and frontends.
     pub cluster: Option<ClusterListen>,
-    /// The certificate and key shown to nodes that connect to this one: those of the listener for nodes.
+    /// The server certificate and key of the listener to which other nodes connect.
     pub mesh_identity: CertificateFiles,
-    /// The certificate and key with which this process dials nodes. By default they are `mesh_identity`.
+    /// The client certificate and key with which this process dials nodes. Defaults to `mesh_identity`.
     pub mesh_client_identity: CertificateFiles,
     /// Where a standalone frontend serves clients, in place of `listen_address`.
     pub listeners: Vec<ClientListener>,
@@ -93,22 +93,22 @@ pub struct Config {
     pub token: Option<TokenSettings>,
     /// Ledgers, checkpoints and, without `journal_dir`, journals live below this folder.
     pub data_dir: PathBuf,
-    /// Where journals live instead; a faster disk, for example.
+    /// The folder for journals, if not `data_dir`. It may be on a faster disk, for example.
     pub journal_dir: Option<PathBuf>,
     pub(crate) fabric_folders: FabricFolders,
     /// Whether the journal waits for the disk.
     pub durability: Durability,
-    /// How far the node relies on frontends.
+    /// Whether the node verifies clients' signatures itself, or trusts the frontends to have done so.
     pub verification: Verification,
     /// Genesis blocks of the channels to join at start.
     pub channels: Vec<PathBuf>,
     /// Address overrides: the `host:port` in the channels' configurations, and the one to dial instead.
     pub addresses: BTreeMap<String, String>,
-    /// Limits of the protocol. [`Config::group_settings`] wins where both have a value.
+    /// Limits of the protocol. [`Config::group_settings`] takes precedence where both have a value.
     pub limits: Limits,
-    /// What the members of a group share besides the channels' configurations.
+    /// The settings that all members of a group must share, besides the channels' configurations.
     pub group_settings: GroupSettings,
-    /// To which level groups may rise, and when they end.
+    /// This node's settings for the life cycle of its groups, such as the highest level and when an idle group ends.
     pub group_life: GroupLife,
     /// Unix sockets to serve on.
     pub sockets: Sockets,
@@ -118,15 +118,15 @@ pub struct Config {
     pub signature_tables: bool,
     /// Whether the process reports the processor time of each stage.
     pub stage_times: bool,
-    /// Whether every entry to a stage is timed, not one of many.
+    /// Whether every entry to a stage is timed, instead of a sample.
     pub stage_times_exact: bool,
-    /// The channel participation API.
+    /// The listener for the channel participation API.
     pub admin: Option<HttpListener>,
-    /// Health, metrics, the log levels and the version.
+    /// The listener for health, metrics, log levels and the version.
     pub operations: Option<HttpListener>,
     /// Where metrics are published.
     pub metrics: MetricsProvider,
-    /// What the channel participation API may do.
+    /// The settings of the channel participation API.
     pub participation: Participation,
     /// How requests of clients are authenticated.
     pub authentication: Authentication,
@@ -144,7 +144,7 @@ pub struct Config {
     pub traces: TraceSettings,
     /// What to log, in the syntax of `FABRIC_LOGGING_SPEC`.
     pub log: String,
-    /// How a line of the log looks, as [`crate::operations::logging`] says; empty for Fabric's own shape.
+    /// The format of log lines (see [`crate::operations::logging`]). Empty for Fabric's default format.
     pub log_format: String,
 }
 
@@ -169,7 +169,8 @@ impl Config {
         LocalMsp::load_with_token(&self.msp.dir, &self.msp.keystore, self.token.as_ref(), &self.msp.id)
     }
 
-    /// The journals' folder once a start has moved them out of `Consensus.WALDir`. `None` is the data folder.
+    /// The folder that holds the journals once a start has moved them out of `Consensus.WALDir`. `None` stands for the
+    /// data folder.
     pub(crate) fn journal_dir_after_start(&self) -> Option<&PathBuf> {
         self.fabric_folders.journal_move.as_ref().map_or(self.journal_dir.as_ref(), |plan| plan.to.as_ref())
     }
@@ -180,27 +181,26 @@ impl Config {
 pub struct CertificateFiles {
     /// The certificate, followed by intermediates if there are any.
     pub certificate: PathBuf,
-    /// Its private key, PKCS#8 or SEC 1.
+    /// The certificate's private key, in PKCS#8 or SEC 1.
     pub key: PathBuf,
 }
 
 /// TLS of the listener for clients (fabric-channel/CONTRACT.md#transport).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsFiles {
-    /// What the server shows.
+    /// The server's certificate and key.
     pub server: CertificateFiles,
     /// Whether clients must show a certificate that chains to an accepted authority.
     pub client_auth_required: bool,
     /// Authorities accepted besides those of the channels' organisations; PEM files.
     pub client_root_cas: Vec<PathBuf>,
-    /// A client certificate that was valid this long ago is accepted too.
+    /// A client certificate is also accepted if it was valid this long ago.
     pub time_shift: Duration,
 }
 
 /// The separate listener for nodes and frontends. Always TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterListen {
-    /// Where it listens.
     pub listen_address: ListenAddress,
 }
 
@@ -209,7 +209,7 @@ pub struct ClusterListen {
 pub struct LocalMspFiles {
     /// The folder, laid out as in fabric-channel/CONTRACT.md#local-msp.
     pub dir: PathBuf,
-    /// Where the private key is looked for; `keystore/` in that folder unless the configuration says otherwise.
+    /// The folder that holds the private key. Defaults to `keystore/` in `dir`.
     pub keystore: PathBuf,
     /// The MSP ID of the organisation that owns the node.
     pub id: String,

@@ -254,7 +254,7 @@ fn leftovers(description_file: &Path) -> String {
     }
 }
 
-/// More would only compete for the processors.
+/// The limit of `--frontends`. More would only compete for the processors.
 const FRONTENDS_MAX: i64 = 64;
-/// More than one machine can sign.
+/// The limit of `--load`, in envelopes per second. One machine cannot sign this many.
 const RATE_MAX: i64 = 1_000_000;

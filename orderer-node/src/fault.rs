@@ -18,34 +18,31 @@ use crate::sessions::credential_store::CredentialError;
 /// Why a node cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
-    /// The journal, a checkpoint or a task of a replica.
+    /// The journal, a checkpoint or a task of a replica has failed.
     #[error(transparent)]
     Host(#[from] HostFault),
-    /// A ledger.
     #[error("ledger: {0}")]
     Ledger(#[from] LedgerError),
     /// A ledger could not be made durable.
     #[error("channel {channel}: the ledger cannot be made durable: {error}")]
     Unsynced {
-        /// The ledger's channel.
         channel: ChannelId,
-        /// Why the sync failed.
         #[source]
         error: Arc<LedgerError>,
     },
-    /// A state that a quorum signed cannot be read here: this program is not the one that wrote it.
+    /// A state that a quorum has signed cannot be read, because a different program wrote it.
     #[error("the state of the others cannot be restored: {0}")]
     State(#[from] blockcutter::RestoreError),
-    /// The credentials of frontends.
+    /// The frontends' credentials cannot be stored or read.
     #[error("frontends: {0}")]
     Credentials(#[from] CredentialError),
     /// A block could not be signed.
     #[error("cannot sign blocks: {0}")]
     Signing(String),
-    /// The token with the signing key fails. Whoever needs the signature tries again, so this does not stop a node.
+    /// The token with the signing key has failed. Callers retry the signature, so this fault does not stop a node.
     #[error(transparent)]
     Token(#[from] frontend_shim::identity::token::TokenError),
-    /// Ours differs from what we stored before: a fork inside this node.
+    /// A decided block differs from the one stored under its number: a fork inside this node.
     #[error(
         "channel {channel}: block {number} was decided again with another header; the data folder does not belong to this history"
     )]
@@ -61,14 +58,14 @@ pub enum Fault {
         /// The channel's name.
         channel: String,
     },
-    /// The group goes on by rules that this release does not have.
+    /// The group has risen to a level that this release does not have.
     #[error(
         "its ordering group goes on at level {0}, and this release executes levels up to {highest}: start a release with level {0}, which goes on from here",
         highest = blockcutter::Level::HIGHEST
     )]
     Level(blockcutter::Level),
-    /// A quorum has accepted a command that this release does not know. Skipping it would produce other blocks than
-    /// theirs.
+    /// A quorum has accepted a command that this release does not know. Skipping the command would produce different
+    /// blocks than the other members make.
     #[error(
         "instance {0} holds a command that this release does not know ({1}): start the release of the other members, which goes on from here"
     )]
@@ -79,7 +76,8 @@ pub enum Fault {
 }
 
 impl Fault {
-    /// Was there no space to write? Then the files are in order, and the node goes on once it is started with space.
+    /// Whether a write failed for lack of space. The files are intact then, and the node continues once it is restarted
+    /// with space.
     #[must_use]
     pub fn is_lack_of_room(&self) -> bool {
         self.has_cause(is_out_of_space)
@@ -96,7 +94,7 @@ impl Fault {
         false
     }
 
-    /// Whether it lies with one channel's chain or with the node.
+    /// Whether the fault concerns only one channel's chain, or the whole node.
     pub(crate) const fn isolation(&self) -> Cause {
         match self {
             Self::OtherGenesis { .. } => Cause::OtherGenesis,
@@ -119,7 +117,7 @@ impl Fault {
     }
 }
 
-/// Has a node failed to start on something that a later release has stored?
+/// Whether a start failed on data that a later release has stored.
 pub(crate) fn is_of_later_release(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| {
         is_unknown_format(cause)

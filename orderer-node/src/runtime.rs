@@ -1,7 +1,7 @@
-//! The runtime of the process of a node or frontend, and the watch over its start, its end and its commands.
+//! The async runtime of a node or frontend process, and the logging of a start, stop or command that takes too long.
 //!
-//! A start may wait for a disk or a token at any point, and no endpoint answers before it is over. So it runs in a task
-//! of its own, while its caller hears signals and logs the step that it has come to.
+//! A start may wait for a disk or a token at any point, and no endpoint answers before it is over. So the start runs in
+//! its own task, while the caller handles signals and logs the current step.
 
 use std::fmt::Display;
 use std::io::Write as _;
@@ -19,16 +19,16 @@ use tracing::instrument::{Instrument as _, WithSubscriber as _};
 
 use crate::tasks::{aside, spawn};
 
-/// Runs a program to its end. Blocking work gets only a while longer, because no supervisor restarts a process that has
-/// stopped serving and waits for a mount that hangs.
+/// Runs `program` to its end on a new runtime. Blocking work then gets only a limited time, because no supervisor
+/// restarts a process that has stopped serving but still waits for a hung mount.
 ///
 /// # Errors
-/// That of `program`, or the system gives no threads.
+/// `program` fails, or the runtime's threads cannot be started.
 pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(program);
     let ended = Instant::now();
-    // A start that was given up goes on until it next waits, and would take the loss of the runtime for a fault.
+    // Wait for cancelled starts. Each runs until its next await, and would report the loss of the runtime as a fault.
     runtime.block_on(async { drop(timeout(BLOCKING_WORK_MAX, STARTS.write()).await) });
     hush_late_timers();
     runtime.shutdown_timeout(BLOCKING_WORK_MAX.saturating_sub(ended.elapsed()));
@@ -43,9 +43,10 @@ pub fn block_on(program: impl Future<Output = anyhow::Result<()>>) -> anyhow::Re
     outcome
 }
 
-/// A task that has given up its worker to wait for a disk or a lock can outlive the runtime's timers. Tokio panics when
-/// it next waits for one. That only ends the task, as the shutdown is meant to, so it must not be logged as a bug.
-/// Awaiting such tasks instead would tie the stop to a disk that may hang.
+/// Wraps the panic hook to hide one harmless panic. A task that has given up its worker to wait for a disk or a lock
+/// can outlive the runtime's timers, and Tokio panics when the task next waits for a timer. The panic only ends the
+/// task, as the shutdown intends, so it must not be logged as a bug. Awaiting such tasks instead would tie the stop to
+/// a disk that may hang.
 fn hush_late_timers() {
     const LATE: &str = "A Tokio 1.x context was found, but it is being shutdown";
     static ONCE: Once = Once::new();
@@ -59,13 +60,14 @@ fn hush_late_timers() {
     });
 }
 
-/// Runs a start, and logs its step for as long as it lasts too long. Dropping this gives the start up.
+/// Runs `start` in its own task, and logs its current step periodically if it takes long. Dropping the future cancels
+/// the start.
 pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T> + Send + 'static) -> T {
-    // A program that embeds a node ends the runtime itself.
+    // Needed here too, because a program that embeds a node does not use `block_on` and ends the runtime itself.
     hush_late_timers();
     let began = Instant::now();
     let (sender, step) = watch::channel(("looking at the data folder".to_owned(), began));
-    // A program that embeds several nodes tells their lines apart by its span or its subscriber.
+    // Keep the caller's span and subscriber, by which a program that embeds several nodes tells their log lines apart.
     let start = aside(start).in_current_span();
     let start = async move {
         let _starting = STARTS.read().await;
@@ -91,18 +93,18 @@ pub(crate) async fn watch_start<T: Send + 'static>(start: impl Future<Output = T
     }
 }
 
-/// Names what the start does from now on, such as `loading the keys`. Does nothing in any other task.
+/// Names the step that the start begins, such as `loading the keys`. Does nothing outside the task of [`watch_start`].
 pub(crate) fn begin_start_step(what: impl Display) {
     _ = STEP.try_with(|step| drop(step.send_replace((what.to_string(), Instant::now()))));
 }
 
-/// Names the file for which this process has waited at least so long.
+/// Describes this process's longest pending disk operation, if it has lasted `at_least`.
 pub(crate) fn disk_wait(at_least: Duration) -> Option<String> {
     let ((operation, path), lasted) = disk::longest_wait().filter(|(_, lasted)| *lasted >= at_least)?;
     Some(format!("the disk has taken {} s so far to {operation} {}: check it", lasted.as_secs(), path.display()))
 }
 
-/// Tells the user of a command which file it hangs on, until the result is dropped. A command has no log.
+/// Until the result is dropped, warns on stderr when a command hangs on a file. A command has no log to write to.
 #[must_use]
 pub(crate) fn watch_command() -> mpsc::Sender<()> {
     let (watching, ended) = mpsc::channel::<()>();
@@ -113,17 +115,17 @@ pub(crate) fn watch_command() -> mpsc::Sender<()> {
             }
         }
     };
-    // The command works without the thread too.
+    // Ignore a failure to spawn the thread: the command works without it.
     drop(std::thread::Builder::new().name("disk-watch".to_owned()).spawn(watch));
     watching
 }
 
 tokio::task_local! {
-    /// What the start does, and since when.
+    /// The start's current step, and when that step began.
     static STEP: watch::Sender<(String, Instant)>;
 }
 
-/// Each start holds it shared.
+/// Each running start holds a read lock, so that the shutdown can wait for all starts by taking the write lock.
 static STARTS: RwLock<()> = RwLock::const_new(());
 
 const BLOCKING_WORK_MAX: Duration = Duration::from_secs(10);

@@ -71,15 +71,15 @@ pub struct SessionHost {
     pub(crate) view: View,
     /// What a frontend's hello must match.
     pub(crate) parameters: HandshakeParameters,
-    /// Its members, by the keys that never change.
+    /// The group's members, identified by their pinned keys, which never change.
     pub(crate) group: Arc<OrderingGroup>,
-    /// By which TLS keys they are known now.
+    /// The members' current TLS keys and addresses.
     pub(crate) members: Arc<Directory>,
-    /// Grows after each change of what the configurations say.
+    /// Incremented after each change of the channels' configurations.
     pub(crate) configured: watch::Sender<u64>,
     /// Admits frontends.
     pub(crate) keyring: Arc<NodeKeyring>,
-    /// Says whether the certificate of a reader has expired.
+    /// The clock and the setting that decide whether a reader's certificate has expired.
     pub(crate) timing: Timing,
     /// Stores the credentials of admitted frontends.
     pub(crate) credentials: Arc<CredentialStore>,
@@ -88,25 +88,25 @@ pub struct SessionHost {
     pub(crate) channels: JoinedChannels,
     /// Which of the node's channels have left which groups.
     pub(crate) departures: Arc<ArcSwap<Departures>>,
-    /// What the group has still to pass on of the channels that have moved.
+    /// The spooled envelopes that the group has yet to resubmit for channels that have moved.
     pub(crate) spooled: SpoolIndex,
-    /// Signs blocks that others have made.
+    /// Signs stored blocks that lack this node's signature.
     pub(crate) signer: BlockSigner,
-    /// The pool that signs them.
+    /// The pool in which `signer` runs.
     pub(crate) sign: WorkPool,
-    /// Has [`PUSH_SIGNATURES_MAX`] permits.
+    /// Limits the pushers' jobs in the signing pool to [`PUSH_SIGNATURES_MAX`].
     pub(crate) sign_turns: Arc<Semaphore>,
     /// The pool that verifies requests.
     pub(crate) verify: WorkPool,
     pub(crate) validator: BodyValidator,
-    /// Where checked requests go.
+    /// The replica's inbox, which takes the validated requests.
     pub(crate) inbox: mpsc::Sender<Event>,
-    /// Tells who leads.
+    /// The replica's status, which names the leader.
     pub(crate) status: watch::Receiver<ReplicaStatus>,
-    /// Tells how far the others are.
+    /// The replica's metrics, which show how far the other members have got.
     pub(crate) protocol: Arc<ProtocolMetrics>,
     pub(crate) table: Arc<SessionTable>,
-    /// Our own frontend, which follows the requests of the others.
+    /// Reports other frontends' requests to the embedded frontend.
     pub(crate) observer: Observer,
     /// Rate-limits the log lines about subscriptions to pruned blocks.
     pub(crate) pruned_pace: LogPace,
@@ -114,7 +114,7 @@ pub struct SessionHost {
     pub(crate) no_right_pace: LogPace,
 }
 
-/// The jobs that the pushers of a group have in the signing pool at a time. New blocks wait behind them.
+/// How many jobs the pushers of a group may have in the signing pool at a time. New blocks queue behind these jobs.
 pub(crate) const PUSH_SIGNATURES_MAX: usize = 8;
 
 /// Why a session ended.
@@ -123,13 +123,12 @@ pub enum SessionEnd {
     /// The frontend did not say hello in time, or not at all.
     #[error("no hello")]
     NoHello,
-    /// It was refused.
+    /// This node refused the caller, for the given reason.
     #[error("refused: {0}")]
     Refused(String),
-    /// What came is no frame of the protocol.
+    /// The caller sent bytes that are no frame of the protocol.
     #[error("garbage: {0}")]
     Garbage(String),
-    /// The connection failed.
     #[error("connection: {0}")]
     Connection(#[from] std::io::Error),
 }
@@ -143,11 +142,8 @@ pub enum Caller {
     Embedded,
 }
 
-/// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no TLS,
-/// so the caller can prove no enrolment identity.
-///
-/// # Errors
-/// Why it ended, if not in good order.
+/// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no
+/// TLS, so the caller can prove no enrolment identity.
 pub async fn serve<IO>(hosts: &[Arc<SessionHost>], io: IO, caller: Caller) -> Result<(), SessionEnd>
 where
     IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -155,7 +151,7 @@ where
     serve_among(|_| hosts.to_vec(), Greeting::read(io).await?, caller, None).await
 }
 
-/// A connection with its first frame.
+/// A connection whose first frame has been read.
 pub(crate) struct Greeting<IO> {
     pub(crate) first: Frame,
     pub(crate) reader: FrameReader<ReadHalf<IO>>,
@@ -171,8 +167,9 @@ impl<IO: AsyncRead + AsyncWrite> Greeting<IO> {
     }
 }
 
-/// The same where groups come and go: `hosts` is told which one is asked for, and gives those that run. A session keeps
-/// no other group from ending. `connection` is what the caller must sign to prove an enrolment identity.
+/// Like [`serve`], for a node whose groups start and end. `hosts` receives the id of the requested group and returns
+/// the running groups. A session keeps no other group than its own from ending. `connection` is what the caller must
+/// sign to prove an enrolment identity.
 pub(crate) async fn serve_among<IO>(
     hosts: impl Fn(GroupId) -> Vec<Arc<SessionHost>>,
     Greeting { first, mut reader, mut writer }: Greeting<IO>,
@@ -190,7 +187,8 @@ where
         }
         _ => return Err(SessionEnd::NoHello),
     };
-    // A frontend with other settings knows another id. Only the group itself can tell it how to follow.
+    // A frontend with different shared settings computes a different group id. Look the group up by its members then,
+    // so that the refusal can name the settings that differ.
     let is_running = hosts(hello.group).iter().any(|host| host.view.group() == hello.group);
     let hosts = hosts(if is_running { hello.group } else { hello.terms.members });
     let of_members = || hosts.iter().find(|host| host.parameters.members == hello.terms.members);
@@ -242,11 +240,12 @@ where
 }
 
 impl SessionHost {
-    /// Waits until the configurations end a session, then a moment more for the refusal to be sent.
+    /// Waits until a configuration change takes the caller's right away, and then a moment for the refusal to be sent.
+    /// Returns the reason.
     async fn refuses(&self, caller: &Reader, refusal: &watch::Sender<Option<String>>) -> String {
         let mut refused = refusal.subscribe();
         let of_a_channel = async {
-            // The sender is ours.
+            // `refusal` is borrowed and stays alive, so the wait cannot fail.
             refused.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
         };
         let reason = tokio::select! {
@@ -259,7 +258,7 @@ impl SessionHost {
         reason
     }
 
-    /// Has the group had channels, and have all of them moved to other consenters?
+    /// Whether the group has joined channels and all of them have moved to other consenters.
     fn is_deserted(&self) -> bool {
         let channels = self.channels.list();
         !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
@@ -287,7 +286,7 @@ const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
 /// Answers that may wait for a slow frontend: more than its window of requests.
 const ANSWERS_MAX: usize = 8192;
 
-/// Blocks asked for by number that a session may be waiting to send.
+/// How many blocks requested by number may be pending in one session.
 const FETCHES_MAX: usize = 16;
 
 /// Pushed blocks that may wait for a slow frontend, in frames.

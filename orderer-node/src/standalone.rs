@@ -55,7 +55,7 @@ pub struct Standalone {
 impl Standalone {
     /// Opens the ledgers, begins to connect to the nodes, and listens. `log` is served as `/logspec`.
     ///
-    /// The start wraps the panic hook, as a [node's](crate::node::NodeBuilder) does.
+    /// Starting wraps the panic hook, as [starting a node](crate::node::NodeBuilder) does.
     pub async fn start(config: Config, log: Arc<dyn LogSpec>) -> anyhow::Result<Self> {
         watch_start(Box::pin(Self::open(config, log))).await
     }
@@ -63,12 +63,13 @@ impl Standalone {
     async fn open(config: Config, log: Arc<dyn LogSpec>) -> anyhow::Result<Self> {
         config.apply_to_process();
         let (disks, (reports, faults)) = (Disks(vec![config.data_dir.clone()]), Faults::channel());
-        // A frontend needs no space to serve what it has, unless the lack of space has ended the last process.
+        // A frontend needs no disk space to serve what it has, so it waits for space only if a full disk ended the last
+        // process.
         if has_ended_full() {
             disks.wait_for_room_answering(config.operations.as_ref()).await;
         }
         begin_start_step("loading the keys and checking the folders");
-        // A token may take long to answer.
+        // Load on a blocking thread, because a token may take long to answer.
         let setup =
             spawn_blocking(move || Setup::load(config).inspect(|it| tighten_data(&it.config.data_dir))).await??;
         let (recorders, recorders_guard) = Recorders::start(setup.config.audit.as_ref(), &setup.config.traces)?;
@@ -113,7 +114,7 @@ impl Standalone {
         error
     }
 
-    /// Ends everything and waits for it.
+    /// Stops all tasks and waits until they have ended.
     pub async fn stop(self) {
         self.stop.cancel();
         self.registrar.stop_frontend().await;
@@ -160,7 +161,7 @@ impl Standalone {
                 drop(short_path);
             });
         }
-        // A frontend whose handle is dropped goes on.
+        // A task owns the observer, so that the frontend keeps running if its handle is dropped.
         self.spawn(async move {
             let _observer = observer;
             std::future::pending().await
@@ -173,7 +174,7 @@ impl Standalone {
     }
 }
 
-/// Takes up what an administrator has joined, and what the configuration names besides.
+/// Starts the registrar with the channels that an administrator has joined, and those that the settings name.
 async fn registrar(
     setup: &Setup,
     channels: Channels,

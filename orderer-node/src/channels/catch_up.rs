@@ -53,7 +53,7 @@ use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
 use crate::tasks::spawn;
 
-/// What fetching blocks needs.
+/// Everything needed to fetch a group's missing blocks.
 #[derive(Debug)]
 pub struct CatchUpSetup {
     /// The group that orders the channels.
@@ -64,13 +64,13 @@ pub struct CatchUpSetup {
     pub signer: BlockSigner,
     /// Verifies the fetched blocks.
     pub verify: WorkPool,
-    /// Where faults go.
     pub faults: Faults,
     /// Timeouts and back-off times.
     pub limits: CatchUpLimits,
 }
 
-/// Fetches the missing blocks of one group's channels. Clones share it; it ends with the last of them.
+/// Fetches the missing blocks of one group's channels. Clones share the state, and fetching stops when the last clone
+/// is dropped.
 #[derive(Clone, Debug)]
 pub struct BlockCatchUp {
     shared: Arc<Shared>,
@@ -89,7 +89,7 @@ struct Running {
     stop: CancellationToken,
 }
 
-/// What the channels share.
+/// The state that the fetches of all channels share.
 #[derive(Debug)]
 struct Shared {
     group: Arc<OrderingGroup>,
@@ -115,7 +115,7 @@ struct Counts {
 pub struct CatchUpReport {
     /// Blocks fetched and stored since the node started.
     pub blocks: u64,
-    /// Those of them that came with a certificate.
+    /// The fetched blocks that came with a certificate.
     pub certified: u64,
     /// How often another source had to be asked.
     pub retries: u64,
@@ -128,7 +128,6 @@ pub struct CatchUpReport {
 /// A channel that lacks blocks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct ChannelReport {
-    /// The channel's name.
     pub channel: String,
     /// The first block that is missing.
     pub from: u64,
@@ -137,7 +136,7 @@ pub struct ChannelReport {
 }
 
 impl BlockCatchUp {
-    /// Nothing is fetched yet.
+    /// Creates the fetcher, which is idle until [`Self::start`].
     #[must_use]
     pub fn new(setup: CatchUpSetup) -> Self {
         let CatchUpSetup { group, sources, signer, verify, faults, limits } = setup;
@@ -149,10 +148,12 @@ impl BlockCatchUp {
     }
 
     /// Makes the ledger of a channel hold every block up to `tip`, the block that this node's state continues from.
-    /// Returns whether blocks are missing; they are then fetched in the background, and [`Ledger::watch`] shows the
-    /// progress. Call it before the ledger is given the first block after `tip`: from this call on, such blocks wait
-    /// there. Blocks up to `taken_up_at` were made before the group took the channel over. It may be called again with
-    /// a later tip, even during a fetch. Needs a tokio runtime.
+    /// `span` is `(taken_up_at, tip)`, and blocks up to `taken_up_at` were made before the group took the channel over.
+    /// Returns whether blocks are missing. They are then fetched in the background, and [`Ledger::watch`] shows the
+    /// progress.
+    ///
+    /// Call this before the ledger is given the first block after `tip`: from this call on, such blocks wait in the
+    /// ledger's backlog. It may be called again with a later tip, even during a fetch. Needs a tokio runtime.
     ///
     /// # Errors
     /// The ledger holds, or is known to lead to, another block than `tip`; or it does not even hold the genesis block.
@@ -168,9 +169,6 @@ impl BlockCatchUp {
 
     /// Like [`Self::start`], but a fault during the fetch goes to `refuse` first, which may give up just this channel
     /// and let the node continue.
-    ///
-    /// # Errors
-    /// As [`Self::start`].
     pub fn start_or_refuse(
         &self,
         channel: &ChannelId,
@@ -196,8 +194,8 @@ impl BlockCatchUp {
         Ok(true)
     }
 
-    /// Has every source failed to give this channel what it lacks since the last one gave something, and has one said
-    /// that it lacks that too? A lone consenter has no source, and so is starved at once.
+    /// Whether the channel's missing blocks seem to be unavailable: since the last progress every source has failed,
+    /// and at least one has said that it lacks them. A lone consenter has no source, and so is starved at once.
     pub(crate) fn is_starved(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running
@@ -205,14 +203,14 @@ impl BlockCatchUp {
             .is_some_and(|running| self.shared.sources.is_empty() || running.is_starved.load(Ordering::Relaxed))
     }
 
-    /// Has every source failed to give this channel what it lacks, long after one first refused? That does not show that
-    /// they lack the blocks, so it is no ground for a fast-forward.
+    /// Whether every source has failed to supply the channel's missing blocks, and one of them has been refusing for
+    /// long. A refusal does not show that the source lacks the blocks, so it is no ground for a fast-forward.
     pub(crate) fn is_refused(&self, channel: &ChannelId) -> bool {
         let running = self.running.lock().unwrap_or_else(PoisonError::into_inner);
         running.get(channel).is_some_and(|running| running.is_refused.load(Ordering::Relaxed))
     }
 
-    /// The last block that was made before the group took a channel over, while blocks of it are being fetched.
+    /// The last block that was made before the group took the channel over. `None` unless its blocks are being fetched.
     pub(crate) fn taken_up_at(&self, channel: &ChannelId) -> Option<u64> {
         self.running.lock().unwrap_or_else(PoisonError::into_inner).get(channel).map(|running| running.taken_up_at)
     }
@@ -248,8 +246,8 @@ impl BlockCatchUp {
     }
 }
 
-/// Fetches until nothing is missing. A tip that arrives at the last moment finds the channel either still running, or
-/// removed and ready to be started again.
+/// Fetches until nothing is missing. The last check and the removal from `running` happen under one lock, so a new tip
+/// either extends this fetch or starts another.
 async fn run(
     mut fetching: ChannelCatchUp,
     refuse: impl FnOnce(Fault) -> Result<(), Fault> + Send,
@@ -263,7 +261,7 @@ async fn run(
             outcome = fetching.fetch_all() => outcome,
         };
         let mut running = running.lock().unwrap_or_else(PoisonError::into_inner);
-        // Cancelled at the last moment; the entry may belong to a new fetch by now.
+        // The fetch was cancelled at the last moment, and the entry in `running` may already belong to a new fetch.
         if stop.is_cancelled() {
             return;
         }

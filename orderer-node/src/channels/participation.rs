@@ -4,8 +4,8 @@
 //! knows the channels. Requests are validated in the same order as by Fabric's orderer: method and content type,
 //! `Accept`, names, body, and last the channel itself.
 //!
-//! A request whose body is too long, is no form or comes too slowly changes nothing. A join or removal that has begun
-//! finishes even if its caller goes away.
+//! A request changes nothing if its body is too long, is not a form or arrives too slowly. A join or removal that has
+//! begun finishes even if its caller goes away.
 
 mod answer;
 mod audit;
@@ -30,7 +30,7 @@ pub use self::errors::{FetchError, JoinError, RemoveError, UpdateError};
 pub use self::routes::router;
 use crate::operations::http_server::{HttpHandle, HttpLimits, HttpServer, HttpServerError, HttpTls};
 
-/// Longest body of a request if the configuration says nothing else: `ChannelParticipation.MaxRequestBodySize`.
+/// The default of `ChannelParticipation.MaxRequestBodySize`, the longest body of a request.
 pub const BODY_BYTES_MAX: usize = 1024 * 1024;
 
 /// The channels of a node, as the API sees them.
@@ -38,10 +38,10 @@ pub trait Registrar: Send + Sync + 'static {
     /// The channels joined here, sorted by name.
     fn list(&self) -> Vec<ChannelId>;
 
-    /// What a channel is to this node; `None` if it has not joined it.
+    /// This node's role and progress in a channel. `None` if the channel is not joined.
     fn info(&self, id: &ChannelId) -> Option<ChannelInfo>;
 
-    /// Why this node does not do its work for a channel, if that is so and the cause is known.
+    /// Why this node is not doing its work for a channel. `None` if it is, or if the cause is unknown.
     fn failure(&self, _id: &ChannelId) -> Option<String> {
         None
     }
@@ -60,25 +60,25 @@ pub trait Registrar: Send + Sync + 'static {
     /// Submits a CONFIG_UPDATE envelope as a client would with Broadcast, and returns the channel's state.
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
 
-    /// An encoded block with its metadata.
+    /// Reads a block of the channel, encoded and with its metadata.
     fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>>;
 }
 
 /// A block that a channel can be joined with. Its form and its configuration are validated, its signatures are not.
 #[derive(Clone, Debug)]
 pub struct JoinBlock {
-    /// Its number; 0 for a genesis block.
+    /// The block's number; 0 for a genesis block.
     pub number: u64,
-    /// The block as it came.
+    /// The encoded block as it was received.
     pub bytes: Bytes,
-    /// The configuration in it, which names the channel.
+    /// The configuration in the block, which names the channel.
     pub config: ChannelConfig,
 }
 
 /// Section `ChannelParticipation` of `orderer.yaml`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ParticipationSettings {
-    /// v2.5 has a switch; when it is off, every call is answered with 503. v3 has none and is always on.
+    /// When false, every call is answered with 503, as in Fabric v2.5. Fabric v3 has no such switch.
     pub is_enabled: bool,
     /// Longest body of a request.
     pub body_bytes_max: usize,
@@ -96,15 +96,12 @@ pub enum AdminError {
     /// A client of this API can remove channels, so with TLS it must be authenticated.
     #[error("Admin.TLS.ClientAuthRequired must be true when Admin.TLS.Enabled is")]
     ClientAuthNotRequired,
-    /// The socket or its certificates.
+    /// The socket cannot be bound, or its certificates cannot be used.
     #[error("Admin: {0}")]
     Server(#[from] HttpServerError),
 }
 
 /// Serves the API on `Admin.ListenAddress` until `stop` is cancelled.
-///
-/// # Errors
-/// [`AdminError`].
 pub async fn serve(
     address: &str,
     tls: Option<&HttpTls>,
@@ -124,5 +121,5 @@ pub async fn serve(
     Ok(server.start(router, limits, stop))
 }
 
-/// Connections at once. Each may hold a form in memory.
+/// How many connections the API serves at once. Each may hold a form in memory.
 const ADMINISTRATORS_MAX: usize = 32;

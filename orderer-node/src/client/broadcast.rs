@@ -135,7 +135,7 @@ async fn read_answers(connection: &Connection, mut answers: Streaming<Bytes>, wa
         let answer = Answer { status: response.status(), info: response.info };
         let mut waiting = waiting.lock().unwrap_or_else(PoisonError::into_inner);
         let Waiting::Open(queue) = &mut *waiting else { return connection.closed("the stream is closed") };
-        // An answer without a submission: later answers can no longer be matched to envelopes.
+        // An answer without a submission means that later answers cannot be matched to envelopes.
         let Some((sender, _)) = queue.pop_front() else { return connection.malformed() };
         let _ = sender.send(Ok(answer));
     }

@@ -46,7 +46,7 @@ impl Call {
     pub fn new(envelope: &[u8]) -> Self {
         let mut message = BytesMut::with_capacity(PREFIX_BYTES + envelope.len());
         message.put_u8(0);
-        // The server refuses a length that does not fit.
+        // Saturate: the server refuses a message whose length does not fit in 32 bits anyway.
         message.put_u32(u32::try_from(envelope.len()).unwrap_or(u32::MAX));
         message.put_slice(envelope);
         Self { message: message.freeze(), timeout: None }
@@ -61,15 +61,13 @@ impl Call {
 
 impl Caller {
     /// Connects, within five seconds.
-    ///
-    /// # Errors
-    /// [`ClientError::Connect`].
     pub async fn connect(endpoint: &Endpoint) -> Result<(Self, CallerDriver), ClientError> {
         let name: Arc<str> = endpoint.name().into();
         let failed = |why: String| ClientError::Connect { endpoint: name.to_string(), why };
         let uri = Uri::try_from(format!("{}{BROADCAST_PATH}", endpoint.origin()));
         let uri = uri.map_err(|error| failed(error.to_string()))?;
-        // Every answer is a tiny frame and every call ends in a reset, which the defaults take for a flood.
+        // Every answer is a tiny frame and every call ends in a reset, which the default limits of `h2` treat as a
+        // flood.
         let handshake = h2::client::Builder::new()
             .enable_push(false)
             .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
@@ -154,7 +152,7 @@ fn reason(trailers: &HeaderMap) -> String {
     format!("gRPC status {}, message {}", text("grpc-status"), text("grpc-message").replace("%20", " "))
 }
 
-/// The flag for compression, and the length.
+/// The length of gRPC's message prefix: one byte for the compression flag and four for the length.
 const PREFIX_BYTES: usize = 5;
 
 #[cfg(test)]

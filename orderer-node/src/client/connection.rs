@@ -120,7 +120,7 @@ impl Endpoint {
         Self { name: path.display().to_string(), transport: Transport::Unix { path: path.to_owned() } }
     }
 
-    /// The same server, reached at another `host:port`.
+    /// Dials `other` (`host:port`) instead of the endpoint's address. The server's name stays the same.
     pub(crate) fn via(mut self, other: &str) -> Self {
         if let Transport::Tls { dialled, .. } | Transport::Tcp { address: dialled } = &mut self.transport {
             other.clone_into(dialled);
@@ -139,9 +139,6 @@ impl Endpoint {
     }
 
     /// Connects, within five seconds.
-    ///
-    /// # Errors
-    /// [`ClientError::Connect`].
     pub async fn connect(&self) -> Result<Connection, ClientError> {
         let failed = |why: String| ClientError::Connect { endpoint: self.name.clone(), why };
         let connected = tokio::time::timeout(CONNECT_TIMEOUT, self.transport.clone().open_channel()).await;
@@ -208,7 +205,7 @@ fn innermost(error: &dyn std::error::Error) -> String {
 struct Connector(Transport);
 
 impl Transport {
-    /// Boxed, or each crate that connects would compile the HTTP/2 client again.
+    /// Opens the gRPC channel. The future is boxed, or each crate that connects would compile the HTTP/2 client again.
     fn open_channel(self) -> BoxFuture<'static, Result<tonic::transport::Channel, tonic::transport::Error>> {
         // The URI only fills the authority of requests; the connector chooses the destination.
         let settings = tonic::transport::Endpoint::from_static("http://localhost")
@@ -243,6 +240,6 @@ impl Service<Uri> for Connector {
     }
 }
 
-/// Large enough that a block of usual size arrives without waiting for flow-control credit.
+/// The HTTP/2 stream window. Large enough that a block of usual size arrives without waiting for flow-control credit.
 const STREAM_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 pub const CONNECTION_WINDOW_BYTES: u32 = 16 * 1024 * 1024;

@@ -22,7 +22,7 @@ pub struct DeliverClient {
     responses: Streaming<Bytes>,
 }
 
-/// Whose Deliver service is called.
+/// The kind of server whose Deliver service is called.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Server {
     Orderer,
@@ -38,7 +38,7 @@ impl DeliverClient {
         Self::open_at(Server::Orderer, connection, factory, seek).await
     }
 
-    /// The same at a server of this kind.
+    /// Like [`Self::open`], at an orderer or a peer.
     pub(crate) async fn open_at(
         server: Server,
         connection: &Connection,

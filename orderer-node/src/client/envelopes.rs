@@ -1,6 +1,6 @@
 //! Signs envelopes as a client of the channel.
 //!
-//! Each has a fresh nonce, the transaction id derived from it, and an ECDSA P-256 signature with low S
+//! Each envelope has a fresh nonce, a transaction id derived from the nonce, and an ECDSA P-256 signature with low S
 //! (fabric-channel/CONTRACT.md#field-numbers, fabric-channel/CONTRACT.md#signing).
 
 use std::path::Path;
@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use super::seek::Seek;
 use crate::tasks::spawn_blocking;
 
-/// Envelopes signed ahead of the time they fall due.
+/// How many envelopes may be signed before they fall due.
 const SIGNED_AHEAD_MAX: usize = 4096;
 
 /// Signs envelopes for one channel. Cloning is cheap.
@@ -30,13 +30,12 @@ const SIGNED_AHEAD_MAX: usize = 4096;
 pub struct EnvelopeFactory {
     channel: ChannelId,
     identity: SigningIdentity,
-    /// Empty without mutual TLS.
+    /// The SHA-256 of the client's TLS certificate. Empty without mutual TLS.
     tls_cert_hash: Bytes,
     error_response: SeekErrorResponse,
 }
 
 impl EnvelopeFactory {
-    /// Signs as this identity.
     #[must_use]
     pub const fn new(channel: ChannelId, identity: SigningIdentity) -> Self {
         Self { channel, identity, tls_cert_hash: Bytes::new(), error_response: SeekErrorResponse::Strict }
@@ -63,7 +62,6 @@ impl EnvelopeFactory {
         Ok(Self::new(channel, LocalMsp::load(msp_dir, msp_id)?.identity().clone()))
     }
 
-    /// The channel it signs for.
     #[must_use]
     pub const fn channel(&self) -> &ChannelId {
         &self.channel
@@ -117,7 +115,7 @@ impl EnvelopeFactory {
         canonical::encode(&payload, &self.identity.sign(&payload))
     }
 
-    /// Like [`Self::seek`], for a key that may be in a token: that is called off the runtime's threads, and may fail.
+    /// Like [`Self::seek`], for a key that may be in a token. The token is called on a blocking thread, and may fail.
     pub(super) async fn try_seek(&self, seek: &Seek) -> Result<Bytes, String> {
         if self.identity.key().token().is_none() {
             return Ok(self.seek(seek));

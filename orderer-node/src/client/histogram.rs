@@ -13,19 +13,12 @@ pub struct LatencyHistogram(Histogram<u64>);
 /// Latencies of the envelopes delivered so far, counted from their due times.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Latencies {
-    /// The number of envelopes measured.
     pub count: u64,
-    /// The median.
     pub p50: Duration,
-    /// The 90th percentile.
     pub p90: Duration,
-    /// The 99th percentile.
     pub p99: Duration,
-    /// The 99.9th percentile.
     pub p999: Duration,
-    /// The highest latency.
     pub max: Duration,
-    /// The arithmetic mean.
     pub mean: Duration,
 }
 

@@ -61,7 +61,6 @@ impl Default for LatencyRecorder {
 }
 
 impl LatencyRecorder {
-    /// An empty recorder.
     #[must_use]
     pub fn new() -> Self {
         Self(Mutex::new(Record {
@@ -85,7 +84,7 @@ impl LatencyRecorder {
         }
     }
 
-    /// Records that an envelope was permanently refused, so it is no longer expected.
+    /// Records that an envelope was permanently refused, so that its delivery is not expected.
     pub fn on_refused(&self, key: EnvelopeKey) {
         self.record().in_flight.remove(&key);
     }

@@ -17,5 +17,5 @@ pub(super) const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The upper bound of a latency histogram; longer latencies count as this.
 pub const LATENCY_MAX: Duration = Duration::from_secs(600);
 
-/// The answer to a single call: a status and a line of text.
+/// The largest answer to a single call, which holds a status and a line of text.
 pub(super) const ANSWER_BYTES_MAX: usize = 1 << 20;

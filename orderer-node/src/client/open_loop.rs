@@ -23,7 +23,7 @@ use crate::client::Endpoint;
 /// The parameters of an open-loop load.
 #[derive(Clone, Debug)]
 pub struct LoadPlan {
-    /// Where to send; each gets the same share. Not empty.
+    /// The servers to send to. Each gets an equal share of the load. Must not be empty.
     pub endpoints: Vec<Endpoint>,
     /// Broadcast streams per endpoint, each on its own connection.
     pub streams_per_endpoint: usize,
@@ -93,7 +93,6 @@ impl OpenLoop {
         Self { pacer, lanes, shared }
     }
 
-    /// A snapshot of the counters.
     #[must_use]
     pub fn counts(&self) -> LoadCounts {
         self.shared.counts()

@@ -11,7 +11,8 @@ use super::settings::Settings;
 pub(super) fn token(settings: &Settings, notices: &mut Vec<Notice>) -> Result<Option<TokenSettings>, ConfigError> {
     let key = |name: &str| format!("General.BCCSP.PKCS11.{name}");
     let provider = settings.choice("General.BCCSP.Default", &[("SW", "SW"), ("PKCS11", "PKCS11")])?.unwrap_or("SW");
-    // Neither affects a signature: the key decides the curve, and the channel's MSP the hash.
+    // Only validate the hash and security settings. Neither affects a signature: the key decides the curve, and the
+    // channel's MSP the hash.
     settings.choice(&format!("General.BCCSP.{provider}.Hash"), &[("SHA2", ()), ("SHA3", ())])?;
     let security = format!("General.BCCSP.{provider}.Security");
     if !matches!(settings.number::<u32>(&security)?, None | Some(256 | 384)) {
@@ -29,7 +30,8 @@ pub(super) fn token(settings: &Settings, notices: &mut Vec<Notice>) -> Result<Op
         settings.text(&key(name))?.map(str::to_owned).ok_or_else(missing)
     };
     Ok(Some(TokenSettings {
-        // Fabric passes it to the system's loader as it is.
+        // Fabric passes the library's path to the system's loader unchanged, so it is not relative to the settings
+        // file.
         library: needed("Library")?.into(),
         label: needed("Label")?,
         pin: Pin::new(needed("Pin")?),

@@ -6,18 +6,18 @@ use super::error::ConfigError;
 use super::settings::Settings;
 use crate::config::{CertificateFiles, ClusterListen, ListenAddress, TlsFiles};
 
-/// What the `General.Cluster` section means.
+/// The resolved `General.Cluster` section.
 #[derive(Debug)]
 pub(super) struct Cluster {
     /// The listener for nodes alone, if there is one.
     pub listen: Option<ClusterListen>,
-    /// Shown to nodes that connect to us.
+    /// The certificate and key presented to nodes that connect to this process.
     pub server: CertificateFiles,
-    /// Shown to nodes that we connect to.
+    /// The certificate and key presented to nodes that this process dials.
     pub client: CertificateFiles,
 }
 
-/// Reads a section with the keys of TLS; nothing if it is not enabled.
+/// Reads the `TLS` keys of a section. `None` if TLS is not enabled there.
 pub(super) fn tls(settings: &Settings, section: &str) -> Result<Option<TlsFiles>, ConfigError> {
     let enabled = format!("{section}.TLS.Enabled");
     settings.is_on(&enabled)?.then(|| tls_files(settings, section, &format!("{enabled} is true"))).transpose()
@@ -70,13 +70,13 @@ pub(super) fn no_tls(settings: &Settings) -> ConfigError {
     settings.wrong("General.TLS.Enabled", why)
 }
 
-/// The listener for nodes alone: all four keys or none, as in Fabric.
+/// Reads the separate listener for nodes. As in Fabric, either all four of its keys are set or none.
 fn own_listener(
     settings: &Settings,
     general: &ListenAddress,
 ) -> Result<Option<(ClusterListen, CertificateFiles)>, ConfigError> {
     let [host_key, port_key, certificate_key, private_key] = LISTENER_KEYS;
-    // Port 0 is Fabric's way to say that there is none.
+    // In Fabric, port 0 means that no port is set.
     let port = settings.port(port_key)?.filter(|&port| port != 0);
     let host = settings.word(host_key)?;
     let certificate = settings.file(certificate_key)?;

@@ -12,7 +12,7 @@ use super::keys::{self, Place, Reason};
 use super::notice::Notice;
 use super::settings::{Setting, Settings, Written};
 
-/// Settings on the way.
+/// The settings collected so far, with the unknown and ignored keys that were met.
 #[derive(Debug)]
 pub(super) struct Collection {
     settings: Settings,
@@ -22,13 +22,13 @@ pub(super) struct Collection {
 }
 
 impl Collection {
-    /// No settings yet, for a file that is, or would be, at `path`.
+    /// Starts an empty collection for the settings file at `path`, which need not exist.
     pub(super) fn new(path: &Path) -> Self {
         let settings = Settings { path: path.to_owned(), values: BTreeMap::new() };
         Self { settings, unknown: Vec::new(), unknown_variables: Vec::new(), ignored: BTreeMap::new() }
     }
 
-    /// Takes the whole file.
+    /// Adds all settings of the parsed file.
     ///
     /// # Errors
     /// A value where a section belongs, or a section where a value belongs.
@@ -113,7 +113,7 @@ impl Collection {
         Ok(())
     }
 
-    /// Puts the environment over the file.
+    /// Adds the environment's variables, which override the file.
     pub(super) fn add_environment(&mut self, environment: &Environment) {
         for (name, text) in environment.beginning_with(keys::PREFIX) {
             match keys::overridden_by(name) {
@@ -129,7 +129,7 @@ impl Collection {
         }
     }
 
-    /// The settings, and what is to be said about what is not among them.
+    /// Returns the settings, and the notices about unknown and ignored keys.
     pub(super) fn finish(self) -> (Settings, Vec<Notice>) {
         let mut notices = self.unknown;
         if !self.unknown_variables.is_empty() {
@@ -145,12 +145,14 @@ impl Collection {
     fn note_unknown(&mut self, section: &str, entry: &Entry) {
         let names = keys::names_in(section);
         let lower = entry.key.to_ascii_lowercase();
-        // A name is near if at most every other letter differs.
+        // Suggest a known name only if at most half of its letters differ.
         let distances = names.iter().map(|name| (strsim::levenshtein(&lower, &name.to_ascii_lowercase()), name));
         let nearest = distances.filter(|(edits, name)| edits * 2 <= name.len()).min().map(|(_, name)| name);
-        // Fabric calls `Security` the security level, and ignores a key of that name too.
+        // Fabric describes `Security` as the security level, so suggest it for `SecurityLevel`, which Fabric ignores
+        // too.
         let nearest = nearest.or_else(|| names.iter().find(|name| lower == name.to_ascii_lowercase() + "level"));
-        // Without its colon or the space after it, or between braces, a PIN or a part of it becomes a key.
+        // Keep PINs out of the log. If a colon or the space after it is missing, or braces surround the value, YAML
+        // reads a PIN or a part of it as a key.
         let shown = match entry.value.content {
             Content::Nothing if section.starts_with("General.BCCSP") => "...",
             _ => entry.key.split_inclusive([':', '=', ' ']).next().unwrap_or_default(),
@@ -179,7 +181,7 @@ fn has_a_value(node: &Node) -> bool {
     }
 }
 
-/// The name, with the variable that was probably meant: one that differs in a letter or two.
+/// The name of an unknown variable, with a suggestion if a known one differs in only a letter or two.
 fn with_hint(name: &str) -> String {
     let meant = keys::variables().find(|known| strsim::levenshtein(name, known) <= EDITS_MAX);
     meant.map_or_else(|| name.to_owned(), |meant| format!("{name} (did you mean {meant}?)"))

@@ -1,4 +1,4 @@
-//! The environment, as a value: no module of `config` reads that of the process.
+//! Environment variables as a plain value. No module of `config` reads the environment of the process.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ impl Environment {
         self.0.get(name).map(String::as_str)
     }
 
-    /// The variables whose names begin so, in the order of their names.
+    /// The variables whose names start with `prefix`, sorted by name.
     pub(super) fn beginning_with<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a str)> {
         let all = self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         all.filter(move |(name, _)| name.starts_with(prefix))

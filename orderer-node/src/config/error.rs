@@ -6,11 +6,11 @@ use std::path::PathBuf;
 /// Where a value was written.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SettingSource {
-    /// In the file as a whole: the value is missing there.
+    /// The settings file as a whole, for a value that is missing from it.
     File(PathBuf),
-    /// In a line of the file, counted from 1.
+    /// A line of the settings file, counted from 1.
     Line(PathBuf, usize),
-    /// In an environment variable.
+    /// An environment variable.
     Variable(String),
 }
 
@@ -27,10 +27,10 @@ impl fmt::Display for SettingSource {
 /// Why the configuration cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// There is no file.
+    /// No settings file was found.
     #[error("no orderer.yaml: looked for {}; set FABRIC_CFG_PATH to the folder that has it", list(looked_at))]
     NotFound {
-        /// Where one could have been, in the order of the search.
+        /// The paths that were tried, in order.
         looked_at: Vec<PathBuf>,
     },
     /// The file cannot be read.
@@ -44,21 +44,19 @@ pub enum ConfigError {
     /// The file is not YAML of the right shape.
     #[error("{}:{line}: {why}", path.display())]
     Form {
-        /// The configuration file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
-        /// What is wrong there.
         why: String,
     },
-    /// A value that cannot be what its key wants, is missing, or contradicts another.
+    /// A value is invalid for its key, is missing, or contradicts another value.
     #[error("{origin}: {key} {why}")]
     Value {
-        /// Where it was written.
+        /// Where the value was written.
         origin: SettingSource,
         /// The key, with its sections.
         key: String,
-        /// What is wrong with it; goes on a sentence that begins with the key.
+        /// What is wrong with the value, worded to continue a sentence that begins with the key.
         why: String,
     },
 }

@@ -8,15 +8,15 @@ use blockcutter::Level;
 /// One node's settings for the life cycle of its groups.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct GroupLife {
-    /// The last level that this node consents to. It executes whichever its groups have reached.
+    /// The highest level to which this node consents. The node still executes whichever level its groups have reached.
     pub level: Level,
-    /// Is the level written in the configuration?
+    /// Whether `level` was set explicitly in the settings.
     pub(crate) is_level_written: bool,
     /// How long a group without channels must be quiet before it ends.
     pub rest_time: Duration,
     /// The size above which the ledger of a channel is pruned.
     pub ledger_bytes_max: Option<u64>,
-    /// The pace at which all ledgers are read to find damage; 0 for not at all.
+    /// The rate at which all ledgers are read to find damage. 0 switches the scrub off.
     pub(crate) scrub_bytes_per_second: u64,
     /// Does the node also serve the clients of channels that it only follows?
     pub(crate) serves_followed: bool,
@@ -44,19 +44,21 @@ impl GroupLife {
         self.is_level_written || self.level > Level::FIRST
     }
 
-    /// The level that was written, or what is wrong with it.
+    /// Validates the configured level. The default is the first level.
     pub fn level(written: Option<u16>) -> Result<Level, String> {
         let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
         let known = Some(level).filter(|level| (first..=highest).contains(level));
         known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
     }
 
-    /// The same of the quiescence time. A group that starts again needs some time to be of use.
+    /// Validates the time after which a group without channels ends. A group that restarts needs some time to be of
+    /// use.
     pub(crate) fn rest_time(written: Duration) -> Result<Duration, &'static str> {
         if written < Duration::from_secs(3) { Err("must be at least 3 s") } else { Ok(written) }
     }
 
-    /// The same of the consenters that no takeover waits for. An id would mean another node in each `etcdraft` channel.
+    /// Validates the list of consenters that no takeover waits for. They are named by address, because an id would mean
+    /// a different node in each `etcdraft` channel.
     pub(crate) fn take_over_without(written: &[String]) -> Result<Vec<String>, String> {
         let is_address = |name: &str| {
             name.rsplit_once(':').is_some_and(|(host, port)| !host.is_empty() && port.parse::<u16>().is_ok())
@@ -67,12 +69,12 @@ impl GroupLife {
         }
     }
 
-    /// The pace of the scrub, which is written in MiB.
+    /// Converts the configured scrub rate from MiB per second to bytes per second.
     pub(crate) fn scrub_bytes_per_second(written: Option<u32>) -> u64 {
         written.map_or(SCRUB_BYTES_PER_SECOND, |mib| u64::from(mib) << 20)
     }
 
-    /// The bound on ledgers or what is wrong with it. It is written in MiB. 0 stands for none.
+    /// Validates the configured limit on a ledger's size, and converts it from MiB to bytes. 0 means no limit.
     pub(crate) fn ledger_bytes_max(written: Option<u32>) -> Result<Option<u64>, &'static str> {
         match written {
             None | Some(0) => Ok(None),

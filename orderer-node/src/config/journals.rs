@@ -1,8 +1,8 @@
 //! Finds the journals of a node, and says where they belong.
 //!
-//! They belong in `BFT.JournalDir` or the data folder. They never belong in `Consensus.WALDir`: Fabric's BFT orderer
-//! survives the loss of that folder, so deployers leave it on a container's own disk. Releases up to 0.3.0 put journals
-//! there, and a start moves those (`node/journal_move.rs`).
+//! Journals belong in `BFT.JournalDir` or the data folder. They never belong in `Consensus.WALDir`: Fabric's BFT
+//! orderer survives the loss of that folder, so deployers leave it on a container's own disk. Releases up to 0.3.0 put
+//! journals there, and a start moves those (`node/journal_move.rs`).
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -28,7 +28,7 @@ pub(crate) struct FabricFolders {
     pub(crate) wal: Option<PathBuf>,
     /// `Consensus.SnapDir`.
     pub(crate) snapshots: Option<PathBuf>,
-    /// Due if `wal` holds journals.
+    /// Set if `wal` holds journals, which the next start must move.
     pub(crate) journal_move: Option<JournalMove>,
 }
 
@@ -36,14 +36,14 @@ pub(crate) struct FabricFolders {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct JournalMove {
     pub(crate) from: PathBuf,
-    /// None is the data folder.
+    /// The destination. `None` stands for the data folder.
     pub(crate) to: Option<PathBuf>,
 }
 
 /// Sets `config.journal_dir` to where the journals are at present, so that a command finds them before any move.
 ///
 /// # Errors
-/// It cannot be told which journals are the latest.
+/// It is impossible to tell which journals are the latest.
 pub(super) fn locate(
     settings: &Settings,
     config: &mut Config,
@@ -78,7 +78,8 @@ pub(super) fn locate(
     Ok(FabricFolders { wal, snapshots, journal_move })
 }
 
-/// No release used the value of Fabric's sample file beside another data folder, so journals there are another node's.
+/// Whether `wal` may hold this node's journals. No release combined the `WALDir` of Fabric's sample file with a
+/// non-default data folder, so journals found there in that case are another node's.
 fn may_hold_ours(settings: &Settings, wal: &Path, config: &Config) -> bool {
     let is_left_from_the_sample = wal == Path::new(SAMPLE_WAL)
         && matches!(settings.origin(WAL_DIR), SettingSource::Line(..))
@@ -94,7 +95,7 @@ fn plan_move(wal: PathBuf, at_home: &[PathBuf], config: &mut Config) -> Result<O
     let to = config.journal_dir.clone();
     match check_one_place(&left, at_home, &groups) {
         Ok(()) => config.journal_dir = Some(wal.clone()),
-        // The record names the old folder until the move has ended.
+        // Journals are in both places while a move is unfinished. Until it ends, the record still names the old folder.
         Err(_) if recorded(&config.data_dir).ok().flatten().is_some_and(|was| is_same_folder(&was, &wal)) => {}
         Err(why) => return Err(why),
     }
@@ -102,7 +103,8 @@ fn plan_move(wal: PathBuf, at_home: &[PathBuf], config: &mut Config) -> Result<O
     Ok((!is_same_folder(&wal, &groups)).then_some(JournalMove { from: wal, to }))
 }
 
-/// A link from one place to the other is the same journal. The text goes on a sentence that begins with a key.
+/// Fails if there are journals in both places, unless one place only links to the other. The error text continues a
+/// sentence that begins with a settings key.
 fn check_one_place(these: &[PathBuf], others: &[PathBuf], groups: &Path) -> Result<(), String> {
     match (these.first(), others.iter().find(|journal| !these.contains(journal))) {
         (Some(one), Some(other)) => {
@@ -112,7 +114,7 @@ fn check_one_place(these: &[PathBuf], others: &[PathBuf], groups: &Path) -> Resu
     }
 }
 
-/// The danger and the remedy of journals in two places.
+/// The error text for journals in two places, which explains the danger and the remedy.
 pub(crate) fn two_places(one: &Path, other: &Path, groups: &Path) -> String {
     format!(
         "with the older of {} and {} this node could vote twice. Keep the journal with which it has voted last in each \
@@ -125,7 +127,7 @@ pub(crate) fn two_places(one: &Path, other: &Path, groups: &Path) -> String {
     )
 }
 
-/// The folder of the journals at the last start, unless that was the data folder.
+/// The journals' folder as recorded at the last start. `None` if the journals were in the data folder.
 pub(crate) fn recorded(data_dir: &Path) -> anyhow::Result<Option<PathBuf>> {
     let file = data_dir.join(RECORD);
     match std::fs::read_to_string(&file) {
@@ -143,12 +145,13 @@ pub(crate) fn is_same_folder(one: &Path, other: &Path) -> bool {
     one == other || identity(one).is_some_and(|found| Some(found) == identity(other))
 }
 
-/// Is there the journal of a group in this folder?
+/// Whether `folder` holds the journal of any group.
 pub(crate) fn holds_journals(folder: &Path) -> anyhow::Result<bool> {
     Ok(!journals(folder, "").map_err(|why| anyhow::anyhow!("the folder of the journals {why}"))?.is_empty())
 }
 
-/// The folders `GROUP/below` in `folder` that hold a journal. What cannot be listed may hold one, so that is an error.
+/// The folders `GROUP/below` in `folder` that hold a journal. A folder that cannot be listed is an error, since it may
+/// hold a journal.
 fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
     let mut found = Vec::new();
     for group in group_folders(folder).map_err(|error| unsearchable(folder, &error.source))? {
@@ -160,7 +163,7 @@ fn journals(folder: &Path, below: &str) -> Result<Vec<PathBuf>, String> {
     Ok(found)
 }
 
-/// What is named like a group in this folder.
+/// The entries of `folder` whose names are group ids.
 pub(crate) fn group_folders(folder: &Path) -> Result<Vec<PathBuf>, DiskError> {
     Ok(presence::names(folder)?.into_iter().filter(|name| is_group_name(name)).map(|name| folder.join(name)).collect())
 }
@@ -173,12 +176,12 @@ fn unsearchable(folder: &Path, error: &std::io::Error) -> String {
     format!("is set, and {} cannot be searched for journals: {error}", folder.display())
 }
 
-/// Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
+/// Whether a channel's folder holds a write-ahead log of Fabric. Both etcdraft and SmartBFT write `CHANNEL/*.wal`.
 pub(crate) fn holds_fabrics_log(channel: &Path) -> bool {
     entries(channel).any(|file| file.extension().is_some_and(|it| it == "wal"))
 }
 
-/// etcdraft writes `CHANNEL/*.snap`, each with a block.
+/// Whether a channel's folder holds snapshots of etcdraft, which writes `CHANNEL/*.snap`, each with a block.
 pub(crate) fn holds_fabrics_snapshots(channel: &Path) -> bool {
     entries(channel).any(|file| file.extension().is_some_and(|it| it == "snap"))
 }
@@ -195,7 +198,7 @@ fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
 }
 
-/// In the data folder: the id of the journals' folder, then its path.
+/// The file in the data folder that records the id and then the path of the journals' folder.
 pub(crate) const RECORD: &str = "journal-folder";
 
 /// `Consensus.WALDir` in Fabric's sample file.

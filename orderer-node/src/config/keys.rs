@@ -1,21 +1,20 @@
 //! The table of the keys of `orderer.yaml`, with the reason for each that this node ignores.
 //!
-//! Names and meanings are Fabric's (fabric-channel/CONTRACT.md#orderer-settings), of v3 and what v1.4 to v2.5 had
-//! besides; `BFT` is our own section.
+//! Names and meanings are Fabric's (fabric-channel/CONTRACT.md#orderer-settings). The table has the keys of v3, and
+//! those that only v1.4 to v2.5 had. `BFT` is our own section.
 
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// What a key means here.
+/// Whether this program reads a known key or ignores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Use {
-    /// It is read.
     Read,
-    /// It is known and means nothing; neither does anything below it.
+    /// The key and all keys below it are known but ignored.
     Ignored(Reason),
 }
 
-/// Why a known key means nothing.
+/// Why a known key is ignored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Reason {
     Pinned,
@@ -28,7 +27,7 @@ pub(super) enum Reason {
 }
 
 impl Reason {
-    /// The end of a sentence that begins with the keys.
+    /// The explanation that follows the list of ignored keys in a notice.
     pub(super) const fn text(self) -> &'static str {
         match self {
             Self::Pinned => "not needed: nodes know each other by the certificates in the channel configuration",
@@ -49,11 +48,11 @@ pub(super) enum Place {
     Key(&'static str),
     /// A section: a prefix of keys.
     Section(&'static str),
-    /// Something that means nothing.
+    /// A key or section that is ignored.
     Ignored(Reason),
 }
 
-/// What this name means in a section (`""` for the whole file), whatever the case of the name.
+/// Looks up `name` in `section` (`""` for the top level), ignoring case.
 pub(super) fn within(section: &str, name: &str) -> Option<Place> {
     let path = join(section, name);
     let same = |known: &str| known.eq_ignore_ascii_case(&path);
@@ -100,18 +99,18 @@ pub(super) fn variables() -> impl Iterator<Item = String> {
     KEYS.iter().filter(|(_, meaning)| *meaning == Use::Read).map(|(key, _)| variable_of(key))
 }
 
-/// Is this, letter for letter, a key that is read?
+/// Whether `key` is the exact spelling of a key that is read.
 pub(super) fn is_read(key: &str) -> bool {
     KEYS.iter().any(|&(known, meaning)| known == key && meaning == Use::Read) || LISTENER_KEYS.contains(&key)
 }
 
-/// What the name of a variable for this node begins with.
+/// The prefix of the environment variables that override settings.
 pub(super) const PREFIX: &str = "ORDERER_";
 
 pub(super) const WAL_DIR: &str = "Consensus.WALDir";
 pub(super) const SNAP_DIR: &str = "Consensus.SnapDir";
 pub(super) const JOURNAL_DIR: &str = "BFT.JournalDir";
-/// The keys whose text is taken as it is, and for which no missing file would show a mistake.
+/// The keys whose text is taken literally, and where stray quotes or spaces would not be revealed by a missing file.
 pub(super) const LITERAL_KEYS: [&str; 8] = [
     "General.LocalMSPID",
     "General.BCCSP.PKCS11.Library",
@@ -122,9 +121,9 @@ pub(super) const LITERAL_KEYS: [&str; 8] = [
     WAL_DIR,
     JOURNAL_DIR,
 ];
-/// The name in Fabric's sample file.
+/// The keystore's key as Fabric's sample file spells it.
 pub(super) const KEY_STORE: &str = "General.BCCSP.SW.FileKeyStore.KeyStore";
-/// The name that Fabric's orderer reads.
+/// The keystore's key as Fabric's orderer reads it.
 pub(super) const KEY_STORE_PATH: &str = "General.BCCSP.SW.FileKeyStore.KeyStorePath";
 /// The keys whose values are lists of sections. No variable can set them.
 pub(super) const LISTS_OF_SECTIONS: [&str; 2] = [KEY_IDS, LISTENERS];

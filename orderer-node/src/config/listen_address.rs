@@ -17,22 +17,20 @@ pub struct ListenAddress {
 #[error("is not a host with a port, as in 0.0.0.0:7050 or orderer.example.com:9443")]
 pub struct NotAnAddress;
 
-/// Why a name cannot be listened on.
+/// A host name to listen on could not be resolved.
 #[derive(Debug, thiserror::Error)]
 #[error("cannot find the address of {address}: {why}")]
 pub struct ResolveError {
-    /// The configured address.
     pub address: ListenAddress,
-    /// The resolver's error.
     pub why: String,
 }
 
 impl ListenAddress {
-    /// A host, as a number without brackets or as a name, and a port; port 0 lets the system choose. No host at all
-    /// means all interfaces.
+    /// `host` is an IP address without brackets, a host name, or empty for all interfaces. Port 0 lets the system
+    /// choose.
     ///
     /// # Errors
-    /// The host can be neither a number nor a name.
+    /// `host` is neither an IP address nor a valid host name.
     pub fn new(host: &str, port: u16) -> Result<Self, NotAnAddress> {
         let host = if host.is_empty() { ALL_INTERFACES } else { host };
         let is_name = || host.len() <= NAME_BYTES_MAX && host.bytes().all(is_of_a_name);
@@ -42,7 +40,6 @@ impl ListenAddress {
         Ok(Self { host: host.to_owned(), port })
     }
 
-    /// The host as it was written.
     #[must_use]
     pub fn host(&self) -> &str {
         &self.host
@@ -54,10 +51,10 @@ impl ListenAddress {
         self.port
     }
 
-    /// The address to bind. Of the addresses of a name the first of IPv4 is taken, as Fabric does.
+    /// The address to bind. A host name resolves to its first IPv4 address if it has one, as in Fabric.
     ///
     /// # Errors
-    /// The name is not known.
+    /// The host name cannot be resolved.
     pub async fn resolve(&self) -> Result<SocketAddr, ResolveError> {
         let explain = |why| ResolveError { address: self.clone(), why };
         let found: Vec<SocketAddr> = match self.host.parse::<IpAddr>() {

@@ -22,7 +22,7 @@ pub struct ClientListener {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ListenOn {
     Tcp(ListenAddress),
-    /// Without a `mode`, other users cannot connect, and the umask decides about the group.
+    /// A Unix socket. Without a `mode`, other users cannot connect, and the umask decides whether the group can.
     Unix {
         path: PathBuf,
         mode: Option<u32>,

@@ -20,7 +20,7 @@ use super::{Config, cluster, journals, paths, resolve};
 pub struct Loaded {
     /// The configuration file.
     pub path: PathBuf,
-    /// What the file and the environment mean.
+    /// The settings that the file and the environment resolve to.
     pub config: Config,
     /// Remarks for the operator, to be logged once the log is set up.
     pub notices: Vec<Notice>,
@@ -73,10 +73,7 @@ fn load_settings(environment: &Environment, working_dir: &Path) -> Result<(Loade
     Ok((Loaded { path, config, notices }, settings))
 }
 
-/// Reads the text of a file that is, or would be, at `path`.
-///
-/// # Errors
-/// As [`load`], except for the finding and reading.
+/// Parses the text of a settings file. `path` need not exist, and serves for error messages and relative paths.
 pub fn parse(text: &str, path: &Path, environment: &Environment) -> Result<Loaded, ConfigError> {
     let (settings, mut notices) = collect(text, path, environment)?;
     let config = resolve::resolve(&settings, environment, &mut notices)?;

@@ -5,7 +5,8 @@ use std::path::Path;
 use super::keys::LISTENERS;
 use super::{ClientListener, Config, TlsFiles};
 
-/// Lists each file with its key. A file that one key has by default from another comes first under the written key.
+/// Lists each file with its key. If one key's default is another key's file, that file is listed first under the key
+/// that was written.
 pub(super) fn needed_files<'a>(config: &'a Config, listeners: &'a [ClientListener]) -> Vec<(&'static str, &'a Path)> {
     let mut files = vec![("General.LocalMSPDir", config.msp.dir.as_path())];
     let of_clients = listeners.iter().map(|listener| (&listener.tls, [LISTENERS; 3]));

@@ -1,15 +1,13 @@
 //! Remarks on a configuration that do not keep the node from starting.
 
-/// One thing to say, in the log, once per start.
+/// A remark on the configuration, logged once at each start.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
-    /// How much it matters.
     pub weight: Weight,
-    /// The text of the log line.
     pub text: String,
 }
 
-/// How much a notice matters.
+/// The log level of a notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Weight {
     /// Probably a mistake.
@@ -27,7 +25,6 @@ impl Notice {
         Self { weight: Weight::Information, text: text.into() }
     }
 
-    /// Writes it to the log.
     pub fn log(&self) {
         match self.weight {
             Weight::Warning => tracing::warn!("{}", self.text),

@@ -10,7 +10,7 @@ use super::keys::{KEY_STORE, SNAP_DIR, WAL_DIR};
 use super::notice::Notice;
 use super::settings::{Settings, Written};
 
-/// Rewrites the settings whose files are elsewhere than the text alone says.
+/// Rewrites the paths in the settings whose meaning depends on which files exist.
 pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut Vec<Notice>) {
     let keys: Vec<&'static str> = settings.values.keys().copied().collect();
     for key in keys {
@@ -26,7 +26,8 @@ pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut 
         };
         settings.values.entry(key).and_modify(|setting| setting.written = written);
     }
-    // Fabric's orderer ignores this key, so a file that worked there may name any folder.
+    // Fabric's orderer ignores this key, so a settings file that worked with Fabric may name a folder that does not
+    // exist.
     if let Some(folder) = settings.file(KEY_STORE).ok().flatten().filter(|folder| !folder.exists()) {
         let text = format!(
             "{}: {KEY_STORE} names {}, which does not exist: keystore/ of the local MSP is used, as in Fabric",
@@ -38,7 +39,7 @@ pub(super) fn locate(settings: &mut Settings, working_dir: &Path, notices: &mut 
     }
 }
 
-/// The error for a file that `key` names, or that it has by default.
+/// The error for an unreadable file that `key` names, explicitly or by default.
 pub(super) fn unreadable(settings: &Settings, key: &str, error: &FileError) -> ConfigError {
     let names = if settings.is_set(key) { "names" } else { "is not set, and its default is" };
     let is_written_relative = settings.items(key).iter().any(|item| Path::new(item).is_relative());
@@ -47,7 +48,8 @@ pub(super) fn unreadable(settings: &Settings, key: &str, error: &FileError) -> C
     settings.wrong(key, format!("{names} {:?}, which cannot be read: {}{also}", error.path, error.cause))
 }
 
-/// A list without brackets is one file name to Fabric, so it is split only if there is no such file.
+/// Splits a list item at commas, unless a file of that whole name exists. Fabric reads a list without brackets as one
+/// file name.
 fn split_unless_there<'a>(settings: &Settings, item: &'a str, working_dir: &Path) -> Vec<&'a str> {
     if settings.beside(item).exists() || working_dir.join(item).exists() {
         return vec![item];
@@ -55,8 +57,8 @@ fn split_unless_there<'a>(settings: &Settings, item: &'a str, working_dir: &Path
     value::unquoted(item).split(',').map(value::unquoted).filter(|part| !part.is_empty()).collect()
 }
 
-/// The path as written, or the one from the working directory if only that exists. Earlier releases looked beside the
-/// file only, so what is there comes first.
+/// Returns the path as written, or joined to the working directory if the file exists only there. Earlier releases
+/// looked only beside the settings file, so a file in that place takes precedence.
 fn locate_one(settings: &Settings, key: &str, written: &str, working_dir: &Path, notices: &mut Vec<Notice>) -> String {
     if !starts_at_working_dir(key) {
         return written.to_owned();
@@ -78,7 +80,7 @@ fn locate_one(settings: &Settings, key: &str, written: &str, working_dir: &Path,
     if takes_there { there.to_string_lossy().into_owned() } else { written.to_owned() }
 }
 
-/// Does Fabric pass this path to the system as it was written?
+/// Whether Fabric passes this key's path to the system unchanged, which makes it relative to the working directory.
 fn starts_at_working_dir(key: &str) -> bool {
     let is_file = ["Certificate", "PrivateKey", "ClientRootCAs"].iter().any(|end| key.ends_with(end));
     let sections = ["Admin.TLS.", "Operations.TLS.", "General.Cluster.Server"];

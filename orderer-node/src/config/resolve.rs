@@ -1,4 +1,4 @@
-//! From settings to what they mean.
+//! Turns the collected settings into a [`Config`].
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -28,7 +28,7 @@ use crate::config::{
 
 type Resolving<T> = Result<T, ConfigError>;
 
-/// Resolves settings; adds to the notices what is settled differently from what was written.
+/// Resolves the settings, and adds a notice for each one that is not applied as written.
 pub(super) fn resolve(settings: &Settings, environment: &Environment, notices: &mut Vec<Notice>) -> Resolving<Config> {
     refuse_system_channel(settings)?;
     notices.extend(LITERAL_KEYS.into_iter().filter_map(|key| stray_characters(settings, key)));
@@ -53,7 +53,7 @@ pub(super) fn resolve(settings: &Settings, environment: &Environment, notices: &
         msp: msp(settings)?,
         data_dir,
         journal_dir: settings.file(JOURNAL_DIR)?,
-        // They depend on what is on the disk, so loading fills them in.
+        // These folders depend on what is on the disk, so `load` fills them in.
         fabric_folders: FabricFolders::default(),
         channels: settings.files("BFT.Channels")?,
         durability: settings.choice("BFT.Durability", &durabilities)?.unwrap_or(Durability::Full),
@@ -97,7 +97,8 @@ fn sockets(settings: &Settings, embedded_frontend: bool) -> Resolving<Sockets> {
     Ok(Sockets { broadcast, status })
 }
 
-/// Two names may share an address: a proxy may stand there. Of a name that is repeated, the last address counts.
+/// Reads `BFT.AddressOverrides`. Two names may share an address, for example that of a proxy. If a name is repeated,
+/// its last address counts.
 fn address_overrides(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<BTreeMap<String, String>> {
     let key = "BFT.AddressOverrides";
     let pair = |item: &String| {
@@ -120,7 +121,8 @@ fn address_overrides(settings: &Settings, notices: &mut Vec<Notice>) -> Resolvin
     Ok(addresses)
 }
 
-/// A node that begins with a system channel is of the time before v2.3. Fabric v3 refuses it too.
+/// Refuses settings that bootstrap from a system channel, which date from before Fabric v2.3. Fabric v3 refuses them
+/// too.
 fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
     let key = ["General.BootstrapMethod", "General.GenesisMethod"].into_iter().find(|key| settings.is_set(key));
     let Some(key) = key else { return Ok(()) };
@@ -136,7 +138,8 @@ fn refuse_system_channel(settings: &Settings) -> Resolving<()> {
     }
 }
 
-/// A name is taken as it is, as in Fabric, also with the quotes or the line end that a tool has passed on.
+/// Warns if a literal value has quotes or white space around it, such as a tool may pass on. As in Fabric, they count
+/// as part of the value.
 fn stray_characters(settings: &Settings, key: &str) -> Option<Notice> {
     settings.text(key).ok()?.filter(|text| value::unquoted(text) != *text)?;
     let origin = settings.origin(key);
@@ -164,7 +167,7 @@ fn http_listener(settings: &Settings, section: &str) -> Resolving<Option<HttpLis
 }
 
 fn admin(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Option<HttpListener>> {
-    // That is how our sample file comes, and the node must start with it.
+    // Our sample file enables TLS without naming a certificate, and the node must start with that file.
     let lacks_keys = ["Certificate", "PrivateKey"].iter().all(|name| !settings.is_set(&format!("Admin.TLS.{name}")));
     if lacks_keys && settings.is_on("Admin.TLS.Enabled")? {
         notices.push(Notice::warning(
@@ -217,7 +220,8 @@ fn statsd(settings: &Settings) -> Resolving<Statsd> {
 
 fn participation(settings: &Settings, notices: &mut Vec<Notice>) -> Resolving<Participation> {
     let default = Participation::default();
-    // Fabric v2.5 has false in its sample file. Without a system channel nothing else can join one, so v3 overrides it.
+    // The sample file of Fabric v2.5 sets this key to false. Without a system channel, the API is the only way to join
+    // a channel, so Fabric v3 overrides the value.
     if !settings.flag("ChannelParticipation.Enabled", true)? {
         notices.push(Notice::warning(
             "ChannelParticipation.Enabled is false, and is taken as true, as in Fabric v3; to close the API, leave \

@@ -14,34 +14,30 @@ use super::{ListenAddress, TlsFiles};
 /// fabric-channel/CONTRACT.md#operations-endpoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HttpListener {
-    /// Where it listens.
     pub address: ListenAddress,
-    /// Its TLS; plain HTTP without.
+    /// `None` for plain HTTP.
     pub tls: Option<TlsFiles>,
 }
 
 /// Where metrics are published.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum MetricsProvider {
-    /// Nowhere.
     #[default]
     Disabled,
     /// At `/metrics` of the operations listener.
     Prometheus,
-    /// A statsd server.
+    /// Pushed to a statsd server.
     Statsd(Statsd),
 }
 
 /// A statsd server and what is sent to it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statsd {
-    /// How it is reached.
     pub network: StatsdNetwork,
-    /// Where it is: host and port.
     pub address: ListenAddress,
     /// Time between two reports.
     pub write_interval: Duration,
-    /// What every name begins with; may be empty.
+    /// The prefix of every metric's name. May be empty.
     pub prefix: String,
 }
 
@@ -57,7 +53,7 @@ pub enum StatsdNetwork {
 /// The channel participation API.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Participation {
-    /// Whether it serves; if not, every call is answered with 503.
+    /// Whether the API is served. If not, every call is answered with 503.
     pub enabled: bool,
     /// Bytes in the body of one request.
     pub max_request_body_size: usize,
@@ -99,9 +95,9 @@ impl Default for GrpcLimits {
 /// Pings of HTTP/2.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Keepalive {
-    /// Idle time after which we ping.
+    /// Idle time after which the server pings the client.
     pub server_interval: Duration,
-    /// How long we wait for the answer.
+    /// How long the server waits for the answer to a ping.
     pub server_timeout: Duration,
 }
 

@@ -46,7 +46,7 @@ pub(super) enum Written {
     Sections(Vec<Node>),
 }
 
-/// All settings by key. What is not set, or set to nothing, is not there.
+/// All settings by key. Keys that are unset or empty are absent.
 #[derive(Debug)]
 pub(super) struct Settings {
     pub(super) path: PathBuf,
@@ -57,7 +57,7 @@ type Reading<T> = Result<T, ConfigError>;
 
 impl Settings {
     fn setting(&self, key: &str) -> Option<&Setting> {
-        // A misspelt key in our own code shows at every start, and so in every test.
+        // A misspelt key in our own code panics at every start, so any test finds it.
         assert!(keys::is_read(key), "{key} is not in the table of keys");
         self.values.get(key)
     }
@@ -84,7 +84,7 @@ impl Settings {
         }
     }
 
-    /// A text in which quotes and white space can mean nothing, without them.
+    /// The value without surrounding quotes and white space, for keys in which those cannot be meant.
     pub(super) fn word(&self, key: &str) -> Reading<Option<&str>> {
         Ok(self.text(key)?.map(value::unquoted).filter(|word| !word.is_empty()))
     }
@@ -95,7 +95,7 @@ impl Settings {
         self.word(key)?.map(|text| parse(text).map_err(|why| explain(text, why))).transpose()
     }
 
-    /// Is it set to true? What is not set is false.
+    /// Whether a boolean key is true. An unset key is false.
     pub(super) fn is_on(&self, key: &str) -> Reading<bool> {
         self.flag(key, false)
     }
@@ -148,7 +148,7 @@ impl Settings {
     }
 
     pub(super) fn number<N: TryFrom<u64>>(&self, key: &str) -> Reading<Option<N>> {
-        // Fabric does not read our own section, so nothing in it is octal.
+        // Fabric does not read the `BFT` section, so a leading zero there does not mean octal.
         let is_ours = key.starts_with("BFT.");
         self.parsed(key, |text| value::number(if is_ours { value::unpadded(text) } else { text }))
     }
@@ -165,25 +165,25 @@ impl Settings {
         self.parsed(key, str::parse::<ListenAddress>)
     }
 
-    /// A host in one key and a port in another.
+    /// Combines a host and a port that come from separate keys. An error names `host_key`.
     pub(super) fn host_and_port(&self, host_key: &str, host: &str, port: u16) -> Reading<ListenAddress> {
         let explain = |_: NotAnAddress| self.wrong(host_key, format!("= {host:?} is neither an IP address nor a name"));
-        // Fabric puts the port behind the text, so there an address of IPv6 needs brackets.
+        // Fabric appends the port to the host's text, so its settings files write IPv6 addresses in brackets.
         let bare = host.strip_prefix('[').and_then(|it| it.strip_suffix(']')).filter(|it| it.contains(':'));
         ListenAddress::new(bare.unwrap_or(host), port).map_err(explain)
     }
 
-    /// A path, relative to the file.
+    /// The path that a key names. A relative path starts at the folder of the settings file.
     pub(super) fn file(&self, key: &str) -> Reading<Option<PathBuf>> {
         Ok(self.text(key)?.map(|text| self.beside(text)))
     }
 
-    /// Paths, relative to the file.
+    /// The paths that a key lists. Relative paths start at the folder of the settings file.
     pub(super) fn files(&self, key: &str) -> Reading<Vec<PathBuf>> {
         Ok(self.items(key).iter().map(|item| self.beside(item)).collect())
     }
 
-    /// Numbers, as consenters have them.
+    /// A list of consenter ids.
     pub(super) fn numbers(&self, key: &str) -> Reading<Vec<u32>> {
         let wrong = |item: &str| self.wrong(key, format!("= {item:?} is not the number of a consenter"));
         let items = self.items(key);
@@ -209,13 +209,13 @@ impl Settings {
         }
     }
 
-    /// A path that is written relative to the file.
+    /// Resolves `path` against the folder of the settings file.
     pub(super) fn beside(&self, path: &str) -> PathBuf {
         // An absolute path replaces the folder when joined.
         self.path.parent().map_or_else(|| PathBuf::from(path), |folder| folder.join(path))
     }
 
-    /// One of several words, in whatever case.
+    /// The meaning that `words` gives to a key's value, ignoring case.
     pub(super) fn choice<T: Copy>(&self, key: &str, words: &[(&str, T)]) -> Reading<Option<T>> {
         let expected = || words.iter().map(|(word, _)| *word).collect::<Vec<_>>().join(" or ");
         self.parsed(key, |text| {

@@ -43,7 +43,7 @@ impl SettingsFile {
         self
     }
 
-    /// Sets those of the shared settings in `BFT.Ordering` that have a value.
+    /// Writes each shared setting that has a value into `BFT.Ordering`.
     pub fn set_shared(&mut self, shared: &WrittenSettings) -> &mut Self {
         let WrittenSettings { fault_model, delta, heavy, leaders, window, tentative } = shared;
         self.set("BFT.Ordering.FaultModel", fault_model)

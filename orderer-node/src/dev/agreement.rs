@@ -20,11 +20,12 @@ pub(super) struct Agreement {
     pub(super) nodes: usize,
     /// Blocks since the start.
     pub(super) blocks: u64,
-    /// Envelopes in them.
+    /// Envelopes in the blocks since the start.
     pub(super) envelopes: u64,
 }
 
-/// A stretch of the chain: blocks below `since` are old, those from there to below `height` are new.
+/// The part of the chain to check. Blocks below `since` are from earlier runs, and those from `since` to below `height`
+/// are new.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Stretch {
     /// At least 1: the genesis block is always old.
@@ -36,7 +37,7 @@ pub(super) struct Stretch {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Reading {
     header_hashes: Vec<[u8; 32]>,
-    /// In new blocks.
+    /// Envelopes in the new blocks.
     envelopes: u64,
 }
 

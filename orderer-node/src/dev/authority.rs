@@ -36,7 +36,7 @@ pub(super) enum Purpose {
     },
     /// TLS, as server or client.
     Tls {
-        /// Names and addresses at which it may serve; none for a client.
+        /// The names and addresses under which the certificate may serve. Empty for a client.
         names: Vec<String>,
     },
 }
@@ -78,7 +78,7 @@ impl Authority {
         Ok(Self { issuer: Issuer::new(params, key), certificate_pem, lifetime })
     }
 
-    /// An authority that exists, such as one of cryptogen's.
+    /// Loads an existing authority, such as one that cryptogen made.
     pub(super) fn from_pem(certificate_pem: String, key_pem: &str) -> Result<Self, rcgen::Error> {
         let issuer = Issuer::from_ca_cert_pem(&certificate_pem, LowS(KeyPair::from_pem(key_pem)?))?;
         // Not backdated, because a certificate must not be valid before its issuer.

@@ -21,14 +21,14 @@ pub(super) const PEER_DOMAIN: &str = "org1.example.com";
 /// Makes the folder `root` for `nodes` orderers.
 ///
 /// # Errors
-/// It exists already, or cannot be written.
+/// `root` exists already, or cannot be written.
 pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     if root.exists() {
         bail!("{} exists already; keys are not written over", root.display());
     }
     let unfinished = root.with_extension("unfinished");
     if unfinished.exists() {
-        // An interrupted run left it behind; its keys were never used.
+        // An interrupted run left this folder behind. Its keys were never used.
         fs::remove_dir_all(&unfinished).with_context(|| format!("cannot remove {}", unfinished.display()))?;
     }
     let lifetime = Lifetime::from_now();
@@ -44,8 +44,8 @@ pub fn make(root: &Path, nodes: u16) -> anyhow::Result<()> {
     fs::rename(&unfinished, root).with_context(|| format!("cannot create {}", root.display()))
 }
 
-/// Enrols further members with this role at the peer organisation of the folder `root`. Gives the certificate and the
-/// key of each, as PEM.
+/// Enrols `count` further members with the role `unit` at the peer organisation in `root`. Returns the certificate and
+/// the key of each, as PEM.
 ///
 /// # Errors
 /// The organisation's authority cannot be read.

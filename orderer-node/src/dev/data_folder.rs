@@ -73,7 +73,7 @@ impl DataFolder {
     /// Creates the folder if necessary, and locks it.
     ///
     /// # Errors
-    /// It cannot be created, or another process holds the lock.
+    /// The folder cannot be created, or another process holds the lock.
     pub(super) fn open(path: &Path) -> anyhow::Result<Self> {
         private::create_folder(path).with_context(|| format!("cannot create {}", path.display()))?;
         let root = path.canonicalize().with_context(|| format!("cannot read {}", path.display()))?;
@@ -151,9 +151,6 @@ impl DataFolder {
     }
 
     /// The files of a node. Creates its folder if necessary.
-    ///
-    /// # Errors
-    /// It cannot be made.
     pub(super) fn node_files(&self, node: &NodePlan) -> anyhow::Result<NodeFiles> {
         let (folder, sockets) = self.process_folders("nodes", &node.name)?;
         Ok(NodeFiles {
@@ -166,9 +163,6 @@ impl DataFolder {
     }
 
     /// The files of a standalone frontend. Creates its folder if necessary.
-    ///
-    /// # Errors
-    /// It cannot be made.
     pub(super) fn frontend_files(&self, name: &str) -> anyhow::Result<FrontendFiles> {
         let (folder, sockets) = self.process_folders("frontends", name)?;
         Ok(FrontendFiles {
@@ -179,7 +173,7 @@ impl DataFolder {
         })
     }
 
-    /// A process's folder, and the one for its sockets.
+    /// Creates and returns a process's folder and the folder for its sockets.
     fn process_folders(&self, kind: &str, name: &str) -> anyhow::Result<(PathBuf, PathBuf)> {
         let folder = self.root.join(kind).join(name);
         let sockets = self.sockets_folder(&folder);
@@ -189,7 +183,8 @@ impl DataFolder {
         Ok((folder, sockets))
     }
 
-    /// The folder itself, unless a socket path in it would exceed the system's limit.
+    /// The folder for a process's sockets: `folder`, or a temporary folder if a socket's path would exceed the system's
+    /// limit.
     fn sockets_folder(&self, folder: &Path) -> PathBuf {
         if folder.as_os_str().len() + "/broadcast.sock".len() <= SOCKET_PATH_BYTES_MAX {
             return folder.to_owned();
@@ -198,7 +193,8 @@ impl DataFolder {
         std::env::temp_dir().join(format!("orderer-node-{}", hex::encode(&digest[..8])))
     }
 
-    /// The genesis block of the first channel is written last: its presence marks the set as complete.
+    /// Writes the genesis blocks of all channels. That of the first channel comes last, so its presence marks the set
+    /// as complete.
     fn make_genesis(&self, plan: &ChannelPlan, material: &mut Material) -> anyhow::Result<()> {
         for left_behind in material.further.drain(..) {
             fs::remove_file(&left_behind).with_context(|| format!("cannot remove {}", left_behind.display()))?;
@@ -231,9 +227,6 @@ impl DataFolder {
 }
 
 /// Writes a file atomically.
-///
-/// # Errors
-/// It cannot be written.
 pub(super) fn write_whole(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     let unfinished = path.with_extension("unfinished");
     let write = || {

@@ -7,7 +7,7 @@ use replica_host::log::output;
 /// Standard output.
 pub(super) struct Display {
     is_terminal: bool,
-    /// The terminal shows a status line without a newline.
+    /// Set while the terminal shows a status line without a newline.
     is_line_open: bool,
 }
 

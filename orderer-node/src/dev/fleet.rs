@@ -40,7 +40,7 @@ struct Member {
 /// A process that has exited.
 #[derive(Clone, Debug)]
 pub(super) struct Ended {
-    /// `node o1`, `frontend f1`.
+    /// Such as `node o1` or `frontend f1`.
     pub(super) name: String,
     pub(super) how: String,
     pub(super) log: PathBuf,
@@ -163,7 +163,7 @@ impl Fleet {
     /// Sends SIGTERM to every process and kills those that do not exit in time. Returns the names of those killed.
     pub(super) async fn stop(mut self) -> Vec<String> {
         for member in self.members.iter().chain(&self.frontends).filter(|member| member.ended.is_none()) {
-            // It may have exited meanwhile, but its pid is not reused before it is reaped.
+            // The process may have exited meanwhile, but its pid is not reused before it is reaped.
             let _ = kill(Pid::from_raw(member.pid.cast_signed()), Signal::SIGTERM);
         }
         let deadline = Instant::now() + STOP_TIMEOUT;
@@ -236,7 +236,7 @@ impl Member {
         })
     }
 
-    /// `node o1`, `frontend f1`.
+    /// The process's kind and name, such as `node o1` or `frontend f1`.
     fn whose(&self) -> String {
         format!("{} {}", self.kind, self.name)
     }
@@ -262,8 +262,8 @@ impl Member {
     }
 }
 
-/// Starts a program with this settings file alone. The shell may have `ORDERER_*` variables that are meant for a real
-/// node, such as its data folder.
+/// The command that starts a program with only this settings file. `ORDERER_*` variables are removed, because the
+/// shell's may be meant for a real node and name its data folder.
 fn start_command(program: &Path, config: &Path, log_spec: &str) -> Command {
     let mut command = Command::new(program);
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"ORDERER_")) {
@@ -297,9 +297,9 @@ fn tail(log: &Path) -> String {
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
-/// A node with a long journal has much to read before it opens.
+/// How long the nodes may take to open the first channel. A node with a long journal has much to read first.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(60);
-/// Nodes open their channels together, so each further one delays the first.
+/// Added to [`OPEN_TIMEOUT`] for each further channel. Nodes open their channels together, so each delays the first.
 const FURTHER_CHANNEL_TIMEOUT: Duration = Duration::from_secs(2);
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const TAIL_LINES: usize = 10;

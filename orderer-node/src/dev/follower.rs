@@ -1,7 +1,7 @@
 //! Follows the chain by Deliver, reporting every envelope to the latency recorder.
 //!
-//! Whole blocks come from one node at a time. When the stream breaks, it resumes at the next node. A block that does
-//! not link to its predecessor stops the follower, so that the user sees the error.
+//! Whole blocks come from one node at a time. When the stream breaks, the follower resumes at the next node. A block
+//! that does not link to its predecessor stops the follower, so that the user sees the error.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;

@@ -1,7 +1,7 @@
 //! Configures the standalone frontends of a network.
 //!
-//! Each uses the certificates of one of the nodes. Which node does not matter: nodes accept any certificate of an
-//! orderer organisation, and identify frontends by keys that the frontends generate.
+//! Each frontend uses the certificates of one of the nodes. Which node does not matter: nodes accept any certificate of
+//! an orderer organisation, and identify frontends by keys that the frontends generate.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -16,18 +16,18 @@ use super::placement::Placement;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct FrontendPlan {
-    /// `f` and its number, from 1.
+    /// `f1`, `f2` and so on.
     pub(super) name: String,
     pub(super) listen: SocketAddr,
     msp_id: String,
-    /// The folder with `msp` and `tls` of the node whose certificates it uses.
+    /// The folder with `msp` and `tls` of the node whose certificates the frontend uses.
     folder: PathBuf,
-    /// Its emulated site for this run.
+    /// The frontend's emulated site for this run.
     pub(super) placement: Placement,
 }
 
 impl FrontendPlan {
-    /// The CA of its server certificate.
+    /// The CA of the frontend's server certificate.
     pub(super) fn tls_ca(&self) -> PathBuf {
         self.folder.join("tls/ca.crt")
     }

@@ -1,6 +1,6 @@
 //! The genesis block of a channel of type BFT over a [`super::crypto_folder`].
 //!
-//! It reads the folder as configtxgen reads its MSPDir, and fills in a [`fabric_channel::GenesisProfile`].
+//! The folder is read as configtxgen reads its MSPDir, into a [`fabric_channel::GenesisProfile`].
 
 use std::fs;
 use std::path::Path;
@@ -25,7 +25,7 @@ pub(super) struct ChannelPlan {
     pub(super) base_port: u16,
     pub(super) message_count_max: u32,
     pub(super) batch_timeout: Duration,
-    /// How many such channels to create; this is the first.
+    /// How many channels to create from this plan, including the first.
     pub(super) channels: u16,
 }
 
@@ -43,7 +43,7 @@ impl ChannelPlan {
     /// The further channels, which differ only in their names.
     ///
     /// # Errors
-    /// A name that would be too long.
+    /// A numbered channel name would be too long.
     pub(super) fn further(&self) -> anyhow::Result<Vec<Self>> {
         let named = |number| {
             let name = format!("{}{number}", self.channel);
@@ -62,7 +62,7 @@ impl ChannelPlan {
         let mut profile = channel_profile(crypto, self.channel.clone(), &ids, |id| self.port(id))?;
         profile.batch_size.max_message_count = self.message_count_max;
         profile.batch_timeout = self.batch_timeout;
-        // The shorter of the two intervals cuts a block, so both get the same value.
+        // The shorter of this interval and the batch timeout cuts a block, so both get the same value.
         profile.options.request_batch_max_interval = self.batch_timeout;
         let created = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let mut nonce = [0; 24];
@@ -146,7 +146,7 @@ fn read(path: &Path) -> anyhow::Result<Bytes> {
 }
 
 const HOST: &str = "127.0.0.1";
-/// Fabric's sample values.
+/// This and the next three limits are the values of Fabric's sample configuration.
 const MESSAGE_COUNT_MAX: u32 = 500;
 const BATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const ENVELOPE_BYTES_MAX: u32 = 10 * 1024 * 1024;

@@ -1,7 +1,7 @@
 //! Derives the nodes of a network from its genesis block, finding their keys in its crypto folder.
 //!
-//! It also finds a client identity. The two inputs may come from this program or from Fabric's tools. Every mismatch is
-//! reported here, before a port is opened or a process started.
+//! A client identity is found there too. The block and the folder may come from this program or from Fabric's tools.
+//! Every mismatch is reported here, before a port is opened or a process started.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -21,28 +21,28 @@ use super::placement::Placement;
 /// A channel and its consenters, all on this machine.
 pub(super) struct Network {
     pub(super) config: ChannelConfig,
-    /// By consenter id: the order of the replicas.
+    /// Sorted by consenter id, which is the order of the replicas.
     pub(super) nodes: Vec<NodePlan>,
     pub(super) client: ClientPlan,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct NodePlan {
-    /// `o` and its consenter id.
+    /// `o` followed by the consenter id, such as `o1`.
     pub(super) name: String,
-    /// As the channel names it, `host:port`.
+    /// The node's `host:port` in the channel's configuration.
     pub(super) address: String,
     /// The loopback address that `address` resolves to.
     pub(super) listen: SocketAddr,
     pub(super) msp_id: String,
-    /// Contains `msp` and `tls`.
+    /// The folder that contains the node's `msp` and `tls`.
     pub(super) folder: PathBuf,
-    /// Its emulated site for this run.
+    /// The node's emulated site for this run.
     pub(super) placement: Placement,
 }
 
 impl NodePlan {
-    /// The CA of its server certificate.
+    /// The CA of the node's server certificate.
     pub(super) fn tls_ca(&self) -> PathBuf {
         self.folder.join("tls/ca.crt")
     }
@@ -76,7 +76,7 @@ impl Network {
 /// Reads the file of a genesis block.
 ///
 /// # Errors
-/// It cannot be read, or is no genesis block of a channel that can be ordered here.
+/// The file cannot be read, or is not the genesis block of a channel that this program can order.
 pub(super) fn read_genesis(path: &Path) -> anyhow::Result<ChannelConfig> {
     let bytes = fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     let name = || path.display().to_string();
@@ -105,7 +105,7 @@ fn node(consenter: &Consenter, folders: &OrdererFolders) -> anyhow::Result<NodeP
     })
 }
 
-/// The address of a consenter that must be on this machine.
+/// Resolves a consenter's address, which must be a loopback address.
 fn loopback(consenter: &Consenter) -> anyhow::Result<SocketAddr> {
     let named = || format!("consenter {} is at {}", consenter.id, consenter.address());
     let addresses = (consenter.host.as_str(), consenter.port).to_socket_addrs();

@@ -39,30 +39,26 @@ pub struct NetworkFile {
 /// A channel that all nodes order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelEntry {
-    /// The channel id.
     pub name: String,
-    /// The file of its genesis block.
+    /// The file of the channel's genesis block.
     pub genesis: PathBuf,
 }
 
 /// A standalone frontend.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendEntry {
-    /// `f` and its number, from 1.
+    /// `f1`, `f2` and so on.
     pub name: String,
-    /// Where it serves Broadcast and Deliver over TLS, `host:port`.
+    /// The `host:port` at which the frontend serves Broadcast and Deliver over TLS.
     pub address: String,
-    /// Its process id.
     pub pid: u32,
     /// The Unix socket that serves `/status` over HTTP.
     pub status_socket: PathBuf,
-    /// The CA of its server certificate, a PEM file.
+    /// The CA of the frontend's server certificate, a PEM file.
     pub tls_ca: PathBuf,
-    /// Its configuration file.
     pub config: PathBuf,
-    /// Its log file.
     pub log: PathBuf,
-    /// Its emulated site, with `--wan`.
+    /// The frontend's emulated site, with `--wan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
@@ -70,29 +66,24 @@ pub struct FrontendEntry {
 /// An ordering node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NodeEntry {
-    /// `o` and its consenter id.
+    /// `o` followed by the consenter id, such as `o1`.
     pub name: String,
-    /// Where it serves Broadcast and Deliver over TLS, `host:port`.
+    /// The `host:port` at which the node serves Broadcast and Deliver over TLS.
     pub address: String,
-    /// Its process id.
     pub pid: u32,
     /// The Unix socket that serves `/status` over HTTP.
     pub status_socket: PathBuf,
     /// The Unix socket that serves Broadcast and Deliver without TLS.
     pub broadcast_socket: PathBuf,
-    /// The CA of its server certificate, a PEM file.
+    /// The CA of the node's server certificate, a PEM file.
     pub tls_ca: PathBuf,
-    /// Its MSP folder.
     pub msp_dir: PathBuf,
-    /// The MSP ID of its organisation.
     pub msp_id: String,
-    /// Its configuration file.
     pub config: PathBuf,
-    /// Its log file.
     pub log: PathBuf,
-    /// The folder of its journal and ledgers.
+    /// The folder of the node's journal and ledgers.
     pub data_dir: PathBuf,
-    /// Its emulated site, with `--wan`.
+    /// The node's emulated site, with `--wan`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub site: Option<String>,
 }
@@ -100,9 +91,7 @@ pub struct NodeEntry {
 /// A client identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientEntry {
-    /// Its MSP folder.
     pub msp_dir: PathBuf,
-    /// The MSP ID of its organisation.
     pub msp_id: String,
 }
 
@@ -111,21 +100,20 @@ pub struct ClientEntry {
 pub struct ProcessEntry<'a> {
     /// Such as `o1` or `f1`.
     pub name: &'a str,
-    /// Where it serves Broadcast and Deliver over TLS, `host:port`.
+    /// The `host:port` at which the process serves Broadcast and Deliver over TLS.
     pub address: &'a str,
-    /// Its process id.
     pub pid: u32,
     /// The Unix socket that serves `/status` over HTTP.
     pub status_socket: &'a Path,
-    /// The CA of its server certificate, a PEM file.
+    /// The CA of the process's server certificate, a PEM file.
     pub tls_ca: &'a Path,
 }
 
 impl ProcessEntry<'_> {
-    /// How clients reach it.
+    /// The endpoint at which clients reach the process.
     ///
     /// # Errors
-    /// The certificate of its CA cannot be used.
+    /// The certificate in `tls_ca` cannot be used.
     pub fn endpoint(self) -> Result<Endpoint, ClientError> {
         Endpoint::tls(self.address, self.tls_ca, None)
     }
@@ -145,9 +133,6 @@ impl<'a> From<&'a FrontendEntry> for ProcessEntry<'a> {
 
 impl NetworkFile {
     /// Reads the file.
-    ///
-    /// # Errors
-    /// It cannot be read or does not parse.
     pub fn read(path: &Path) -> anyhow::Result<Self> {
         let text = replica_host::files::read_text(path).map_err(|error| anyhow::anyhow!("cannot read {error}"))?;
         serde_json::from_str(&text).with_context(|| format!("{} does not describe a network", path.display()))

@@ -137,9 +137,6 @@ impl Mark {
 }
 
 /// The subfolders of a folder, sorted by name.
-///
-/// # Errors
-/// It cannot be read.
 pub(super) fn folders_in(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut found = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| format!("cannot read {}", folder.display()))? {

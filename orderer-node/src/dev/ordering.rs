@@ -45,7 +45,8 @@ impl OrderingOptions {
     /// The settings for the nodes: those requested, or those of an earlier start of the same network.
     ///
     /// # Errors
-    /// They contradict themselves, do not fit the consenters of the channel, or are not those of an earlier start.
+    /// The options contradict each other, do not fit the channel's consenters, or differ from those of an earlier
+    /// start.
     pub(super) fn settings(
         &self,
         config: &ChannelConfig,

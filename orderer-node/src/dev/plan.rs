@@ -104,9 +104,9 @@ fn parse_duration(text: &str) -> Result<Duration, String> {
     go_duration::parse_positive(text).map_err(|error| error.to_string())
 }
 
-/// More would only compete for the processors.
+/// The limit of `--nodes`. More would only compete for the processors.
 const NODES_MAX: u16 = 31;
-/// Each of them has its own ledger at every node.
+/// The limit of `--channels`. Each channel has its own ledger at every node.
 const CHANNELS_MAX: u16 = 1000;
 const DEFAULT_CHANNEL: &str = "devchannel";
 const DEFAULT_NODES: u16 = 4;

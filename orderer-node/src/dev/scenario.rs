@@ -298,10 +298,10 @@ fn millis(duration: Duration) -> String {
     format!("{:.1}ms", duration.as_secs_f64() * 1000.0)
 }
 
-/// Data of an envelope of the load.
+/// The size of the data in each envelope of the load.
 const DATA_BYTES: usize = 200;
 const STATUS_INTERVAL: Duration = Duration::from_secs(1);
-/// Longer than a frontend waits before it gives up.
+/// How long the load waits for its last answers. Longer than a frontend waits before it gives up.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 const QUIET_MIN: Duration = Duration::from_secs(1);
 const QUIET_POLL_INTERVAL: Duration = Duration::from_millis(100);

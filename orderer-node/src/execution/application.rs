@@ -29,18 +29,18 @@ use crate::execution::tentative::Permissions;
 use crate::execution::validator::InForce;
 use crate::fault::Fault;
 
-/// The ordering application of one group, with what surrounds it at this node.
+/// The replicated state machine of one group, connected to this node's ledgers, signer and timers.
 #[derive(Debug)]
 pub struct Application {
     ordering: Ordering,
-    /// As they were when the channels were last told.
+    /// The state's closed chains and closing votes as last reported to the observer. Kept to detect changes.
     closings: Closings,
     ahead: Ahead,
     permissions: Permissions,
     channels: JoinedChannels,
     signing: mpsc::Sender<SigningJob>,
     cut_times: CutTimes,
-    /// Whether the batch that is executed is one that the group has just ordered.
+    /// Whether the group has only just ordered the batch being executed, so that the local clock tells its time.
     is_timely: bool,
     /// Fetches blocks that the ledgers lack.
     catch_up: BlockCatchUp,
@@ -51,7 +51,7 @@ pub struct Application {
     observer: Observer,
     counts: ApplicationCounts,
     outputs: Vec<Output>,
-    /// The hand-over that was delivered and that the replica was not told of yet.
+    /// A hand-over that was delivered but not yet passed to the replica.
     hand_over: Option<(Regency, ReplicaId)>,
 }
 
@@ -60,29 +60,29 @@ pub struct Application {
 pub struct ApplicationCounts {
     /// Decisions executed.
     pub decisions: u64,
-    /// Requests in them.
+    /// Requests in the executed decisions.
     pub requests: u64,
     /// Requests left out because they were ordered before or their session had ended.
     pub requests_skipped: u64,
-    /// Blocks cut, by channel, and envelopes in them.
+    /// Blocks cut, over all channels.
     pub blocks: u64,
-    /// Envelopes in those blocks.
+    /// Envelopes in the blocks that were cut.
     pub envelopes: u64,
     /// Envelopes that were left out of every block because they had been ordered before.
     pub duplicates: u64,
-    /// Commands and envelopes that were left out for another reason.
+    /// Commands and envelopes that were left out of every block for a reason other than duplication.
     pub skipped: u64,
     /// Blocks signed before their decision.
     pub tentative: u64,
-    /// Times that something tentative was taken back.
+    /// Times that tentative execution was rolled back.
     pub retractions: u64,
 }
 
 impl Application {
-    /// Goes on from this state.
+    /// Creates the application from the replicated state `ordering`.
     ///
     /// # Errors
-    /// A ledger holds another block than the state names.
+    /// A ledger holds a different block than the state records.
     pub fn new(
         ordering: Ordering,
         channels: JoinedChannels,
@@ -116,13 +116,13 @@ impl Application {
         Ok(application)
     }
 
-    /// Reports its decisions there.
+    /// Makes the application report its decisions to `observer`.
     pub(crate) fn reporting_to(self, observer: Observer) -> Self {
         observer.on_closings(&self.closings);
         Self { observer, ..self }
     }
 
-    /// Notes there when each block was cut.
+    /// Makes the application record in `cut_times` when each block was cut.
     pub(super) fn timing_into(self, cut_times: CutTimes) -> Self {
         Self { cut_times, ..self }
     }
@@ -137,7 +137,7 @@ impl Application {
     /// missing ones or follows what is stored; both cases are handled.
     ///
     /// # Errors
-    /// The bytes are not a state, or a ledger holds another block than the state names.
+    /// The snapshot does not decode, or a ledger holds a different block than the snapshot records.
     pub fn restore(&mut self, snapshot: Bytes) -> Result<(), Fault> {
         self.ordering = self.ordering.successor(snapshot)?;
         self.ahead.on_restored();
@@ -164,12 +164,13 @@ impl Application {
         Ok(())
     }
 
-    /// Has the state come to the chain that is joined here under this name? A replay may pass through earlier ones.
+    /// Whether the state has reached the chain that this node joined as `id`. A replay may first pass through earlier,
+    /// closed chains of the same name.
     fn has_reached(&self, id: &ChannelId) -> bool {
         self.ordering.closings().base(id) >= self.channels.base(id)
     }
 
-    /// The channel that the state's chain of this name is for.
+    /// The joined channel `id`, unless the state still holds an earlier chain of that name.
     fn joined(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
         self.channels.get(id).filter(|_| self.has_reached(id))
     }
@@ -179,7 +180,7 @@ impl Application {
         self.ordering.stretch(id).filter(|_| self.has_reached(id))
     }
 
-    /// Brings one channel's ledger, configuration and flags up to the state.
+    /// Brings one channel's ledger, configuration and flags up to date with the replicated state.
     fn take_up_one(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         let Some(stretch) = self.stretch(id) else { return Ok(()) };
         let tip = stretch.tip;
@@ -205,11 +206,12 @@ impl Application {
         Ok(())
     }
 
-    /// Takes in a channel in this place in the order: blocks that were cut before are fetched, later ones are stored as
-    /// they are cut.
+    /// Adds a joined channel between two decisions. Blocks that were cut earlier are fetched, and later ones are stored
+    /// as they are cut.
     ///
     /// # Errors
-    /// The group has opened it with another genesis block, or its ledger holds another history. Nothing changes then.
+    /// The group has opened the channel with another genesis block, or the ledger holds another history. Nothing
+    /// changes then.
     pub fn join(&self, id: &ChannelId, channel: &Arc<JoinedChannel>) -> Result<(), Fault> {
         self.check_opening(id, channel)?;
         self.take_up_one(id, channel)?;
@@ -217,7 +219,7 @@ impl Application {
         Ok(())
     }
 
-    /// The group must go on with the chain that is here.
+    /// Checks that the block at which the group opened the channel belongs to this node's chain.
     fn check_opening(&self, id: &ChannelId, channel: &JoinedChannel) -> Result<(), Fault> {
         let Some(opened) = self.stretch(id).map(|it| it.opened_at) else { return Ok(()) };
         if opened == channel.opened_at
@@ -237,7 +239,8 @@ impl Application {
         Ok(())
     }
 
-    /// Lets go of a channel that this node's administrator removed. The group orders on for the other members.
+    /// Drops a channel that this node's administrator removed. The group keeps ordering the channel for the other
+    /// members.
     pub fn leave(&self, id: &ChannelId) {
         self.channels.remove(id);
         self.catch_up.forget(id);
@@ -249,7 +252,7 @@ impl Application {
     /// A block contradicts one that this node has stored, or the group goes on with a level or a command that is
     /// unknown here.
     pub async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
-        // Nobody has taken one that the journal replayed.
+        // Discard any hand-over that was replayed from the journal, since the replica never collects those.
         self.hand_over = None;
         self.counts.decisions += 1;
         self.counts.requests += decision.requests.len() as u64;
@@ -281,12 +284,14 @@ impl Application {
                     }
                     self.timers.open(self.clock.now(), channel, number, timeout);
                 }
-                // Any member leads some regency, and must not displace the command of the present leader.
+                // Every member leads some regency, so any member can order a hand-over. Such a command must not
+                // displace that of the current leader.
                 Output::HandOver { regency, .. } if self.hand_over.is_some() && decision.epoch != regency.into() => {}
                 Output::HandOver { regency, to } => self.hand_over = Some((regency, to)),
                 Output::LevelRaised(level) => self.on_raised(level),
                 Output::LevelUnknown(level) => return Err(Fault::Level(level)),
-                // A lone member of the first release ordered its own oversized joins, and every release skips them.
+                // In the first release, a group's only member could order its own oversized genesis block. Every
+                // release skips such a command, so it is no fault.
                 Output::Skipped { reason: SkipReason::Malformed(error), .. }
                     if !matches!(error, CommandError::GenesisTooLong { .. }) =>
                 {
@@ -318,14 +323,14 @@ impl Application {
         Ok(())
     }
 
-    /// Takes back what was executed and is not decided.
+    /// Rolls back the batches that were executed tentatively and are not decided.
     pub fn retract(&mut self) {
         self.counts.retractions += 1;
         self.ahead.retract();
         self.channels.list().values().for_each(|channel| channel.served.tentative().retract());
     }
 
-    /// What the replica is to be told of what was delivered.
+    /// Takes the delivered hand-over command, if any, as an event for the replica.
     pub fn take_hand_over(&mut self) -> Option<Event> {
         let (regency, to) = self.hand_over.take()?;
         Some(Event::HandOver { regency, to })
@@ -337,14 +342,14 @@ impl Application {
         self.ordering.snapshot()
     }
 
-    /// The same as pieces that share memory with the state.
+    /// Like [`Self::snapshot`], but in pieces that share memory with the state.
     #[must_use]
     pub fn shared_snapshot(&self) -> Snapshot {
         self.ordering.shared_snapshot()
     }
 
-    /// The channels, and the height that the ledger of each must reach before the state may stand in for the decisions
-    /// behind it.
+    /// The joined channels that are open, each with the height that its ledger must reach before a checkpoint of the
+    /// current state may replace the decisions so far.
     #[must_use]
     pub fn ledgers(&self) -> Vec<(Arc<JoinedChannel>, u64)> {
         let channels = self.channels.list();
@@ -365,7 +370,7 @@ impl Application {
         self.timers.next().map(|at| self.clock.instant(at))
     }
 
-    /// The cuts whose timers have fired and that are still open: each is to be asked for by an ordered command.
+    /// The blocks whose batch timeout has expired and that are still uncut. The caller submits a cut command for each.
     pub fn take_expired(&mut self) -> Vec<(ChannelId, u64)> {
         self.timers.take_expired(self.clock.now(), &self.ordering)
     }
@@ -378,19 +383,18 @@ impl Application {
         closed.filter_map(|(_, channel)| channel.opening.load().as_deref().cloned()).collect()
     }
 
-    /// The level of the rules that it executes.
+    /// The level of the rules that the group executes.
     #[must_use]
     pub const fn level(&self) -> Level {
         self.ordering.level()
     }
 
-    /// The envelopes of its moved channels that are to be resubmitted.
+    /// The queue that resubmits the envelopes of channels that have moved away from this group.
     #[must_use]
     pub(crate) const fn resubmissions(&self) -> &Resubmissions {
         &self.resubmissions
     }
 
-    /// What it has done.
     #[must_use]
     pub const fn counts(&self) -> ApplicationCounts {
         self.counts
@@ -411,7 +415,8 @@ impl Application {
         Ok(())
     }
 
-    /// A member has voted on closing a chain. A node that has a closed one joined has lost its disk since its own vote.
+    /// Handles a member's vote on closing a chain. If this node still has a closed chain joined, the node has lost its
+    /// disk since its own vote, and leaves that chain.
     fn on_closings(&mut self) -> Result<(), Fault> {
         let before = std::mem::replace(&mut self.closings, self.ordering.closings().clone());
         self.in_force.set_rules(self.ordering.rules());
@@ -431,7 +436,7 @@ impl Application {
         tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
     }
 
-    /// This group has made its last block of the channel.
+    /// Handles a channel's move to another group. `tip` is the last block that this group makes of the channel.
     fn on_moved(&self, id: &ChannelId, tip: Tip) {
         tracing::info!(channel = %id, last = tip.number, "the channel moves to other ordering nodes");
         if let Some(channel) = self.joined(id) {
@@ -439,7 +444,7 @@ impl Application {
         }
     }
 
-    /// From now on this configuration validates the requests that name it, and what clients send here.
+    /// Puts `config` in force, both for validating requests that name it and for the envelopes of this node's clients.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
         self.in_force.set_rules(self.ordering.rules());
         if let Some(channel) = self.joined(id) {
@@ -447,18 +452,18 @@ impl Application {
         }
     }
 
-    /// Replayed blocks that are stored already must be the same ones; new ones are signed and stored.
+    /// Signs and stores a new block. A replayed block that is already stored is only compared with the stored copy.
     async fn on_block(&mut self, block: CutBlock, epoch: Epoch) -> Result<(), Fault> {
         self.counts.blocks += 1;
         self.counts.envelopes += block.data.len() as u64;
-        // The rules tell whether a chain has blocks.
+        // The rules record whether a chain has any blocks, so publish them again after its first block.
         if self.ordering.stretch(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number) {
             self.in_force.set_rules(self.ordering.rules());
         }
         let Some(channel) = self.joined(&block.channel) else { return Ok(()) };
         channel.served.note_cut(block.header.number + 1);
         if block.header.number < channel.ledger.height() {
-            // A block that is pruned or lost is compared through the hash in the next one that is here.
+            // A pruned or lost block is compared through the previous-block hash of the next stored block.
             if channel.ledger.header_hash(block.header.number)?.is_some_and(|hash| hash != block.header.hash()) {
                 let fault = Fault::Diverged { channel: block.channel.to_string(), number: block.header.number };
                 return self.leave_other_chain(&block.channel, &channel, fault);
@@ -469,7 +474,8 @@ impl Application {
         self.sign(SigningJob { block, channel, finality: Finality::Decided }).await
     }
 
-    /// A late block gets no reading of the clock, because a faulty member could use it to move the block's time.
+    /// Queues a block for signing. A late block gets no clock reading, because a faulty member could use the reading to
+    /// shift the block's time.
     async fn sign(&mut self, job: SigningJob) -> Result<(), Fault> {
         if self.is_timely {
             self.cut_times.note(&job.block);
@@ -495,10 +501,12 @@ impl Application {
     }
 }
 
-/// After a longer wait for the signer, the remaining blocks of a batch are late.
+/// If the signing queue blocks for longer than this, the remaining blocks of the batch count as late and get no clock
+/// reading.
 const SIGNING_WAIT_MAX: Duration = Duration::from_secs(1);
 
-/// Takes no part in a channel whose chain is another one here. Any other fault is given back.
+/// Marks a channel as refused, because this node's ledger and the group have different chains. A fault that concerns
+/// more than this channel is returned instead.
 fn refuse_other_chain(id: &ChannelId, channel: &JoinedChannel, fault: Fault) -> Result<(), Fault> {
     if !fault.isolation().spares_other_channels() {
         return Err(fault);

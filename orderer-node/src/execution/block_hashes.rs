@@ -7,18 +7,18 @@ use replica_host::stages::Stage;
 
 use crate::tasks::spawn_blocking;
 
-/// The data hashes of the blocks that lack them, or none if that is too little work to hand out.
+/// Starts hashing the blocks that lack a data hash. Yields no hashes if the work is too small for other threads.
 pub(super) fn start(execution: &Execution<'_>) -> impl Future<Output = Vec<[u8; 32]>> + use<> {
     let sizes = Vec::from_iter(execution.unhashed().map(|data| data.iter().map(Bytes::len).sum()));
     let mut blocks = execution.unhashed();
     let start = |(at, count)| {
-        // The executor waits for as long as one part takes, so that counts as its own time.
+        // The executor waits about as long as one part takes, so the first part counts as the executor's time.
         let stage = if at == 0 { Stage::Cut } else { Stage::SignBlock };
         let part = Vec::from_iter(blocks.by_ref().take(count).map(<[Bytes]>::to_vec));
         spawn_blocking(move || stage.within(|| Vec::from_iter(part.into_iter().map(data_hash))))
     };
     let jobs = Vec::from_iter(parts(&sizes, *PROCESSORS).into_iter().enumerate().map(start));
-    // If a part panics, the execution computes them.
+    // If a thread panics, yield no hashes. The execution then computes them itself.
     async move { futures::future::try_join_all(jobs).await.unwrap_or_default().concat() }
 }
 
@@ -41,10 +41,10 @@ fn parts(sizes: &[usize], processors: usize) -> Vec<usize> {
 static PROCESSORS: std::sync::LazyLock<usize> =
     std::sync::LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
 
-/// Less is hashed sooner than a thread is woken.
+/// Below this size, hashing is faster than waking another thread.
 const PART_BYTES_MIN: usize = 96 << 10;
 
-/// More would hold up the other tasks of a runtime thread.
+/// Hashing more than this in the calling task would hold up the other tasks of the runtime thread.
 const IN_TASK_BYTES_MAX: usize = 512 << 10;
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! Finds the envelopes of a request that clients have sent to this node too, and prepares for those that they will.
+//! Recognises envelopes that arrive both in a frontend's request and directly from a client, so that this node verifies
+//! each only once.
 
 use blockcutter::Rules;
 use blockcutter::command::{self, Command};
@@ -8,8 +9,8 @@ use frontend_shim::channels::known::Known;
 
 use crate::execution::joined::JoinedChannels;
 
-/// For each ordinary envelope of the body: its digest, if this process has admitted it under the configuration that the
-/// body names. `restored` tells that of some already.
+/// For each ordinary envelope of the body: its digest, if this process has already admitted the envelope under the
+/// configuration that the body names. `restored` holds the digests that the caller already has, in the same order.
 pub(crate) fn find(
     body: &Bytes,
     restored: &[Option<EnvelopeDigest>],
@@ -28,8 +29,8 @@ pub(crate) fn find(
     admitted
 }
 
-/// Remembers the envelopes of a body that were not `admitted` before, and that this node has now verified. `rules` must
-/// be read after that, because a validation passes over envelopes that name an earlier configuration.
+/// Remembers the envelopes of a body that were not `admitted` before and that this node has just verified. The caller
+/// must read `rules` after the validation, because validation skips envelopes that name an earlier configuration.
 pub(crate) fn remember(
     (body, commands): (&Bytes, &[Command]),
     (digests, admitted): (&[EnvelopeDigest], &[Option<EnvelopeDigest>]),

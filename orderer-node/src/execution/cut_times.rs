@@ -1,6 +1,6 @@
-//! When this node cut the blocks that wait for their signatures.
+//! Records when this node cut each block that is waiting for its signature.
 //!
-//! The clock is read at the cut and not at the signature, which may wait long for a token.
+//! The clock is read when a block is cut, because signing may wait a long time for a token.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -9,14 +9,14 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use block_store::certificate::time::Reading;
 use blockcutter::CutBlock;
 
-/// The readings for the newest blocks that were cut in time, by the hashes of their headers. Clones share them.
+/// The clock readings of the newest blocks that were cut without delay, by header hash. Clones share the readings.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct CutTimes(Arc<Mutex<VecDeque<(HeaderHash, Reading)>>>);
 
 type HeaderHash = [u8; 32];
 
 impl CutTimes {
-    /// This block was cut just now. A clock before 1970 gives no reading.
+    /// Records the current time as the cut time of `block`. A clock before 1970 gives no reading.
     pub(crate) fn note(&self, block: &CutBlock) {
         let Ok(now) = SystemTime::now().duration_since(UNIX_EPOCH) else { return };
         let mut times = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -30,5 +30,5 @@ impl CutTimes {
     }
 }
 
-/// More than the blocks that are being signed and those in the queue before them.
+/// Readings kept. Must exceed the number of blocks that are being signed or queued for signing.
 pub(crate) const READINGS_MAX: usize = 256;

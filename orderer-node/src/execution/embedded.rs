@@ -39,18 +39,20 @@ impl std::fmt::Debug for EmbeddedFrontend {
     }
 }
 
-/// The frontend of a group that is about to start. The group needs its observer, and it needs the running group.
+/// A frontend that is not started yet. Starting takes two steps, because the group needs the frontend's observer in
+/// order to start, and the frontend needs the running group.
 pub(crate) struct Prepared {
     frontend: MemberFrontend,
-    /// The node's end of their session.
+    /// The node's end of the in-memory session with this frontend.
     session: DuplexStream,
 }
 
 impl Prepared {
-    /// The frontend will show `identity` and `enrolment` to the other nodes, which are where the directory says.
+    /// Prepares a frontend that presents `identity` and `enrolment` to the other nodes, and finds their addresses in
+    /// `directory`.
     ///
     /// # Errors
-    /// Its certificate cannot vouch for it.
+    /// The frontend's credential cannot be issued under the TLS certificate.
     pub(crate) fn new(
         me: ReplicaId,
         group: OrderingGroup,
@@ -77,10 +79,12 @@ impl Prepared {
         Observer::of(self.frontend.dispatch())
     }
 
-    /// Starts it, without channels. It shares requests with other frontends only if the group reports to it.
+    /// Starts the frontend, without channels. It shares the work of submitting with other frontends only if the group
+    /// was started with [`Self::observer`].
     pub(crate) fn start(self, host: Arc<SessionHost>, mesh: &MeshHandle) -> EmbeddedFrontend {
         let (me, replicas, status) = (host.me, host.view.replicas(), host.status.clone());
-        // A node that transfers state executes nothing, so only what the others have too may wait for it.
+        // Report no leader while the replica is out of sync or transferring state. It executes nothing then, so only
+        // envelopes that other frontends have too may wait for it.
         let leader = move || Some(status.borrow()).filter(|it| it.is_synced && !it.is_transferring).map(|it| it.leader);
         let (status, protocol) = (host.status.clone(), Arc::clone(&host.protocol));
         self.frontend
@@ -97,7 +101,7 @@ impl Prepared {
             None => self.frontend.start_alone(),
         };
         serve(host, self.session);
-        // The mesh ends with its last handle, and until then its tasks hold the frontend.
+        // Use a weak reference: the mesh runs until its last handle is dropped, and its tasks hold the frontend.
         let counters = mesh.weak_counters();
         frontend.follow_links(move || linked_among(me, counters()));
         for replica in replicas {
@@ -118,11 +122,12 @@ fn serve(host: Arc<SessionHost>, session: DuplexStream) {
     });
 }
 
-/// Starts a frontend for a group of [`super::group::start`], without channels. It submits all envelopes of its clients
-/// itself. It shows `identity` and `enrolment` to the other nodes, which are where the directory says.
+/// Starts a frontend, without channels, for a group started by [`super::group::start`]. The frontend submits all
+/// envelopes of its clients itself. It presents `identity` and `enrolment` to the other nodes, and finds their
+/// addresses in `directory`.
 ///
 /// # Errors
-/// Its certificate cannot vouch for it.
+/// The frontend's credential cannot be issued under the TLS certificate.
 pub fn start(
     (me, group): (ReplicaId, OrderingGroup),
     (identity, enrolment, directory): (&TlsIdentity, &SigningIdentity, Arc<Directory>),
@@ -133,15 +138,14 @@ pub fn start(
 }
 
 impl EmbeddedFrontend {
-    /// Collects the blocks of a channel from now on, and takes its envelopes once it is open.
+    /// Starts collecting the blocks of a channel. The channel's envelopes are accepted once it is open.
     ///
     /// # Errors
-    /// Its ledger does not fit it, or it is served already.
+    /// The channel's ledger does not match the channel, or the channel is served already.
     pub fn add_channel(&self, channel: Arc<Channel>) -> Result<(), FrontendError> {
         self.0.add_channel(channel)
     }
 
-    /// Stops serving a channel.
     pub fn remove_channel(&self, channel: &ChannelId) {
         self.0.remove_channel(channel);
     }
@@ -151,7 +155,7 @@ impl EmbeddedFrontend {
         self.0.is_taking(channel).await;
     }
 
-    /// Where the envelopes of its channels go.
+    /// The interface through which envelopes are submitted to this frontend's group.
     #[must_use]
     pub fn as_submit(&self) -> Arc<dyn Submit> {
         Arc::new(self.0.clone())
@@ -182,24 +186,22 @@ impl EmbeddedFrontend {
         self.0.reach_own_node(connect);
     }
 
-    /// Ends its tasks and links.
+    /// Ends the frontend's tasks and links.
     pub(crate) async fn stop(&self) {
         self.0.stop().await;
     }
 
-    /// The ordinary frontend that it is.
     pub(crate) fn handle(&self) -> FrontendHandle {
         self.0.clone()
     }
 
-    /// Its counters.
     #[must_use]
     pub fn report(&self) -> FrontendCounters {
         self.0.counters()
     }
 }
 
-/// This member and those that are linked with it in both directions.
+/// This member and the members that are linked with it in both directions.
 pub(crate) fn linked(me: ReplicaId, mesh: &MeshHandle) -> Voters {
     linked_among(me, mesh.counters())
 }

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::tasks::spawn_blocking;
 
-/// Writes each finding of a group once. A disk that fails delays only this task.
+/// Writes each double vote found in a group to a file, once. A failing disk delays only this task.
 pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::Receiver<Vec<DoubleVote>>) {
     for at in 0_usize.. {
         let Ok(double_vote) = found.wait_for(|found| found.len() > at).await.map(|found| found[at].clone()) else {
@@ -43,14 +43,15 @@ pub(crate) async fn keep(dir: PathBuf, group: OrderingGroup, mut found: watch::R
     }
 }
 
-/// The new file. `None` if an earlier run has written it, or as many as are kept with this prefix.
+/// Writes one evidence file and returns its path. `None` if the file exists from an earlier run, or
+/// [`DOUBLE_VOTES_MAX`] files have this prefix.
 fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> Result<Option<PathBuf>, DiskError> {
     let name = match subject {
         Subject::Round(VoteKind::Write, instance, epoch) => format!("write-{}-{}", instance.0, epoch.0),
         Subject::Round(VoteKind::Accept, instance, epoch) => format!("accept-{}-{}", instance.0, epoch.0),
         Subject::Checkpoint(instance) => format!("checkpoint-{}", instance.0),
     };
-    // Each group writes here, under prefixes of its own.
+    // All groups share the folder, and each uses its own prefixes.
     let (disk, name) = (DirDisk::open_shared(dir)?, format!("{prefix}{name}.evidence"));
     let kept = disk.list()?;
     if kept.iter().filter(|kept| kept.starts_with(prefix)).count() >= DOUBLE_VOTES_MAX || kept.contains(&name) {
@@ -60,7 +61,7 @@ fn write(dir: &Path, prefix: &str, subject: Subject, content: &[u8]) -> Result<O
     Ok(Some(dir.join(name)))
 }
 
-/// Beside the folder of the groups, which a restore deletes.
+/// The name of the evidence folder. It lies outside the folder of the groups, because a restore deletes that folder.
 pub(crate) const FOLDER: &str = "evidence";
 
 const RETRY_AFTER: Duration = Duration::from_secs(60);

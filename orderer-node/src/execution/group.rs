@@ -42,33 +42,31 @@ use crate::sessions::credential_store::CredentialStore;
 use crate::sessions::{PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 use crate::tasks::spawn;
 
-/// What hosting a group needs.
+/// Everything needed to run a group at this node.
 #[derive(Debug)]
 pub struct GroupSetup {
-    /// Our place in it.
+    /// This node's replica id in the group.
     pub me: ReplicaId,
     /// The group's members and settings.
     pub group: Arc<OrderingGroup>,
-    /// The limits of the protocol.
     pub limits: Limits,
     /// Checkpoints and the frontends' credentials live below this folder.
     pub dir: PathBuf,
-    /// The folder of the journal.
     pub journal_dir: PathBuf,
     /// Whether the journal waits for the disk.
     pub durability: Durability,
-    /// The channels joined here. Those that are in it already are what recovery needs; later ones come through
-    /// [`ReplicaHandle::control`].
+    /// The group's channels that this node has joined. Recovery needs those in the set at the start. Later ones are
+    /// added through [`ReplicaHandle::control`].
     pub channels: JoinedChannels,
     /// The keys of members and frontends.
     pub keyring: Arc<NodeKeyring>,
-    /// By which TLS keys the members are known.
+    /// The members' current TLS keys and addresses.
     pub members: Arc<Directory>,
     /// Signs our votes.
     pub vote_key: Arc<VoteKey>,
     /// Signs our blocks.
     pub identity: Arc<SigningIdentity>,
-    /// Carries messages, and what happens on it.
+    /// The links to the other members, and the events that arrive on them.
     pub mesh: (MeshHandle, mpsc::Receiver<MeshEvent>),
     /// The nodes to fetch missing blocks from.
     pub sources: Vec<BlockSource>,
@@ -79,24 +77,23 @@ pub struct GroupSetup {
     pub hear: WorkPool,
     /// Signs blocks.
     pub sign: WorkPool,
-    /// How far frontends are relied on.
+    /// Whether this node verifies clients' signatures itself, or trusts the frontends to have done so.
     pub verification: Verification,
     /// Whether frontends with expired certificates may read.
     pub authentication: Authentication,
     /// Takes the envelopes of moved channels for resubmission.
     pub left_overs: Resubmissions,
-    /// Where faults go.
     pub faults: Faults,
 }
 
 /// A running group.
 #[derive(Debug)]
 pub struct GroupHandle {
-    /// Its replica. Channels are added and removed through its `control`.
+    /// The group's replica at this node. Channels are added and removed through its `control`.
     pub replica: ReplicaHandle<Control>,
-    /// What frontend sessions need.
+    /// The state that the group's frontend sessions share.
     pub sessions: Arc<SessionHost>,
-    /// What its application has done.
+    /// The counters of the group's application.
     pub counts: watch::Receiver<ApplicationCounts>,
     /// Blocks that are missing and being fetched.
     pub catch_up: BlockCatchUp,
@@ -110,7 +107,8 @@ pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
     Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default(), SpoolIndex::default()).await?.0)
 }
 
-/// The same for a group that reports its requests and decisions, and takes requests of the registrar.
+/// Like [`start`], but the group also reports its requests and decisions to `observer`, and the registrar can submit
+/// requests through the returned [`OwnRequests`].
 pub(crate) async fn start_in_node(
     setup: GroupSetup,
     observer: Observer,
@@ -181,7 +179,7 @@ pub(crate) async fn start_in_node(
             counts,
         })
     };
-    // Without the consent, the earlier release must still be able to open the journal.
+    // Until the operator consents to the compact level, an earlier release must still be able to open the journal.
     let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
     let format = if is_compact { Format::Packed } else { Format::Plain };
     let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
@@ -234,8 +232,9 @@ pub(crate) fn empty_state(group: &OrderingGroup) -> Ordering {
     }
 }
 
-/// Reports each ledger that ends before the state, in a group with no other member. Its channel stays in the group,
-/// so that the blocks in the journal reach its backlog, and is stuck unless an endpoint gives the missing ones.
+/// In a group with a single member, reports each ledger that lacks blocks that the state records. The channel stays in
+/// the group, so that the blocks in the journal reach the ledger's backlog. It is stuck unless an endpoint supplies the
+/// missing blocks.
 fn report_short_ledgers(application: &Application) {
     for (channel, height) in application.ledgers() {
         let (id, held) = (channel.served.id(), channel.ledger.height());
@@ -254,5 +253,5 @@ fn report_short_ledgers(application: &Application) {
 pub(crate) const LOST_END_REMEDY: &str = "restore the ledger from a backup that has them, or recover the channel from a \
                                           peer (docs/disaster-recovery.md)";
 
-/// The folder of the frontends' credentials, within that of a group.
+/// The subfolder of a group's folder that holds the frontends' credentials.
 pub(crate) const FRONTENDS: &str = "frontends";

@@ -35,7 +35,8 @@ pub(super) struct OrderingService {
 }
 
 impl OrderingService {
-    /// The vote for the next level, if all members consent. A member that is away may be going back to an earlier release.
+    /// The command that raises the level, if all members consent and are linked. A member without a link may be in the
+    /// middle of a downgrade.
     fn raise(&self) -> Option<Command> {
         let level = Some(self.application.level()).filter(|level| *level < Level::HIGHEST)?;
         self.keyring.levels().raise(level).filter(|_| self.mesh.has_all_inbound_links())
@@ -45,27 +46,28 @@ impl OrderingService {
 /// An administrator's instruction to a running group. It is serialised with deliveries.
 #[derive(Debug)]
 pub enum Control {
-    /// Take in a channel.
+    /// Add a joined channel to the group.
     Join {
         /// The channel's name.
         id: ChannelId,
-        /// Its ledger and state at this node.
+        /// The channel's ledger and state at this node.
         channel: Arc<JoinedChannel>,
-        /// Told when it is in, or why it cannot be.
+        /// Signalled once the channel is added, or with the reason why it cannot be.
         done: oneshot::Sender<Result<(), Fault>>,
     },
-    /// Let go of a channel.
+    /// Remove a channel from the group at this node.
     Leave {
         /// The channel's name.
         id: ChannelId,
-        /// Told when the group does not touch its ledger any more.
+        /// Signalled once the group has stopped using the channel's ledger.
         done: oneshot::Sender<()>,
     },
     /// Give the lead to another replica.
     HandOver {
         /// The next leader.
         to: ReplicaId,
-        /// Receives the regency that is handed over, if we lead it; otherwise the leader and the current regency.
+        /// Receives the regency that is handed over if this node leads, and otherwise the leader and the current
+        /// regency.
         done: oneshot::Sender<Result<Regency, (ReplicaId, Regency)>>,
     },
 }
@@ -125,8 +127,9 @@ impl replica_host::Application for OrderingService {
             resubmissions.are_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
-                // A channel that is removed meanwhile needs no blocks any more. One that is stuck for lack of blocks must
-                // not keep the whole group from cutting its journals: its backlog keeps what was cut behind the gap.
+                // A channel that is removed meanwhile needs no more blocks. A channel that is stuck on missing blocks
+                // must not keep the whole group from truncating its journals: the ledger's backlog keeps the blocks
+                // that were cut after the gap.
                 let is_in_backlog = async {
                     if !channel.ledger.has_shortfall() {
                         channel.lacks_blocks_for_good().await;
@@ -163,7 +166,8 @@ impl replica_host::Application for OrderingService {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        // A new network would otherwise serve its first seconds under the oldest rules.
+        // Submit a new vote to raise the level at once. Otherwise a new network would run its first seconds under the
+        // oldest rules.
         let rises = self.raise().filter(|raise| self.opening_votes.is_new(raise)).map(|_| Instant::now());
         self.application.next_timer().into_iter().chain(rises).chain([self.opening_votes.due()]).min()
     }
@@ -177,12 +181,12 @@ impl replica_host::Application for OrderingService {
         }
         let opening_votes =
             self.opening_votes.take_due(|| raise.into_iter().chain(self.application.to_open()).collect());
-        // A member that refuses one of the other commands would refuse all that share its request.
+        // Each opening vote gets its own request, because a member that refuses one command refuses the whole request.
         cuts.chunks(COMMANDS_MAX).chain(opening_votes.chunks(1)).map(command::encode).collect()
     }
 
     fn on_control(&mut self, control: Control, replica: &ReplicaStatus) -> Option<Bytes> {
-        // The caller may have gone; its instruction is followed all the same.
+        // The instruction is carried out even if the caller has stopped waiting for the answer.
         match control {
             Control::Join { id, channel, done } => {
                 let _ = done.send(self.application.join(&id, &channel));

@@ -22,28 +22,27 @@ use crate::execution::signature_style::SignatureStyle;
 /// A channel that this node's administrator joined: it has a ledger here.
 #[derive(Debug)]
 pub struct JoinedChannel {
-    /// Where its blocks go.
     pub ledger: Arc<Ledger>,
-    /// The channel as clients see it here. Closed when it is removed.
+    /// The channel as this node's clients see it. Closed when the channel is removed.
     pub served: Arc<Channel>,
-    /// How this node signs them.
+    /// How this node names itself in its signatures of the channel's blocks.
     pub style: SignatureStyle,
-    /// The block after which the group orders it at the earliest: the genesis block, or the config block that gave it
-    /// to the group. A channel that was taken over from orderers of Fabric is opened at the tip that they came to.
+    /// The earliest block after which the group may order the channel: the genesis block, or the config block that
+    /// moved the channel to the group. A channel taken over from stock orderers is opened at the tip that they reached.
     pub opened_at: Tip,
-    /// Does its ledger hold blocks that orderers of Fabric made for these consenters?
+    /// Whether the ledger holds blocks that stock orderers made under the current set of consenters.
     pub is_taken_over: bool,
-    /// The command that votes to open it. None if the group has made blocks of it, so that it must be open, or while a
-    /// node that takes over does not know the others' heights yet.
+    /// The command that votes to open the channel. `None` if the group has already made blocks of the channel, or while
+    /// a node in a takeover does not know the other nodes' heights yet.
     pub opening: ArcSwapOption<Command>,
-    /// Says that the channel takes envelopes.
+    /// Whether the channel takes envelopes.
     pub open: watch::Sender<bool>,
-    /// The last block that the group has ordered of it, once the channel has moved to another one.
+    /// Set once the channel has moved to another group: the last block that this group made.
     pub moved: watch::Sender<Option<Tip>>,
-    /// Does the group order another chain under this name than the one that is here? Then this node takes no part in
-    /// it.
+    /// Set if the group orders a different chain under this name than the ledger holds. This node then takes no part in
+    /// the channel.
     pub is_refused: watch::Sender<bool>,
-    /// What [`JoinedChannel::newest_config`] remembers.
+    /// The cache of [`JoinedChannel::newest_config`].
     pub newest: NewestConfig,
 }
 
@@ -55,7 +54,7 @@ impl JoinedChannel {
         let _ = state.wait_for(|state| *state == ChannelState::Closed).await;
     }
 
-    /// Waits until the group turns out to order another chain. For ever if the channel is removed first.
+    /// Waits until the group turns out to order a different chain. Never returns if the channel is removed first.
     pub async fn refused(&self) {
         let mut refused = self.is_refused.subscribe();
         // The channel owns the sender, so the wait cannot fail.
@@ -77,7 +76,7 @@ impl JoinedChannel {
         Search { last, height: self.ledger.height(), per_block, memory: ORDERED_DIGESTS_MAX }
     }
 
-    /// Waits until the channel is stuck for lack of blocks that nobody gives.
+    /// Waits until the channel is stuck on missing blocks that no other node supplies.
     pub(crate) async fn lacks_blocks_for_good(&self) {
         let mut changes = self.served.watch_state();
         let is_lacking =
@@ -88,7 +87,7 @@ impl JoinedChannel {
         }
     }
 
-    /// Waits until so many blocks are stored. False if the channel was removed first.
+    /// Waits until the ledger reaches `height`. Returns `false` if the channel is removed first.
     pub async fn is_stored(&self, height: u64) -> bool {
         let mut heights = self.ledger.watch();
         tokio::select! {
@@ -98,7 +97,7 @@ impl JoinedChannel {
     }
 }
 
-/// The channels of one group that are joined here. Clones share them. Reading takes no lock.
+/// The channels of one group that this node has joined. Clones share the set. Reading takes no lock.
 #[derive(Clone, Debug, Default)]
 pub struct JoinedChannels(Arc<Shared>);
 
@@ -119,11 +118,11 @@ impl WeakChannels {
 #[derive(Debug)]
 struct Shared {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<JoinedChannel>>>,
-    /// For each channel, the lowest base that its name can have in the group while its chain is the one joined here.
+    /// For each channel, the lowest sequence base at which its name means the chain that this node joined.
     bases: ArcSwap<BTreeMap<ChannelId, u64>>,
-    /// Grows with every change.
+    /// Incremented whenever `by_id` changes.
     revision: watch::Sender<u64>,
-    // Serialises changes of the map.
+    // Serialises changes of the two maps.
     change: Mutex<()>,
 }
 
@@ -147,29 +146,29 @@ impl FromIterator<(ChannelId, Arc<JoinedChannel>)> for JoinedChannels {
 }
 
 impl JoinedChannels {
-    /// The channel of this name.
     #[must_use]
     pub fn get(&self, id: &ChannelId) -> Option<Arc<JoinedChannel>> {
         self.0.by_id.load().get(id).cloned()
     }
 
-    /// All of them, as they are now.
+    /// A snapshot of all joined channels.
     #[must_use]
     pub fn list(&self) -> Arc<BTreeMap<ChannelId, Arc<JoinedChannel>>> {
         self.0.by_id.load_full()
     }
 
-    /// Adds a channel, in the place of an earlier one of its name.
+    /// Adds a channel, replacing any earlier channel of the same name.
     pub fn insert(&self, id: ChannelId, channel: Arc<JoinedChannel>) {
         self.change(|channels| drop(channels.insert(id, channel)));
     }
 
-    /// Until the name of a channel has this base, the group's state has an earlier chain under it.
+    /// The sequence base of the chain joined as `id`. While the group's state has a lower base, the state still holds
+    /// an earlier chain of that name.
     pub(crate) fn base(&self, id: &ChannelId) -> u64 {
         self.0.bases.load().get(id).copied().unwrap_or(0)
     }
 
-    /// Sets that, before the channel is added.
+    /// Sets [`Self::base`]. Call this before adding the channel.
     pub(crate) fn set_base(&self, id: &ChannelId, base: u64) {
         if base != self.base(id) {
             let _change = self.0.change.lock().unwrap_or_else(PoisonError::into_inner);
@@ -179,12 +178,11 @@ impl JoinedChannels {
         }
     }
 
-    /// Takes a channel out.
     pub fn remove(&self, id: &ChannelId) {
         self.change(|channels| drop(channels.remove(id)));
     }
 
-    /// Says when the set has changed.
+    /// Signals every change of the set of channels.
     #[must_use]
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.0.revision.subscribe()

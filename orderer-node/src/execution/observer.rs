@@ -13,8 +13,8 @@ use mod_smart::{Decision, Request, Sealed};
 
 use super::block_hashes;
 
-/// Who follows the requests and decisions of a group at this node: its frontend, or by default nobody. A group is given
-/// one when it starts.
+/// Reports a group's requests and decisions to the embedded frontend. The default observer reports to nobody. A group
+/// gets its observer when it starts.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Observer {
     dispatch: Option<Arc<Dispatch>>,
@@ -26,13 +26,13 @@ impl Observer {
         Self { digests: dispatch.digests().clone(), dispatch: Some(dispatch) }
     }
 
-    /// Takes the dispatch messages of other members' frontends.
+    /// The embedded frontend's dispatcher, which takes the dispatch messages of other members' frontends.
     pub(crate) const fn dispatch(&self) -> Option<&Arc<Dispatch>> {
         self.dispatch.as_ref()
     }
 
-    /// A valid request with these commands has reached the node. Returns the digests of its envelopes. It hashes those
-    /// that are not `known`, so that the execution need not.
+    /// Reports a valid request that has reached the node, and returns the digests of its envelopes. Envelopes that are
+    /// not `known` are hashed here, so that the executor need not hash them.
     pub(crate) fn on_request(
         &self,
         (request, commands): (&Sealed<Request>, &[Command]),
@@ -46,20 +46,21 @@ impl Observer {
         digests
     }
 
-    /// The group's state has these bases. A frontend needs them after a restore too, and while it has no clients.
+    /// Reports the channels' sequence bases. The frontend needs them after a restore too, and even while it has no
+    /// clients.
     pub(super) fn on_closings(&self, closings: &Closings) {
         if let Some(dispatch) = &self.dispatch {
             closings.bases().for_each(|(channel, base)| dispatch.on_base(channel, base));
         }
     }
 
-    /// A frontend without clients is told nothing.
+    /// The dispatcher, unless the frontend has no clients and so needs no reports.
     pub(crate) fn active(&self) -> Option<&Dispatch> {
         self.dispatch.as_deref().filter(|dispatch| dispatch.is_active())
     }
 }
 
-/// Executes a decision, and reports it.
+/// Executes a decision, and reports it to the observer.
 pub(super) async fn execute(
     ordering: &mut Ordering,
     decision: &Decision,

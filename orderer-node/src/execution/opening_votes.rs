@@ -1,7 +1,8 @@
 //! Schedules the votes to open a channel or to raise the level: at once when new, then with exponential back-off.
 //!
-//! The replicas keep a vote until it is ordered. Without a quorum, each repeat would wait beside the first, at its full
-//! size. Every member hashes the block in each vote, and below level 5 parses it, so many channels are voted for a few at a time.
+//! The replicas keep a vote until it is ordered. Without a quorum, each repeat would wait beside the first vote, at its
+//! full size. Every member hashes the block in each vote, and below level 5 parses it, so the votes for many channels
+//! are sent a few at a time.
 
 use std::time::Duration;
 
@@ -65,7 +66,7 @@ impl OpeningVotes {
     }
 }
 
-/// Half of what the host takes before its replica has acknowledged any.
+/// Half the number of requests that the host accepts before its replica has acknowledged any.
 const VOTES_AT_ONCE_MAX: usize = 8;
 const VOTES_APART: Duration = Duration::from_millis(200);
 const CHECK_INTERVAL: Duration = Duration::from_secs(3);

@@ -10,20 +10,20 @@ use fabric_proto::ChannelId;
 use mod_smart::{Client, Decision, ReplicaId};
 use tokio::sync::{mpsc, watch};
 
-/// The registrar's end.
+/// The registrar's handle for submitting requests as this node's replica.
 #[derive(Debug)]
 pub(crate) struct OwnRequests {
     bodies: mpsc::Sender<Bytes>,
     decided: watch::Receiver<()>,
-    /// When each vote of the last moments was cast.
+    /// The closing votes cast within [`REPEAT_AFTER`], by channel: whether the vote closes, and when it was cast.
     cast: Mutex<BTreeMap<ChannelId, (bool, Instant)>>,
 }
 
-/// The application's end, which sees this node's empty requests decided.
+/// Lets the application signal that an empty request of this node has been decided and executed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Witness(watch::Sender<()>);
 
-/// Both ends, and the bodies for the replica.
+/// Creates the registrar's handle, the application's signal, and the queue of request bodies for the replica.
 pub(crate) fn own_requests() -> (OwnRequests, Witness, mpsc::Receiver<Bytes>) {
     let ((bodies, taken), witness) = (mpsc::channel(BODIES_MAX), Witness::default());
     (OwnRequests { bodies, decided: witness.0.subscribe(), cast: Mutex::default() }, witness, taken)
@@ -44,7 +44,7 @@ impl OwnRequests {
         }
     }
 
-    /// Casts a vote, unless the same has just been cast.
+    /// Casts a closing vote, unless an equal vote was cast within [`REPEAT_AFTER`].
     pub(crate) fn cast(&self, vote: &ClosingVote) {
         let mut cast = self.cast.lock().unwrap_or_else(PoisonError::into_inner);
         cast.retain(|_, (_, at)| at.elapsed() < REPEAT_AFTER);
@@ -56,20 +56,21 @@ impl OwnRequests {
 }
 
 impl Witness {
-    /// Does the decision hold such a request?
+    /// Whether the decision holds an empty request of replica `me`.
     pub(super) fn sees(me: ReplicaId, decision: &Decision) -> bool {
         let mut requests = decision.requests.iter().map(mod_smart::Sealed::value);
         requests.any(|request| request.id.client == Client::Replica(me) && request.body.is_empty())
     }
 
-    /// Such a decision has been executed.
+    /// Signals that a decision with an empty request of this node has been executed.
     pub(super) fn report(&self) {
         self.0.send_replace(());
     }
 }
 
-/// Each has at most the name of a channel.
+/// Request bodies queued for the replica. Each is small: it holds at most one closing vote.
 const BODIES_MAX: usize = 8;
 
-/// The replica keeps a request until it is ordered, but takes none while too many are in flight.
+/// When a request is submitted again. The replica keeps a request until it is ordered, but drops new ones while too
+/// many are in flight.
 const REPEAT_AFTER: Duration = Duration::from_secs(5);

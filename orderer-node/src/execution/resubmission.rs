@@ -1,7 +1,8 @@
 //! Resubmits to a moved channel's new group the envelopes that its old group still orders.
 //!
-//! They were acknowledged, so every member that moves along resubmits them; none can rely on another. The new group
-//! drops duplicates. Envelopes that were ordered so long ago that it may have forgotten them are dropped here.
+//! These envelopes were acknowledged, so every member that belongs to the new group too resubmits them, without relying
+//! on the others. The new group drops duplicates. Envelopes that were ordered so long ago that the new group may have
+//! forgotten them are dropped here.
 //!
 //! A checkpoint of the old group waits until enough members of the new group hold the envelopes before it, so that a
 //! crash replays them from the journal. If the new group cannot take them, it waits until they are in the [`Spool`]
@@ -40,9 +41,9 @@ pub struct Resubmissions {
     quota: Arc<Semaphore>,
     taken: watch::Sender<u64>,
     passed_on: watch::Receiver<u64>,
-    /// Of the replica, once it has replayed its journal.
+    /// The replica's status. Set once the replica has replayed its journal.
     status: Arc<OnceLock<watch::Receiver<ReplicaStatus>>>,
-    /// For each channel, what discards the envelopes that have been taken so far.
+    /// For each channel, the token that discards all of its envelopes queued so far.
     discards: Arc<Mutex<BTreeMap<ChannelId, CancellationToken>>>,
     /// The envelopes up to this instance were resubmitted before the group last ended.
     pub(crate) settled: InstanceId,
@@ -66,19 +67,21 @@ struct Envelopes {
 #[derive(Debug)]
 struct Resubmission {
     what: Envelopes,
-    /// Does it come from the journal, or from the history that a restored node catches up with?
+    /// Whether the envelopes come from the journal's replay, or from the history with which a restored node catches up.
     is_replay: bool,
     since: Instant,
     discarded: CancellationToken,
     _permit: Option<OwnedSemaphorePermit>,
 }
 
-/// Where a channel is ordered now, as far as this node takes part.
+/// Finds the groups to which channels have moved, as far as this node is a member of them.
 pub trait Destinations: Send + Sync {
-    /// Waits until the channel is ordered by another group than this one. None if it has gone there without this node.
+    /// Waits until a group other than `group` orders the channel, and returns the way to submit to it. `None` if the
+    /// channel has moved without this node.
     fn after(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = Option<Arc<dyn Submit>>> + Send;
 
-    /// Leaves out what the channel has ordered around its move from this group, as far as that may be forgotten there.
+    /// Filters out the envelopes that are already in the channel's blocks around its move from `group`, as far as the
+    /// new group's duplicate filter may have forgotten them.
     fn not_ordered(
         &self,
         channel: &ChannelId,
@@ -86,21 +89,21 @@ pub trait Destinations: Send + Sync {
         envelopes: Vec<Bytes>,
     ) -> impl Future<Output = Vec<Bytes>> + Send;
 
-    /// Are blocks of the channel still to be fetched? The envelopes may be in those.
+    /// Whether blocks of the channel are still to be fetched. Those blocks may already contain the envelopes.
     fn lacks_blocks(&self, channel: &ChannelId) -> bool {
         let _ = channel;
         false
     }
 
-    /// Are the blocks after the channel's move from this group pruned? Pruning waits for the backlog, so a replay
-    /// has nothing to add then, and could not be told from what is ordered.
+    /// Whether the blocks after the channel's move from `group` are pruned. Pruning waits for the backlog, so replayed
+    /// envelopes are ordered already in that case, and could not be checked against the pruned blocks.
     fn is_pruned(&self, channel: &ChannelId, group: GroupId) -> impl Future<Output = bool> + Send {
         let _ = (channel, group);
         std::future::ready(false)
     }
 }
 
-/// Both ends for one group.
+/// Creates both ends of one group's resubmission queue.
 #[must_use]
 pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
     let (queue, waiting) = mpsc::unbounded_channel();
@@ -121,8 +124,9 @@ pub fn resubmissions() -> (Resubmissions, ResubmissionQueue) {
 }
 
 impl Resubmissions {
-    /// Waits until the queue can take these. A group may hold more than the bound, and orders faster than it passes on.
-    /// What the new group does not take goes to the spool, so the wait lasts only while the disk fails or hangs.
+    /// Waits until the queue has room for `envelopes`. A group may hold more than the queue's bound, and orders faster
+    /// than envelopes are resubmitted. Envelopes that the new group does not take go to the spool, so the wait lasts
+    /// only while the disk fails or hangs.
     pub(crate) async fn wait_for_capacity(&self, envelopes: &[Bytes]) {
         drop(self.quota.acquire_many(charge(envelopes)).await);
     }
@@ -139,7 +143,7 @@ impl Resubmissions {
 
     /// Drops the backlog of a chain that is closed, in memory and in the group's spool. Does file I/O.
     pub(crate) fn discard(&self, channel: &ChannelId, spool: &Spool) -> Result<(), DiskError> {
-        // First, so that nothing enters the spool afterwards.
+        // Cancel before clearing the spool, so that nothing enters the spool afterwards.
         if let Some(discarded) = self.discards().remove(channel) {
             discarded.cancel();
         }
@@ -150,23 +154,24 @@ impl Resubmissions {
         self.discards.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The replica has recovered, and tells there whether it votes.
+    /// Supplies the replica's status, which shows whether it votes. Called once the replica has recovered.
     pub(crate) fn follow(&self, status: watch::Receiver<ReplicaStatus>) {
         drop(self.status.set(status));
     }
 
-    /// How often something was taken.
+    /// The number of calls of [`Self::take`] so far.
     #[must_use]
     pub fn taken(&self) -> u64 {
         *self.taken.borrow()
     }
 
-    /// Was something taken that is neither passed on nor on the disk?
+    /// Whether any queued envelopes are neither resubmitted nor spooled yet.
     pub(crate) fn is_in_progress(&self) -> bool {
         *self.passed_on.borrow() < self.taken()
     }
 
-    /// Waits until the first so many have been passed on or are on the disk, for ever if the node stops before.
+    /// Waits until the first `taken` entries of the queue are resubmitted or spooled. Never returns if the node stops
+    /// first.
     pub async fn are_passed_on(&self, taken: u64) {
         let mut passed_on = self.passed_on.clone();
         if passed_on.wait_for(|passed_on| *passed_on >= taken).await.is_err() {
@@ -210,7 +215,8 @@ async fn resubmit_or_spool(
 ) {
     let Resubmission { what, is_replay, since, discarded, _permit } = resubmission;
     let mut attempt = Attempt::new(what, is_replay);
-    // The group waits during the queue and the search too, so both count.
+    // The time in the queue and the search of the chain count against the limit, because the old group waits during
+    // both.
     let limit = time_in_memory(spool.after, spool.index.has(&attempt.what.channel)).saturating_sub(since.elapsed());
     let mut is_passed_on = !limit.is_zero()
         && timeout(limit, or_discarded(attempt.pass_on(limit, group, destinations), &discarded)).await.unwrap_or(false);
@@ -235,10 +241,10 @@ async fn resubmit_or_spool(
     }
 }
 
-/// Resubmits what is spooled. Never ends, and gives nothing up. The files of a channel that has no group here yet are not
-/// read, so they cost no memory and delay no other channel.
+/// Resubmits what is spooled. Never ends, and gives nothing up. The files of a channel that has no group here yet are
+/// not read, so they cost no memory and delay no other channel.
 async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spool: &Arc<Spool>) {
-    // For each stuck channel, the rest of its first file. The other channels must not wait for it.
+    // `begun` holds what remains of each stuck channel's oldest file, so that the other channels need not wait for it.
     let (mut stuck, mut begun) = (BTreeSet::new(), BTreeMap::<u64, Attempt>::new());
     let mut without_group = Vec::new();
     loop {
@@ -274,7 +280,8 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
         let is_passed_on = or_discarded(attempt.pass_on(spool.after, group, destinations), &discarded).await;
         if !is_passed_on {
             spool.index.note_fault(&channel, number, None);
-            // The others may pass them on before the next attempt.
+            // Other members may resubmit these envelopes before the next attempt, so that attempt searches the chain
+            // again.
             begun.insert(number, Attempt::new(attempt.what, true));
             stuck.insert(channel);
             continue;
@@ -287,7 +294,7 @@ async fn resubmit_spooled(group: GroupId, destinations: &impl Destinations, spoo
     }
 }
 
-/// Waits until it is known where one of these channels has gone. For ever if there is none.
+/// Waits until the new group of one of `channels` is known. Never returns if `channels` is empty.
 async fn any_arrives(channels: &[ChannelId], group: GroupId, destinations: &impl Destinations) {
     let mut arrivals = FuturesUnordered::new();
     for channel in channels {
@@ -299,7 +306,7 @@ async fn any_arrives(channels: &[ChannelId], group: GroupId, destinations: &impl
     }
 }
 
-/// Envelopes that are discarded count as passed on, and their attempt goes no further.
+/// Runs an attempt until its envelopes are discarded. Discarded envelopes count as resubmitted.
 async fn or_discarded(attempt: impl Future<Output = bool>, discarded: &CancellationToken) -> bool {
     tokio::select! {
         biased;
@@ -317,10 +324,10 @@ async fn on_disk<T: Default + Send + 'static>(
     spawn_blocking(move || work(&spool, &channel, number)).await.unwrap_or_else(|_| Ok(T::default()))
 }
 
-/// Something on its way to the new group.
+/// Envelopes that are being resubmitted to the new group.
 struct Attempt {
     what: Envelopes,
-    /// Not yet checked against what the others have resubmitted.
+    /// Set until the envelopes have been checked against those that other members have resubmitted.
     is_new: bool,
     is_replay: bool,
 }
@@ -352,7 +359,7 @@ impl Attempt {
                 continue;
             }
             if self.is_new {
-                // If this node was away or has restarted, others resubmitted them long ago.
+                // If this node was down or has restarted, other members may have resubmitted the envelopes long ago.
                 *envelopes = destinations.not_ordered(channel, group, envelopes.clone()).await;
                 self.is_new = false;
                 until = Instant::now() + limit;
@@ -374,7 +381,7 @@ impl Attempt {
     }
 }
 
-/// Gives what has to be submitted again.
+/// Submits the envelopes concurrently, and returns those that must be submitted again.
 async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, envelopes: Vec<Bytes>) -> Vec<Bytes> {
     let mut submitted: FuturesUnordered<_> = envelopes
         .into_iter()
@@ -387,7 +394,7 @@ async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, 
     while let Some((outcome, envelope)) = submitted.next().await {
         match outcome {
             Ok(()) => {}
-            // Ordered under an old configuration, and not permitted by the present one.
+            // The envelope was ordered under an old configuration, and the current one does not permit it.
             Err(SubmitError::Refused(why)) => tracing::info!(%channel, why, "left over by a channel that moved"),
             Err(_) => again.push(envelope),
         }

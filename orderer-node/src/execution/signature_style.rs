@@ -3,8 +3,8 @@
 /// How this node names itself in its signatures on the blocks of one channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SignatureStyle {
-    /// By its serialized identity; understood by every peer.
+    /// By the node's serialized identity. Every peer understands this style.
     Creator,
-    /// By its number in the consenter mapping; needs capability V3_0.
+    /// By the node's id in the consenter mapping. Needs capability V3_0.
     Identifier(u32),
 }

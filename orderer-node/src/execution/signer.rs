@@ -42,43 +42,39 @@ pub const BLOCKS_SIGNING_MAX: usize = 64;
 #[derive(Clone, Debug)]
 pub struct BlockSigner {
     identity: Arc<SigningIdentity>,
-    /// Without them, no signature carries a clock.
+    /// When each block was cut. If `None`, signatures carry no clock reading.
     cut_times: Option<CutTimes>,
 }
 
 /// A block on its way to its ledger.
 #[derive(Debug)]
 pub struct SigningJob {
-    /// The block as cut.
     pub block: CutBlock,
-    /// Where it goes, and how it is signed.
+    /// The channel that stores the block and sets the signature style.
     pub channel: Arc<JoinedChannel>,
-    /// Is it decided? A tentative block goes to frontends but not to the ledger.
+    /// Whether the block is decided. A tentative block goes to frontends but not to the ledger.
     pub finality: Finality,
 }
 
 impl BlockSigner {
-    /// Signs with this identity.
     #[must_use]
     pub const fn new(identity: Arc<SigningIdentity>) -> Self {
         Self { identity, cut_times: None }
     }
 
-    /// Puts these readings into the signatures of the blocks that come as jobs.
+    /// Makes the signature of each [`SigningJob`] carry the block's reading from `cut_times`.
     pub(super) fn timed_by(self, cut_times: CutTimes) -> Self {
         Self { cut_times: Some(cut_times), ..self }
     }
 
-    /// Starts the threads that sign. Those for a token mostly wait, so there is one for each of its sessions.
-    ///
-    /// # Errors
-    /// The system gives no threads.
+    /// Starts the signing threads: one for each processor, or, with a token, one for each of its sessions, since those
+    /// threads mostly wait.
     pub fn start_pool(&self, processors: usize) -> Result<WorkPool, PoolError> {
         let threads = self.identity.key().token().map_or(processors, TokenKey::sessions);
         WorkPool::start("sign", threads, BLOCKS_SIGNING_MAX)
     }
 
-    /// Changes with each new certificate.
+    /// Signals each renewal of the signing certificate.
     pub(crate) fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.identity.watch_renewals()
     }
@@ -116,7 +112,7 @@ impl BlockSigner {
         Ok(header.into_signature(signature.into()))
     }
 
-    /// The one of these signatures that names us as its signer.
+    /// Finds this node's signature among `signatures`, by the signer that each one names.
     #[must_use]
     pub fn find_own(&self, style: SignatureStyle, signatures: Vec<MetadataSignature>) -> Option<MetadataSignature> {
         signatures.into_iter().find(|signature| match (SignerHeader::of(signature), style) {
@@ -135,7 +131,7 @@ impl BlockSigner {
         self.sign_at(reading, channel.style, &block.metadata_value, &block.header.der())
     }
 
-    /// Signs in the pool, and waits for a token that fails.
+    /// Signs a block, usually in the pool, and retries for as long as the token fails.
     async fn finish_in(self, pool: WorkPool, mut job: SigningJob, is_alone: bool) -> Result<Signed, Fault> {
         // The trip to another thread and back costs more than the signature of a small block.
         let is_small = job.block.data.iter().map(Bytes::len).sum::<usize>() <= SIGNED_AT_ONCE_BYTES_MAX;
@@ -220,7 +216,7 @@ pub async fn run(mut jobs: mpsc::Receiver<SigningJob>, signer: BlockSigner, pool
 
 enum Attempt {
     Signed(Signed),
-    /// The token has failed.
+    /// The token failed, so the job must be retried.
     Again(SigningJob),
 }
 
@@ -251,5 +247,5 @@ const NONCE_BYTES: usize = 24;
 
 const _: () = assert!(READINGS_MAX > 2 * BLOCKS_SIGNING_MAX);
 
-/// Between attempts. They cost little, because a token that has failed is not called.
+/// The pause between attempts to sign with a failing token. Attempts are cheap, because a failed token is not called.
 pub(crate) const TOKEN_PAUSE: Duration = Duration::from_millis(200);

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use crate::execution::copies;
 use crate::execution::joined::{JoinedChannels, WeakChannels};
 
-/// Tells validators which configurations are in force.
+/// Publishes the configurations and rules in force to the validators.
 #[derive(Clone, Debug)]
 pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
@@ -36,7 +36,7 @@ pub struct BodyValidator {
     rules: watch::Receiver<Arc<Rules>>,
     configurations: watch::Receiver<Arc<Configurations>>,
     members: Option<Arc<Members>>,
-    /// Tasks that hold a validator may outlast a stop, and must not keep the ledgers locked.
+    /// Weak, because tasks that hold a validator may outlast a stop, and must not keep the ledgers locked.
     channels: WeakChannels,
     verification: Verification,
 }
@@ -55,12 +55,12 @@ impl BodyValidator {
         (in_force, Self { rules, configurations, members: None, channels: WeakChannels::default(), verification })
     }
 
-    /// Accepts a raise of the level if these members consent.
+    /// Makes the validator accept a command that raises the level if all of `members` have consented.
     pub(crate) fn among(self, members: Members) -> Self {
         Self { members: Some(Arc::new(members)), ..self }
     }
 
-    /// Does not verify the envelopes of fetched bodies again that these channels know as permitted.
+    /// Makes the validator skip, in fetched bodies, the envelopes that these channels have already verified.
     pub(crate) fn knowing(self, channels: &JoinedChannels) -> Self {
         Self { channels: WeakChannels::of(channels), ..self }
     }
@@ -71,7 +71,7 @@ impl BodyValidator {
         self.rules.borrow().level()
     }
 
-    /// What the group's state says of its channels, as of the last change that is more than a further block.
+    /// The rules that follow from the group's state. They are updated at every change except an ordinary new block.
     pub(crate) fn rules(&self) -> Arc<Rules> {
         Arc::clone(&self.rules.borrow())
     }
@@ -87,26 +87,17 @@ impl BodyValidator {
     }
 
     /// Validates a body whose clients' signatures this process has verified, under the configuration that it names.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(crate) fn validate_verified(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, Verification::Frontends)
     }
 
-    /// The same with the clients' signatures, whatever this node's setting is.
-    ///
-    /// # Errors
-    /// What is wrong with it.
+    /// Validates a body including its clients' signatures, whatever this node's `verification` setting is.
     pub(crate) fn validate_in_full(&self, body: &Bytes, origin: Client) -> Result<Vec<Command>, Objection> {
         self.validate_with(body, origin, Verification::Full)
     }
 
     /// Validates a body that comes straight from another process's frontend. See
     /// [`Rules::admit_arriving`] for `admitted`.
-    ///
-    /// # Errors
-    /// What is wrong with it.
     pub(crate) fn validate_arriving(
         &self,
         body: &Bytes,
@@ -136,17 +127,14 @@ impl BodyValidator {
         verdict
     }
 
-    /// The configurations in force, and when they change.
+    /// Watches the configurations in force.
     #[must_use]
     pub fn configurations(&self) -> watch::Receiver<Arc<Configurations>> {
         self.configurations.clone()
     }
 
-    /// Validates the bodies of all these requests. It adds nothing to the known envelopes, because old bodies would
-    /// push out those whose copies are still to come.
-    ///
-    /// # Errors
-    /// The first objection.
+    /// Validates the bodies of all `requests`, up to the first objection. Their envelopes are not added to the cache of
+    /// known envelopes, because old bodies would evict the envelopes whose copies are still to come.
     pub(crate) fn validate_all(&self, requests: &[Sealed<Request>]) -> Result<(), Objection> {
         requests.iter().map(Sealed::value).try_for_each(|Request { id, body }| {
             self.within(self.verification, |rules| {
@@ -158,7 +146,7 @@ impl BodyValidator {
         })
     }
 
-    /// Waits until this configuration is in force, or was. Says if it came in time.
+    /// Waits until the channel has reached config sequence `sequence`. Returns `false` if the wait times out.
     pub async fn wait_for(&self, channel: &ChannelId, sequence: u64) -> bool {
         self.wait(|rules| rules.has_reached(channel, sequence)).await
     }
@@ -173,7 +161,7 @@ impl BodyValidator {
 
 impl Validator for BodyValidator {
     fn validate(&self, requests: &[Sealed<Request>]) -> Result<(), Rejection> {
-        // The sender may have executed the rise of the level before us, so this proves nothing against it.
+        // The sender may have reached a higher level before this node, so a body that needs that level proves no fault.
         let early = |level| {
             let validator = self.clone();
             Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
@@ -198,22 +186,22 @@ impl Validator for BodyValidator {
 }
 
 impl InForce {
-    /// Is set when the group reaches [`Level::COMPACT`].
+    /// A flag that is set once the group reaches [`Level::COMPACT`].
     pub(crate) fn is_compact(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.is_compact)
     }
 
-    /// Is set at [`Level::GUARDED`], where no member refuses a large batch any more.
+    /// A flag that is set once the group reaches [`Level::GUARDED`], where every member accepts large batches.
     pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_large_batches)
     }
 
-    /// These are in force now.
+    /// Publishes `configurations` under the default rules.
     pub fn set(&self, configurations: Configurations) {
         self.set_rules(configurations.into());
     }
 
-    /// The same at any level.
+    /// Publishes the rules in force, which include the level and the configurations.
     pub fn set_rules(&self, rules: Rules) {
         self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
         self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
@@ -222,7 +210,7 @@ impl InForce {
     }
 }
 
-/// Longer than one active node lags behind another.
+/// How long a body waits for the configuration or level that it needs. Longer than one active node lags behind another.
 const AHEAD_WAIT_MAX: Duration = Duration::from_secs(5);
 
 #[cfg(test)]

@@ -23,19 +23,16 @@ use replica_host::tls::Spki;
 /// applies only to relayed credentials; [`AdmitError::Name`] and [`AdmitError::Taken`] never occur.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
-    /// The credential does not verify.
     #[error(transparent)]
     Credential(#[from] KeyError),
-    /// Its certificate does not parse as Fabric reads certificates.
+    /// The certificate does not parse by Fabric's rules.
     #[error("the credential's certificate: {0}")]
     Certificate(#[from] CertificateError),
-    /// No orderer organisation issued the certificate.
     #[error("no orderer organisation's TLS authority issued the certificate of {0}")]
     Authority(String),
-    /// The certificate is too old.
     #[error("the certificate of {0} has expired")]
     Expired(String),
-    /// The frontend's key is not a key.
+    /// The frontend's id is not a valid public key.
     #[error("frontend {0} is named by bytes that are no Ed25519 key")]
     Name(FrontendId),
     /// Another node relayed the credential, and the table is full.
@@ -50,7 +47,7 @@ pub enum AdmitError {
 pub(super) struct FrontendAdmission {
     group: GroupId,
     authorities: ArcSwap<Vec<Msp>>,
-    /// Says by which keys the members are known.
+    /// The TLS keys of the group's members.
     members: Option<Arc<Directory>>,
 }
 
@@ -60,28 +57,28 @@ impl FrontendAdmission {
         Self { group, authorities: ArcSwap::from_pointee(authorities), members: None }
     }
 
-    /// Lets the frontends of the members in, too.
+    /// Also admits the frontends of the members in this directory.
     pub(super) fn know_members(&mut self, members: Arc<Directory>) {
         self.members = Some(members);
     }
 
-    /// Replaces the organisations.
+    /// Replaces the organisations whose TLS authorities are trusted.
     pub(super) fn trust(&self, authorities: Vec<Msp>) {
         self.authorities.store(Arc::new(authorities));
     }
 
-    /// May this frontend come in?
+    /// Checks that a credential is valid and comes from a member or from a trusted organisation.
     pub(super) fn verify(&self, credential: &Credential) -> Result<(), AdmitError> {
         credential.verify(self.group)?;
         if self.is_member(&owner(credential)?) { Ok(()) } else { self.verify_certificate(&credential.certificate) }
     }
 
-    /// Is this the key of a member?
+    /// Whether `key` is the TLS client key of a member.
     pub(super) fn is_member(&self, key: &Spki) -> bool {
         self.members.as_ref().is_some_and(|members| members.is_client_key_of_any(key))
     }
 
-    /// May the owner of this certificate, which is not a member, have frontends?
+    /// Checks that a non-member's certificate is unexpired and from a trusted organisation.
     pub(super) fn verify_certificate(&self, der: &[u8]) -> Result<(), AdmitError> {
         let certificate = Certificate::from_der(der)?;
         if !self.authorities.load().iter().any(|msp| msp.has_issued_tls(&certificate)) {
@@ -94,12 +91,12 @@ impl FrontendAdmission {
     }
 }
 
-/// Whose certificate vouches for the frontend: its key, which outlives renewals.
+/// The public key of the certificate that vouches for the frontend. The key outlives renewals of the certificate.
 pub(super) fn owner(credential: &Credential) -> Result<Spki, AdmitError> {
     Ok(Spki::of_owner(&credential.certificate_der()).map_err(|_| KeyError::Certificate)?)
 }
 
-/// A clock before 1970 makes no certificate expired.
+/// The current Unix time. A clock before 1970 reads as 0, so that no certificate counts as expired.
 fn now_unix_s() -> i64 {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     i64::try_from(now.as_secs()).unwrap_or(i64::MAX)

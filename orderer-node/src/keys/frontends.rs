@@ -20,12 +20,12 @@ use replica_host::tls::Spki;
 
 use super::frontend_admission::AdmitError;
 
-/// Frontends that are remembered at a time.
+/// How many frontends the table holds.
 pub const FRONTENDS_MAX: usize = 1024;
 
-/// Frontends of one certificate that are remembered at a time. A frontend has a new name after every start, and others
-/// may still have to order what was acknowledged to an earlier one: this is how many starts in a row may leave requests
-/// behind.
+/// How many frontends of one certificate the table holds. A frontend has a new id after every start, and other nodes
+/// may still have to order requests that were acknowledged under an earlier id. So this many starts in a row may leave
+/// requests behind.
 pub const FRONTENDS_PER_CERTIFICATE_MAX: usize = 64;
 
 #[derive(Default)]
@@ -43,7 +43,7 @@ type Name = (FrontendId, Spki);
 
 struct Known {
     credential: Credential,
-    /// When it came last, by the count of arrivals.
+    /// The value of `arrivals` when the frontend was last entered.
     came: u64,
 }
 
@@ -63,12 +63,12 @@ impl Frontends {
         Ok(table.has_place(credential.frontend, &owner)? && table.insert(credential, owner))
     }
 
-    /// Is there capacity for a relayed frontend? `false` means that it is entered already.
+    /// Whether a relayed frontend is new and fits. `Ok(false)` if it is already entered, and an error if there is no
+    /// room.
     pub(super) fn has_place(&self, frontend: FrontendId, owner: &Spki) -> Result<bool, AdmitError> {
         self.lock().has_place(frontend, owner)
     }
 
-    /// All credentials, by frontend.
     pub(super) fn credentials(&self) -> Vec<Credential> {
         self.lock().known.values().map(|known| known.credential.clone()).collect()
     }
@@ -125,7 +125,7 @@ impl Table {
     }
 }
 
-/// The credential is kept for long; the frame it came in must not be.
+/// A deep copy, so that a long-lived credential does not keep the frame that it arrived in alive.
 fn copied(credential: &Credential) -> Credential {
     Credential {
         frontend: credential.frontend,
@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
 
-    /// The frontend of this number, under the certificate of that one.
+    /// Enters frontend number `frontend` under certificate number `owner`.
     fn enter(frontends: &Frontends, frontend: usize, owner: usize) -> bool {
         frontends.enter(&credential(frontend), key(owner))
     }

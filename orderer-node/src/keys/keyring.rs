@@ -68,7 +68,7 @@ impl NodeKeyring {
         self
     }
 
-    /// What verifies votes and the seals of requests.
+    /// The members' vote keys, which verify votes and the seals of requests.
     #[must_use]
     pub const fn vote_keys(&self) -> &Arc<VoteKeys> {
         &self.vote_keys
@@ -79,7 +79,8 @@ impl NodeKeyring {
         &self.levels
     }
 
-    /// Records this node's consents, and has them sent at once: a new network has the oldest rules until they arrive.
+    /// Records this node's consents, and has them sent at once, because a new network runs the oldest rules until the
+    /// consents arrive.
     pub(crate) fn announce_level(&self, me: ReplicaId, message: LevelMessage) {
         self.levels.record(me, Some(message));
         self.urgent.send_modify(|count| *count += 1);
@@ -94,13 +95,13 @@ impl NodeKeyring {
     /// start of each session. Several certificates may vouch for one frontend; each is admitted separately.
     ///
     /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
+    /// The keyring is unchanged after an error.
     pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
         self.admission.verify(credential)?;
         self.admit_own(credential)
     }
 
-    /// The same for the frontend in this process, whatever its certificate is.
+    /// Like [`Self::admit`], for the embedded frontend, whose certificate is not checked.
     pub(crate) fn admit_own(&self, credential: &Credential) -> Result<bool, AdmitError> {
         let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
         Ok(self.noted(is_new))
@@ -121,15 +122,16 @@ impl NodeKeyring {
     /// Announces a frontend that another replica has relayed, if there is capacity for it.
     ///
     /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
+    /// The keyring is unchanged after an error.
     pub fn learn(&self, credential: &Credential) -> Result<bool, AdmitError> {
         self.enter_relayed(credential, || self.admission.verify(credential))
     }
 
-    /// The same for a frontend that this node announced before a restart. Its certificate was verified then.
+    /// Announces again a frontend that this node announced before a restart. Only the credential's signature is
+    /// checked, because the certificate was verified when the frontend first came.
     ///
     /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
+    /// The keyring is unchanged after an error.
     pub fn recall(&self, credential: &Credential) -> Result<bool, AdmitError> {
         self.enter_relayed(credential, || Ok(credential.verify(self.vote_keys.group())?))
     }
@@ -140,7 +142,7 @@ impl NodeKeyring {
         verify: impl FnOnce() -> Result<(), AdmitError>,
     ) -> Result<bool, AdmitError> {
         let owner = frontend_admission::owner(credential)?;
-        // Checked first, because verifying costs two signatures.
+        // Check for room first, because verifying a credential costs two signature checks.
         if !self.frontends.has_place(credential.frontend, &owner)? {
             return Ok(false);
         }
@@ -186,14 +188,15 @@ impl Announcements for NodeKeyring {
 
     fn on_credential(&self, credential: &Credential) -> Result<(), String> {
         match self.learn(credential) {
-            // A correct member may send such a one. It is not passed on, which loses nothing.
+            // A correct member may relay an expired credential, or one too many. Not passing it on loses nothing.
             Ok(_) | Err(AdmitError::Full | AdmitError::Expired(_)) => Ok(()),
             Err(error) => Err(error.to_string()),
         }
     }
 
     fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
-        // The report goes first: who hears another control message before it takes the sender for an earlier release.
+        // The report goes first. A member that receives another control message first assumes that the sender runs an
+        // earlier release.
         [self.reports.frame()].into_iter().chain(self.levels.frames_of(me)).collect()
     }
 
@@ -219,8 +222,9 @@ impl std::fmt::Debug for NodeKeyring {
     }
 }
 
-/// Bytes after an ECDSA signature are ignored, so anybody can pad a binding until the first release cannot decode it.
-/// Proofs would then hold votes that only some members can verify.
+/// Verifies vote key bindings under `key`, and rejects overlong signatures unless the key is RSA. Bytes after an ECDSA
+/// signature are ignored, so anybody can pad a binding until the first release cannot decode it. Proofs would then hold
+/// votes that only some members can verify.
 fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
     let is_rsa = key.algorithm() == KeyAlgorithm::Rsa;
     PinnedKey::new(move |statement, signature| {

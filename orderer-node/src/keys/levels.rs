@@ -28,17 +28,17 @@ use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 /// One member's announcement: which levels it can execute, and to which its operator consents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LevelMessage {
-    /// The last level that its release can execute.
+    /// The highest level that the member's release can execute.
     pub(crate) highest: Level,
-    /// One for each level from the second on, as far as its operator goes.
+    /// One signature for each level, from the second level up to the highest that the operator consents to.
     consents: Vec<Bytes>,
     /// The highest level that a channel has brought along to this group.
     pub(crate) inherited: Level,
 }
 
 impl LevelMessage {
-    /// The level message of a member whose operator has configured `set`, and that has inherited `inherited`. A token
-    /// blocks the thread.
+    /// Signs the level message of a member whose operator has configured the level `set`, and whose channels have
+    /// brought the level `inherited` along. A token blocks the thread.
     pub(crate) fn inheriting(
         group: GroupId,
         me: ReplicaId,
@@ -54,7 +54,7 @@ impl LevelMessage {
         Ok(Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST })
     }
 
-    /// The last level that it consents to.
+    /// The highest level to which the member consents.
     pub(crate) fn consented(&self) -> Level {
         raised_up_to(self.highest).take(self.consents.len()).last().unwrap_or(Level::FIRST)
     }
@@ -68,8 +68,8 @@ impl LevelMessage {
         writer.finish()
     }
 
-    /// Consents to levels that are unknown here, and whatever a later release puts behind them, are ignored. Keeps
-    /// nothing of the frame's memory.
+    /// Decodes a level message. Ignores consents to levels that this release does not know, and any fields that a later
+    /// release appends. The result shares no memory with the frame.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let highest = Level(reader.u16()?);
@@ -130,7 +130,7 @@ impl Levels {
         self.releases.lock().unwrap_or_else(PoisonError::into_inner).get(&member).cloned()
     }
 
-    /// A number that must be equal at two members, and is not.
+    /// Describes a constant that must be equal in the releases of two members and differs, if there is one.
     pub(crate) fn difference(&self, here: ReplicaId, there: ReplicaId) -> Option<String> {
         self.release_of(here)?.difference(&self.release_of(there)?)
     }
@@ -141,7 +141,8 @@ impl Levels {
         level.into_iter().chain(self.release_of(member).map(|message| message.encode())).collect()
     }
 
-    /// Reads such a frame. Returns a number that must be equal at both members and is not.
+    /// Reads a member's announcement of its level or release. Returns the [`Self::difference`] to a new release, if
+    /// any.
     pub(super) fn on_control_message(
         &self,
         me: ReplicaId,
@@ -159,7 +160,7 @@ impl Levels {
         Ok(None)
     }
 
-    /// The command that raises a group of this level by one, if all consent.
+    /// The command that raises the group from level `from` to the next, if all members consent.
     pub(crate) fn raise(&self, from: Level) -> Option<Command> {
         let at = usize::from(from.0 - Level::FIRST.0);
         let consent = |message: &Option<LevelMessage>| message.as_ref()?.consents.get(at).cloned();
@@ -172,7 +173,7 @@ impl Levels {
     }
 }
 
-/// The levels that a group is raised to on its way to this one.
+/// The levels to which a group is raised on its way to `last`, in order.
 fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
     (Level::FIRST.0 + 1..=last.0).map(Level)
 }
@@ -180,7 +181,7 @@ fn raised_up_to(last: Level) -> impl Iterator<Item = Level> {
 /// The kind of a frame with a [`LevelMessage`].
 const LEVEL_MESSAGE: u8 = FIRST_NOTICE;
 
-/// Consents in one level message.
+/// The most consents that one level message may hold.
 const LEVELS_MAX: usize = 256;
 
 #[cfg(test)]

@@ -24,7 +24,7 @@ pub(crate) struct OwnMember {
     pub(crate) pinned: Arc<SigningKey>,
     /// The level that the operator has configured, and the one that channels have brought along.
     pub(crate) levels: (Level, Level),
-    /// The folder of the group, beside those of the node's other groups, and that of its journal.
+    /// The group's folder, which lies beside those of the node's other groups, and the folder of the group's journal.
     pub(crate) folders: (PathBuf, PathBuf),
 }
 
@@ -32,7 +32,7 @@ impl OwnMember {
     /// Makes the vote key with its binding, and records this member's consent to levels in the keyring.
     ///
     /// # Errors
-    /// The token fails, or may give another vote key than the one that this node has used.
+    /// The token fails, or the vote key may differ from the one that this node has used before.
     pub(crate) async fn enter(self, keyring: &Arc<NodeKeyring>) -> anyhow::Result<(Arc<VoteKey>, VoteBinding)> {
         let keyring = Arc::clone(keyring);
         spawn_blocking(move || self.sign(&keyring)).await?
@@ -49,7 +49,7 @@ impl OwnMember {
         Ok((Arc::new(vote_key), binding))
     }
 
-    /// Refuses a vote key unless the disk shows that the pinned key has had no other.
+    /// Refuses the vote key `now` unless the data folder shows that the pinned key has never had a different vote key.
     fn check_unchanged(&self, keyring: &NodeKeyring, secret: &Secret, now: VotePublicKey) -> anyhow::Result<()> {
         let Some((folder, before)) = self.bound_before(keyring)? else { return self.check_journal(secret) };
         if before.contains(&now) {
@@ -71,8 +71,9 @@ impl OwnMember {
         )
     }
 
-    /// The first group, beginning with this one, in which the pinned key has bound vote keys. The others count because
-    /// a token keeps one secret for all groups: a new one stored for this group would displace theirs.
+    /// The folder and the stored vote keys of the first group, starting with this one, in which the pinned key has
+    /// bound any. Other groups count because a token keeps one secret for all groups, so storing a new secret for this
+    /// group would replace theirs.
     fn bound_before(&self, keyring: &NodeKeyring) -> anyhow::Result<Option<(PathBuf, Vec<VotePublicKey>)>> {
         let own = &self.folders.0;
         let others = entries(own.parent().unwrap_or(own))?.into_iter().filter(|folder| folder != own);
@@ -86,8 +87,9 @@ impl OwnMember {
         Ok(None)
     }
 
-    /// The first release stored no bindings and knew no tokens, so a journal without a binding holds votes under the
-    /// secret of the key's file. A secret that the token keeps has passed this check before.
+    /// Checks the vote secret when no binding is stored. The first release stored no bindings and knew no tokens, so a
+    /// journal without a binding holds votes under the secret of the key's file. A secret that the token keeps has
+    /// passed this check before.
     fn check_journal(&self, secret: &Secret) -> anyhow::Result<()> {
         let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
         let homes = self.vote_secret().homes();
@@ -113,14 +115,14 @@ impl OwnMember {
         )
     }
 
-    /// The folder of all groups is in the data folder.
+    /// The vote secret of the pinned key. The data folder is two levels above the group's folder.
     fn vote_secret(&self) -> VoteSecret<'_> {
         let group = self.folders.0.as_path();
         VoteSecret::of(&self.pinned, group.ancestors().nth(2).unwrap_or(group))
     }
 }
 
-/// What a folder holds of ours; nothing if it does not exist.
+/// The entries of a folder, without those that other software has put there. Empty if the folder does not exist.
 fn entries(folder: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let listed = match fs::read_dir(folder) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),

@@ -13,20 +13,20 @@ use mod_smart::{InstanceId, ReplicaId};
 use replica_host::net::framing::encode_frame;
 use tokio::sync::watch;
 
-/// The reports of one group at this node.
+/// Holds this node's own report for one group, and the latest reports of the other members.
 #[derive(Debug)]
 pub(crate) struct Reports {
-    /// Until the first judgement it says that this node does nothing.
+    /// This node's report. Until the first assessment, it says that this node does no work.
     own: watch::Sender<Arc<MemberReport>>,
-    /// Raised when the others must have the own report at once.
+    /// Incremented when this node's report must be sent at once.
     urgent: watch::Sender<u64>,
     for_frontends: watch::Sender<Arc<FrontendReport>>,
     heard: Mutex<BTreeMap<ReplicaId, Heard>>,
-    /// The last instance executed; `u64::MAX` while the state is as it was restored.
+    /// The last instance executed. `u64::MAX` after a start or a restore, until the next decision.
     executed: AtomicU64,
 }
 
-/// What has come over the present link of a member.
+/// What a member has sent over its current link.
 #[derive(Debug)]
 enum Heard {
     NothingSince(Instant),
@@ -48,7 +48,8 @@ impl Reports {
         Arc::clone(&self.own.borrow())
     }
 
-    /// The delivered instance and the samples change all the time, so a report that differs only in them waits for the next ping.
+    /// Replaces this node's report, and has it sent at once if it has news. The delivered instance and the samples
+    /// change all the time, so a report that differs only in those waits for the next ping.
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
@@ -93,7 +94,7 @@ impl Reports {
         others.chain([(me, self.own())]).collect()
     }
 
-    /// None after a restore, which brings the state to where the replica is.
+    /// Records the last instance executed. Pass `None` after a restore, which brings the state level with the replica.
     pub(crate) fn note_executed(&self, instance: Option<InstanceId>) {
         self.executed.store(instance.map_or(u64::MAX, |instance| instance.0), Ordering::Relaxed);
     }
@@ -124,5 +125,6 @@ impl Reports {
     }
 }
 
-/// A member that has sent no report by then runs an earlier release, and has told the replica how far it is.
+/// A member that sends no report within this time of linking runs an earlier release. By then it has told the replica
+/// how far it has got.
 const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(1);

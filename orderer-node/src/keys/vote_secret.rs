@@ -1,8 +1,9 @@
 //! Where the seed of this node's vote key is kept (docs/keys.md#back-up-the-token).
 //!
-//! A token that neither derives nor stores it leaves it to a file in the local MSP, which outlives the data folder.
-//! Only a token's refusal creates that file, never a failure, and nothing replaces it. The public vote key is recorded
-//! beside the join blocks, because a backup has those and lacks the groups' bindings.
+//! If the token neither derives nor stores the seed, a file in the local MSP holds it, since that folder outlives the
+//! data folder. The file is created only when the token refuses the seed, never when the token fails, and is never
+//! replaced. The public vote key is recorded beside the join blocks, because a backup includes those but not the
+//! groups' bindings.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
@@ -22,22 +23,23 @@ use crate::error_text::describe;
 /// The vote secret of one pinned key.
 pub(crate) struct VoteSecret<'a> {
     key: &'a SigningKey,
-    /// Its home outside the token. A key from a file needs none.
+    /// The file that holds the secret if the token does not. `None` for a key that is itself in a file.
     file: Option<PathBuf>,
-    /// Holds the public vote key.
+    /// The file that records the public vote key.
     record: PathBuf,
 }
 
 impl<'a> VoteSecret<'a> {
-    /// Both files are named after the key, so that no other key takes over the secret with a copied folder.
+    /// The secret's file and the record are named after the key, so that a copied folder passes the secret to no other
+    /// key.
     pub(crate) fn of(key: &'a SigningKey, data_dir: &Path) -> Self {
         let id = hex::encode(&Sha256::digest(key.spki_der())[..8]);
         let file = key.msp_dir().map(|dir| dir.join(format!("vote-secret-{id}")));
         Self { key, file, record: data_dir.join("joined").join(format!("{VOTE_KEY_RECORD}{id}")) }
     }
 
-    /// Logs what would keep a node with a token out of a BFT channel, and stores nothing. The node may never need the
-    /// secret, so only a group that needs it ends the start.
+    /// Logs any problem that would keep a node with a token out of a BFT channel. Stores nothing. The node may never
+    /// need the secret, so its start fails only if a group needs it.
     pub(crate) fn check_at_start(&self) {
         if let Err(error) = self.check_home() {
             tracing::error!("this node is not ready for BFT channels: {}", describe(&error));
@@ -61,7 +63,7 @@ impl<'a> VoteSecret<'a> {
         }
     }
 
-    /// The secret that there is, or a new one. Stores nothing.
+    /// Returns the existing secret, or else a new one. Stores nothing.
     pub(super) fn find(&self) -> anyhow::Result<Secret> {
         let of_key = self.key.secret(VoteKey::LABEL)?;
         let Some(value) = self.in_file()? else { return Ok(of_key) };
@@ -70,7 +72,7 @@ impl<'a> VoteSecret<'a> {
             "there are two vote secrets; keep only the one that this node has voted with, {}",
             self.homes()
         );
-        // An operator may have written the file, so it has passed no check until there is a record.
+        // An operator may have written the file, so the secret counts as new and unchecked until there is a record.
         Ok(Secret {
             value,
             origin: if presence::exists(&self.record)? { SecretSource::Kept } else { SecretSource::New },
@@ -91,7 +93,7 @@ impl<'a> VoteSecret<'a> {
         write_once(&self.record, VoteKey::from_secret(secret.value).public().0)
     }
 
-    /// The places of the secret, for an error's remedy.
+    /// Describes where the secret may be stored, for error messages.
     pub(super) fn homes(&self) -> String {
         let object = "the token's data object whose label begins with \"orderer-node vote key\"";
         self.file.as_ref().map_or_else(|| object.to_owned(), |file| format!("{object} or the file {}", file.display()))
@@ -105,7 +107,8 @@ impl<'a> VoteSecret<'a> {
                 tracing::warn!(file = %file.display(), "stored the vote secret in a file; back it up now: {error}");
                 Ok(())
             }
-            // The token's usual remedies would not keep the secret of a key's file.
+            // The usual remedies for a token would lose the secret that derives from the key's file, so give other
+            // advice.
             (Cause::NotKept { object, why }, _) if self.key.secret_of_file(VoteKey::LABEL).is_some() => Err(anyhow!(
                 "PKCS#11 token {:?}: the secret of the key's file cannot be stored as the data object {object:?} \
                  ({why}); let this user create objects. Only if this node has never voted with the file, you may \
@@ -145,7 +148,8 @@ fn by_operator(file: &Path) -> String {
     format!("or, only if this node has never voted, put the output of `openssl rand -hex 32` into {}", file.display())
 }
 
-/// `None` only if nothing has this name. A link that leads nowhere may be a volume that is not mounted.
+/// Reads 32 bytes in hex. `None` only if nothing exists at `path`: a dangling link is an error, since it may point to a
+/// volume that is not mounted.
 fn read(path: &Path) -> anyhow::Result<Option<[u8; 32]>> {
     if fs::symlink_metadata(path).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
         return Ok(None);
@@ -158,7 +162,7 @@ fn read(path: &Path) -> anyhow::Result<Option<[u8; 32]>> {
 }
 
 fn write_once(path: &Path, value: [u8; 32]) -> anyhow::Result<()> {
-    // Groups may start at the same time.
+    // Serialises the writers, because several groups may start at the same time.
     static WRITING: Mutex<()> = Mutex::new(());
     let _writing = WRITING.lock().unwrap_or_else(PoisonError::into_inner);
     if let Some(before) = read(path)? {
@@ -168,10 +172,10 @@ fn write_once(path: &Path, value: [u8; 32]) -> anyhow::Result<()> {
     write(path, value).with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// Atomic, durable, and for the owner alone.
+/// Writes `value` in hex, atomically and durably, to a file that only its owner can read.
 fn write(path: &Path, value: [u8; 32]) -> io::Result<()> {
     let draft = path.with_extension("new");
-    // A crash may have left one. If it stays, the next line fails.
+    // Remove any draft that a crash has left. If that fails, so does the creation of the new draft.
     drop(fs::remove_file(&draft));
     let mut file = private::create_secret(&draft)?;
     writeln!(file, "{}", hex::encode(value))?;
@@ -184,5 +188,6 @@ fn folder_of(file: &Path) -> &Path {
     file.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or_else(|| Path::new("."))
 }
 
-/// How the name of a record begins. No channel's name holds a capital letter.
+/// The prefix of the files that record public vote keys. It cannot clash with a channel's name, which has no capital
+/// letters.
 pub(crate) const VOTE_KEY_RECORD: &str = "VOTE-KEY-";

@@ -1,9 +1,10 @@
 //! Serves blocks to a node that is catching up.
 //!
-//! Only a consenter of the channel's newest configuration may read ([`super::rights`]), or a removed one whose removal is
-//! not certified yet; this is checked after each read of the ledger. Requests are answered one at a time, straight from the ledger to the socket, so a reader
-//! costs a few hundred kilobytes of memory, or one block. Its pipelined requests wait in its socket. A reader that
-//! stalls is disconnected. The connections of one key take turns at the disk.
+//! Only a consenter of the channel's newest configuration may read ([`super::rights`]), or a removed consenter whose
+//! removal is not certified yet. The right is checked after each read of the ledger. Requests are answered one at a
+//! time, straight from the ledger to the socket, so a reader costs a few hundred kilobytes of memory, or one block. Its
+//! pipelined requests wait in its socket. A reader that stalls is disconnected. Connections with the same TLS key share
+//! a limit on concurrent disk reads.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -27,7 +28,7 @@ use crate::sessions::rights::{Reader, Right};
 use crate::sessions::{Caller, SessionEnd, SessionHost};
 use crate::tasks::spawn_blocking;
 
-/// Serves a reader until either side ends it.
+/// Serves a reader until either side closes the connection.
 pub(crate) async fn serve<R, W>(
     host: Option<&SessionHost>,
     read: Read,
@@ -83,7 +84,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
         Ok(())
     }
 
-    /// Answers until the reader closes the connection, or asks for nothing.
+    /// Answers requests until the reader closes the connection or is idle for [`READER_IDLE_MAX`].
     async fn answer<R: AsyncRead + Unpin>(&mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
         self.tell(&Told::Welcome).await?;
         self.writer.flush().await?;
@@ -100,7 +101,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
         }
     }
 
-    /// Reads in the ledger of a channel, if the caller may.
+    /// Runs `reading` on the channel's ledger, or refuses a caller that may not read the channel.
     async fn read<T: Send + 'static>(
         &mut self,
         channel: &ChannelId,
@@ -153,7 +154,7 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
     }
 }
 
-/// The first of these blocks that exist, up to the size of one read.
+/// Reads blocks from the start of `numbers`, until one is missing or [`READ_AT_ONCE_BYTES`] are reached.
 fn read_some(ledger: &Ledger, numbers: Range<u64>) -> Result<Vec<FetchedBlock>, LedgerError> {
     let (mut blocks, mut bytes) = (Vec::new(), 0);
     for number in numbers {
@@ -184,14 +185,14 @@ fn check(caller: &Reader, channel: &JoinedChannel) -> Result<(), String> {
     }
 }
 
-/// Does the ledger end with the block of a move that lacks signatures? The members that it removes may have to give theirs,
-/// and one that lags or has joined again needs the blocks for that.
+/// Whether the ledger ends with the config block of a move, and that block is not certified yet. The certificate may
+/// need the signatures of removed members, and a member that lags or has rejoined needs the blocks before it can sign.
 fn awaits_last_certificate(channel: &JoinedChannel) -> bool {
     let (ledger, last) = (&channel.ledger, channel.moved.borrow().map(|tip| tip.number));
     last.is_some_and(|last| ledger.height() == last + 1 && ledger.certified_height() <= last)
 }
 
-/// The turns at the disk that all connections with the caller's key share, whichever group they name.
+/// The semaphore for disk reads that all connections with the caller's TLS key share, across all groups.
 fn turns_of(caller: &Caller) -> Arc<Semaphore> {
     static TURNS: Mutex<BTreeMap<Option<Spki>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
     let key = match caller {
@@ -203,12 +204,14 @@ fn turns_of(caller: &Caller) -> Arc<Semaphore> {
     Arc::clone(turns.entry(key).or_insert_with(|| Arc::new(Semaphore::new(READS_PER_KEY_MAX))))
 }
 
-/// Reads files on a blocking thread. That goes on when the connection has ended, so it has the turn.
+/// Runs `reading` on a blocking thread. That thread holds the permit, because it keeps running after the connection has
+/// ended.
 async fn off_task<T: Send + 'static>(
     turns: Arc<Semaphore>,
     reading: impl FnOnce() -> Result<T, LedgerError> + Send + 'static,
 ) -> Result<T, SessionEnd> {
-    // A wait does not notice that its connection is closed, so those behind a disk that hangs would pile up.
+    // Waiting for a permit does not notice a closed connection. Without a timeout, waiters would pile up behind a hung
+    // disk.
     let late = |_| std::io::Error::new(std::io::ErrorKind::TimedOut, "the disk has not finished its earlier reads");
     let turn = timeout(READER_STALLED_MAX, turns.acquire_owned()).await.map_err(late)?;
     let reading = move || {
@@ -229,7 +232,7 @@ fn stalled() -> std::io::Error {
 /// Bytes of blocks that are read from the ledger at a time for a reader, unless a single block is larger.
 const READ_AT_ONCE_BYTES: usize = 256 << 10;
 
-/// The blocking threads that read for one key at a time. A turn is not held while the answer is sent.
+/// How many blocking threads may read for one TLS key at a time. No permit is held while the answer is sent.
 const READS_PER_KEY_MAX: usize = 16;
 
 /// An idle reader is disconnected after this long.

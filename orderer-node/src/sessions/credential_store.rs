@@ -1,4 +1,4 @@
-//! The credentials of frontends that came to this node, kept on the disk.
+//! Persists the credentials of the frontends that have connected to this node.
 //!
 //! This version verifies sealed requests without them. Nodes of earlier versions do not, and a group with such nodes
 //! can order an acknowledged request only if they accept its frontend. The frontend may never return, and every node
@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use crate::keys::{FRONTENDS_MAX, NodeKeyring};
 use crate::tasks::spawn_blocking;
 
-/// The file of one ordering group.
+/// The credentials file of one ordering group.
 #[derive(Debug)]
 pub struct CredentialStore {
     disk: Arc<dyn Disk>,
@@ -30,7 +30,7 @@ pub struct CredentialStore {
     stored: Mutex<Vec<Credential>>,
     /// Held while the file is written.
     writing: Mutex<()>,
-    /// Its holder does the next write, for all waiters.
+    /// Whoever holds this lock does the next write, on behalf of all waiters.
     pace: Arc<tokio::sync::Mutex<WritePace>>,
 }
 
@@ -44,10 +44,8 @@ struct WritePace {
 /// Why credentials cannot be kept or read.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialError {
-    /// The disk failed.
     #[error(transparent)]
     Disk(#[from] DiskError),
-    /// The file does not verify.
     #[error("the file {FILE} of frontends' credentials is damaged: {0}")]
     Damaged(&'static str),
 }
@@ -61,9 +59,6 @@ impl From<CodecError> for CredentialError {
 impl CredentialStore {
     /// Opens the store. Its credentials are announced even if their certificates have expired or their organisations
     /// have left.
-    ///
-    /// # Errors
-    /// The disk fails or the file is damaged.
     pub fn open(disk: Arc<dyn Disk>, group: GroupId, keyring: &NodeKeyring) -> Result<Self, CredentialError> {
         let stored = if disk.list()?.iter().any(|name| name == FILE) { read(&*disk, group)? } else { Vec::new() };
         for credential in &stored {
@@ -74,7 +69,7 @@ impl CredentialStore {
         Ok(Self { disk, group, stored: Mutex::new(stored), writing: Mutex::default(), pace: Arc::default() })
     }
 
-    /// What is wrong with the file, if it is damaged.
+    /// Describes the damage to the credentials file. `None` if the file is intact or absent.
     pub(crate) fn damage(disk: &dyn Disk, group: GroupId) -> Result<Option<String>, DiskError> {
         match disk.list()?.iter().any(|name| name == FILE).then(|| read(disk, group)) {
             Some(Err(CredentialError::Disk(error))) => Err(error),
@@ -83,7 +78,8 @@ impl CredentialStore {
         }
     }
 
-    /// Renames a damaged file, and says what was wrong. The node then begins without it, as after a lost disk.
+    /// Renames a damaged credentials file and describes the damage. The node then starts without the file, as after a
+    /// lost disk.
     pub(crate) fn set_damage_aside(disk: &dyn Disk, group: GroupId) -> Result<Option<String>, DiskError> {
         let damage = Self::damage(disk, group)?;
         if let Some(damage) = &damage {
@@ -148,7 +144,7 @@ impl CredentialStore {
 }
 
 impl WritePace {
-    /// The first is written at once; while others follow, the pauses grow.
+    /// When the next write may start: at once after a quiet period, and with growing pauses while writes keep coming.
     fn next(&mut self, now: Instant) -> Instant {
         match self.last {
             Some(last) if now - last < QUIET_AFTER => {
@@ -207,13 +203,13 @@ const FILE: &str = "credentials";
 const MAGIC: &[u8; 8] = b"frontds1";
 const FILE_BYTES_MAX: u64 = 64 << 20;
 
-/// From one writing of the file to the next, at first and at most. A frontend waits no longer than five seconds for its
-/// welcome, and may have to wait for two of them.
+/// The first pause between two writes of the credentials file.
 const PAUSE_MIN: Duration = Duration::from_millis(50);
-/// See [`PAUSE_MIN`].
+/// The longest pause between two writes. A frontend waits at most five seconds for its welcome, and may have to wait
+/// for two writes.
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
-/// When nothing was written for so long, the next is written at once.
+/// After this long without a write, the next write starts at once.
 const QUIET_AFTER: Duration = Duration::from_secs(10);
 
 const _: () = assert!(2 * PAUSE_MAX.as_secs() < frontend_client::limits::WELCOME_TIMEOUT.as_secs());
@@ -299,7 +295,7 @@ mod tests {
         futures::future::join_all((0..50).map(|_| come())).await;
         assert_eq!(disk.syncs() - before, SYNCS_PER_WRITE);
         assert_eq!(read(&disk, GROUP).unwrap().len(), 51);
-        // Its signature is another each time.
+        // Issuing a credential again gives a different signature.
         let again = Credential::issue(GROUP, first.frontend, &identity).unwrap();
         assert!(!keyring.admit(&again).unwrap());
         store.keep_in_turn(&keyring, &again).await.unwrap().unwrap();
@@ -333,6 +329,6 @@ mod tests {
         assert!(writes <= 9, "{writes} times in three seconds");
     }
 
-    /// Of the file, and of its name.
+    /// One sync of the file and one of its folder.
     const SYNCS_PER_WRITE: u64 = 2;
 }

@@ -1,4 +1,4 @@
-//! Passes the dispatch messages of another member's frontend on to our own (docs/internals/dispatch.md).
+//! Passes the dispatch messages of another member's frontend on to the embedded frontend (docs/internals/dispatch.md).
 
 #[cfg(test)]
 mod tests;
@@ -21,13 +21,13 @@ use tokio::task::JoinHandle;
 use super::{SessionEnd, SessionHost};
 use crate::tasks::spawn;
 
-/// The dispatch messages of one session.
+/// Handles the dispatch messages of one session.
 pub(super) struct DispatchMessages {
     host: Arc<SessionHost>,
     dispatch: Arc<Dispatch>,
     member: ReplicaId,
     frontend: FrontendId,
-    /// The task of the last forward. Forwards are validated in parallel, and passed on in their order.
+    /// The task that handles the last forwarded body. Bodies are validated in parallel, and passed on in their order.
     last_forward: Option<JoinHandle<()>>,
 }
 
@@ -58,8 +58,9 @@ impl DispatchMessages {
         Ok(None)
     }
 
-    /// The envelopes are validated in full, also by a node that trusts frontends: one invalid envelope would have the
-    /// nodes that do not refuse all that our frontend sends with it.
+    /// Validates forwarded envelopes and passes them to the embedded frontend. Clients' signatures are verified even if
+    /// this node trusts frontends. Otherwise one invalid envelope would make the verifying nodes refuse the whole
+    /// request in which our frontend submits it.
     async fn forward(&mut self, body: Bytes, work: &ClientWork) {
         if body.len() > 2 * FORWARDED_ENVELOPE_BYTES_MAX || !self.host.has_disk_space() {
             return;
@@ -76,7 +77,8 @@ impl DispatchMessages {
             for command in valid.unwrap_or_default() {
                 let Command::Envelopes { channel, sequence, envelopes } = command else { continue };
                 for envelope in envelopes {
-                    // A copy, because the bound on forwarded envelopes counts only their own bytes.
+                    // Copy the envelope so that the body is freed: the limit on forwarded envelopes counts only their
+                    // own bytes.
                     dispatch.on_forwarded(member, channel.clone(), sequence, Bytes::copy_from_slice(&envelope));
                 }
             }
@@ -94,7 +96,7 @@ impl SessionHost {
                 return Vec::new();
             }
         };
-        // Read after the validation, which passes over envelopes that name an earlier configuration.
+        // Read the rules after the validation, which skips envelopes that name an earlier configuration.
         let rules = self.validator.rules();
         commands.retain(|command| {
             let Command::Envelopes { channel, sequence, envelopes } = command else { return false };

@@ -13,8 +13,8 @@ use crate::execution::joined::JoinedChannel;
 use crate::tasks::aside;
 
 impl SessionHost {
-    /// Validates a hello. The credential's certificate must be the one that the connection authenticated. Returns its
-    /// key and the caller's identity. A proof counts only over the `connection`.
+    /// Validates a hello, and returns the certificate's key and the caller's identity. The credential's certificate
+    /// must be the one that authenticated the connection. An enrolment proof counts only if it signs `connection`.
     pub(super) async fn admit(
         &self,
         hello: &Hello,
@@ -37,7 +37,7 @@ impl SessionHost {
         let statement = connection.map(|connection| Statement::new(connection, &hello.credential.certificate));
         let claim = Claim { bodies: hello.bodies, proof: hello.proof.clone().zip(statement) };
         let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
-        // This can take long, because a wrong proof is verified once for each channel.
+        // The check can take long, because an invalid proof is verified once for each channel.
         aside(async { self.check_session(&reader) }).await.map_err(|refusal| refusal.to_string())?;
         self.admit_credential(&hello.credential, caller).await?;
         let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
@@ -62,7 +62,7 @@ impl SessionHost {
         }
     }
 
-    /// The open channels that the caller may have something of.
+    /// The open channels on which the caller has any right, for the welcome.
     pub(super) fn opened(&self, caller: &Reader) -> Vec<Opened> {
         let channels = self.channels.list();
         let open = channels.iter().filter(|(_, channel)| *channel.open.borrow() && caller.right(channel).is_ok());

@@ -31,27 +31,28 @@ use super::{ANSWERS_MAX, SessionEnd, SessionHost, decode};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn;
 
-/// The reading half of a session, with what it started.
+/// The reading half of a session, with the state of the subscriptions and tasks that it has started.
 pub(super) struct Session {
     pub(super) host: Arc<SessionHost>,
     pub(super) frontend: FrontendId,
     pub(super) caller: Arc<Reader>,
     pub(super) sponsor: Sponsor,
-    /// Why the session ends, once it has lost a right.
+    /// Set to the reason for ending the session once the caller has lost a right.
     pub(super) refusal: watch::Sender<Option<String>>,
-    /// Channels that it has asked for too early, or in vain.
+    /// The channels to which the caller has subscribed without having a right, so that each is logged only once.
     pub(super) held_back: BTreeSet<ChannelId>,
     /// `None` if this node takes no dispatch messages from the caller.
     pub(super) dispatch_messages: Option<DispatchMessages>,
-    /// What its owner may have in flight.
+    /// The quota of work in flight for the owner of the caller's certificate.
     pub(super) work: ClientWork,
     pub(super) answers: mpsc::Sender<Bytes>,
     pub(super) pushes: mpsc::Sender<Bytes>,
     pub(super) credits: BTreeMap<ChannelId, watch::Sender<Range<u64>>>,
     pub(super) fetches: Arc<Semaphore>,
-    /// For requests that name a configuration which is not in force yet.
+    /// Holds the requests that name a configuration which is not in force yet.
     pub(super) waiting: WaitingRoom,
-    /// Sends this node's reports to a standalone frontend, once that has shown that it reads control messages.
+    /// The task that sends this node's reports to a standalone frontend. Starts once the frontend has shown that it
+    /// understands control messages.
     pub(super) reporting: Option<AbortOnDropHandle<()>>,
 }
 
@@ -77,7 +78,7 @@ impl Session {
                 // The pusher ends when its credit's sender is dropped.
                 ToNode::Unsubscribe { channel } => drop(self.credits.remove(&channel)),
                 ToNode::FetchBlock { channel, number } => self.push_again(&channel, number),
-                // Our own frontend gets none, so that it never takes this node for silent.
+                // The embedded frontend gets no heartbeats, so that it never considers its own node silent.
                 ToNode::Ping(HEARTBEATS_WANTED) if !self.caller.is_ours() => {
                     let start = || AbortOnDropHandle::new(spawn(send_heartbeats(self.answers.clone())));
                     heartbeats.get_or_insert_with(start);
@@ -119,11 +120,11 @@ impl Session {
         Ok(None)
     }
 
-    /// Checks a request in the pool and hands it to the replica; while there is no capacity this session is not read.
-    /// `is_late` says that the group was deserted when the session began.
+    /// Validates a request in the pool and hands it to the replica. The session is not read while the pool has no
+    /// capacity. `is_late` says that all of the group's channels had moved away before the session began.
     async fn submit(&self, request: Arrived, is_late: bool) {
-        // Such a group may never have a quorum again, so it promises nothing to a frontend that does not know of the
-        // move yet.
+        // A group without channels may never have a quorum again, so it must acknowledge nothing to a frontend that has
+        // not learnt of the move yet.
         if is_late && self.host.is_deserted() {
             return;
         }
@@ -143,9 +144,11 @@ impl Session {
         }));
     }
 
-    /// The first subscription to a channel starts a task that pushes; later ones move its end.
+    /// The first subscription to a channel starts a task that pushes blocks. Later subscriptions only update the range
+    /// of blocks that the frontend wants.
     fn subscribe(&mut self, channel: ChannelId, from: u64, until: u64) {
-        // The credit of a removed channel has no receiver. A frontend that goes back has begun the channel anew.
+        // Start a new pusher if the old one has ended because the channel was removed, or if the frontend asks for
+        // earlier blocks because it has started the channel afresh.
         if let Some(credit) = self.credits.get(&channel).filter(|it| !it.is_closed() && it.borrow().start <= from) {
             credit.send_if_modified(|known| std::mem::replace(known, from..until.max(known.end)).end < until);
             return;
@@ -163,7 +166,7 @@ impl Session {
         let pusher = self.pusher(channel, joined);
         let (pushes, refusal) = (self.pushes.clone(), self.refusal.clone());
         spawn(Stage::Push.follow(async move {
-            // It ends with the session, whose credit's sender or queue is gone then, or with the channel.
+            // The pusher ends with the channel, or with the session, which drops the credit's sender and the queue.
             tokio::select! {
                 lost = pusher.run_while_permitted(from, credit.clone()) => if let Some(no_right) = lost {
                     refusal.send_replace(Some(no_right.to_string()));
@@ -177,12 +180,12 @@ impl Session {
 
     fn push_again(&self, channel: &ChannelId, number: u64) {
         let Some(joined) = self.host.channels.get(channel) else { return };
-        // A frontend that asks for more than it takes is not served more; it asks again, or asks another node.
+        // Drop the request if too many are pending. The frontend asks again, or asks another node.
         let Ok(permit) = Arc::clone(&self.fetches).try_acquire_owned() else { return };
         let pusher = self.pusher(channel.clone(), joined);
         spawn(Stage::Push.follow(async move {
             if number > 0 {
-                // The next session has permits of its own, so nothing of this one may go on waiting.
+                // Stop when the session ends. A new session gets new permits, so leftover tasks would be unbounded.
                 tokio::select! {
                     () = pusher.push_again(number) => {}
                     () = pusher.pushes.closed() => {}
@@ -229,7 +232,8 @@ impl Session {
     }
 }
 
-/// Goes on while the session is not read. Answers that wait are a sign of life themselves.
+/// Sends heartbeats, even while the session is not read. None is sent while answers are queued, since those show as
+/// well that the node is alive.
 async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
     loop {
         if answers.capacity() == answers.max_capacity() {
@@ -239,11 +243,12 @@ async fn send_heartbeats(answers: mpsc::Sender<Bytes>) {
     }
 }
 
-/// A report may be large, so it waits while many answers do. It names only channels that the caller may read.
+/// Sends this node's report whenever it changes. A report may be large, so none is queued behind many answers. It names
+/// only channels that the caller may read.
 async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc::Sender<Bytes>) {
     let (mut reports, mut changes) = (host.keyring.reports().watch_for_frontends(), host.channels.watch());
     let mut configurations = host.validator.configurations();
-    // The frontend takes a channel that it was told of for open, also after it has been removed here.
+    // Remember the channels reported so far: the frontend considers them open even after this node has removed them.
     let (mut told, mut sent) = (BTreeSet::new(), None);
     loop {
         while answers.capacity() < ANSWERS_MAX - REPORT_WAITS_BEHIND_MAX {
@@ -271,7 +276,7 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
             return;
         }
         sent = Some(report);
-        // The host keeps the first two senders alive.
+        // The host keeps the senders of `configurations` and `reports` alive.
         tokio::select! {
             Ok(()) = configurations.changed() => {}
             _ = reports.changed() => {}
@@ -281,8 +286,8 @@ async fn send_reports(host: Arc<SessionHost>, caller: Arc<Reader>, answers: mpsc
     }
 }
 
-/// A ledger that lacks blocks of the group's state does not show where the chain ends. A frontend would take a quorum of
-/// such tips for another chain, so it is told only that the channel is not served.
+/// A ledger that lacks blocks of the group's state does not show where the chain ends. A frontend would take a quorum
+/// of such tips for another chain, so it is told only that the channel is not served.
 fn withhold_short_tips(report: &mut FrontendReport, joined: &BTreeMap<ChannelId, Arc<JoinedChannel>>) {
     for (id, channel) in joined.iter().filter(|(_, channel)| channel.moved.borrow().is_none()) {
         if report.tips.get(id).is_some_and(|tip| tip.number + 1 < channel.served.heights().taken_up) {
@@ -317,13 +322,14 @@ async fn is_dropped(mut credit: Credit) {
     while credit.changed().await.is_ok() {}
 }
 
-/// A control message is larger than other answers, and asked for again: it waits behind so many at most.
+/// No control message is queued once this many answers wait. Control messages are larger than other answers, and the
+/// frontend asks for them again.
 const CONTROL_MESSAGES_MAX: usize = 256;
 
-/// Bounds the reports that wait for a frontend that does not read.
+/// No report is queued while more answers than this wait. Bounds the reports for a frontend that does not read.
 const REPORT_WAITS_BEHIND_MAX: usize = 8;
 
-/// How often a frontend is told how far the channels are.
+/// How often a frontend is told the channels' tips.
 const TIPS_INTERVAL: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -18,15 +18,15 @@ use crate::execution::copies;
 use crate::execution::joined::JoinedChannel;
 use crate::keys::NodeKeyring;
 
-/// A request that the replica does not take in this time is dropped, and its frontend sends it again. While it waits, it
-/// holds a part of its sender's quota, which that needs for this node's other groups too.
+/// A request that the replica does not take in this time is dropped, and its frontend sends it again. A waiting request
+/// holds part of its sender's quota, which the sender needs for this node's other groups too.
 const INBOX_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Whose requests a session brings.
+/// The frontend that sends a session's requests.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Sender {
     pub frontend: FrontendId,
-    /// Is it the frontend in our own process? What that has verified and sealed need not be verified again.
+    /// Whether the frontend runs in this process. What it has verified and sealed need not be verified again.
     pub is_ours: bool,
     pub sponsor: Sponsor,
 }
@@ -46,7 +46,7 @@ impl SessionHost {
             let _entered = Stage::Decode.enter();
             let request = open(&arrived, sender, group, &keyring)?;
             let (Request { id, body }, restored) = (request.value(), arrived.admitted(request.value()));
-            // Only a frontend with clients gets copies.
+            // Clients can have sent this node the same envelopes only if the embedded frontend has clients.
             let may_be_copies = !sender.is_ours && observer.active().is_some();
             let found = may_be_copies.then(|| copies::find(body, restored, (&validator.rules(), &channels)));
             let admitted = found.as_deref().unwrap_or(restored);
@@ -77,8 +77,8 @@ impl SessionHost {
         Ok(())
     }
 
-    /// The same for a request that names a future configuration, if that comes soon and the queue is not full. A
-    /// correct frontend resends what was dropped.
+    /// Retries [`Self::take`] for a request that names a future configuration, once that configuration is in force. The
+    /// request is dropped if the wait times out or too many requests wait. A correct frontend resends it.
     pub(super) async fn take_in_time(
         &self,
         work: &ClientWork,
@@ -135,7 +135,8 @@ fn open(
     if request.value().id.client == Client::Frontend(frontend) { Ok(request) } else { Err(NotTaken::OtherClient) }
 }
 
-/// The frontend in our own process seals with its own key, over memory that only this process writes to.
+/// A keyring that accepts every seal of the embedded frontend without verifying it. That frontend seals with its own
+/// key, over memory that only this process writes to.
 struct OurFrontend(FrontendId);
 
 impl Keyring for OurFrontend {
@@ -148,8 +149,9 @@ impl Keyring for OurFrontend {
     }
 }
 
-/// Our own frontend's requests up to this length are checked in the session's task, because the trip to the pool and
-/// back costs more. Only a configuration takes longer, and only an administrator gets one past our frontend.
+/// The embedded frontend's requests up to this length are checked in the session's task, because the trip to the pool
+/// and back costs more. Only a config update takes longer to check, and only an administrator gets one past that
+/// frontend.
 const CHECKED_AT_ONCE_BYTES_MAX: usize = 64 << 10;
 
 // A full batch of envelopes must count as small work.

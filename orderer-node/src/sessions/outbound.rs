@@ -8,7 +8,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::SessionEnd;
 
-/// Tells the other side why it is served no more.
+/// Sends the caller the reason for its refusal, and closes the connection.
 pub(super) async fn refuse<W: AsyncWrite + Unpin>(
     writer: &mut FrameWriter<W>,
     reason: String,
@@ -18,8 +18,8 @@ pub(super) async fn refuse<W: AsyncWrite + Unpin>(
     Err(SessionEnd::Refused(reason))
 }
 
-/// The writing half: answers before blocks, many frames in one write. Once there is a refusal nothing that waits is
-/// sent before it.
+/// The writing half of a session. Sends answers before blocks, and many frames in one write. A refusal overtakes
+/// everything that is queued.
 pub(super) async fn write_all<W: AsyncWrite + Unpin>(
     mut writer: FrameWriter<W>,
     first: Bytes,

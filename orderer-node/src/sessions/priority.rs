@@ -1,7 +1,7 @@
 //! Classifies a connection by its certificate, for the listener's admission control ([`replica_host::net::listener`]).
 //!
-//! The priority decides only which connection is evicted under load. A peer wrongly classed as a stranger still gets in
-//! while there are few of them, and [`crate::sessions`] then checks its rights.
+//! The priority decides only which connection is evicted under load. A caller wrongly classed as a stranger still gets
+//! in while there are few strangers, and [`crate::sessions`] then checks its rights.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ pub(crate) fn of_certificate(hosts: &[Arc<SessionHost>], certificate: &Certifica
     }
 }
 
-/// The consenters of a channel that has moved read its blocks from the members of its former group.
+/// Whether `key` belongs to a consenter of any of the group's channels. The new consenters of a moved channel are no
+/// members of its former group, but read its blocks from them.
 fn is_consenter(host: &SessionHost, key: &Spki) -> bool {
     let has_key = |consenter: &Consenter| link_keys_of(consenter).contains(key);
     host.channels.list().values().any(|joined| joined.served.config().consenters().iter().any(has_key))

@@ -58,7 +58,7 @@ impl Pusher {
         let mut heights = self.joined.ledger.watch();
         let (mut number, mut unreadable) = (from.max(1), None);
         loop {
-            // What the frontend has got from others would only hold up the block that it needs.
+            // Skip the blocks that the frontend has from other nodes. They would only delay the block that it needs.
             let wanted = number.max(credit.borrow().start);
             number = self.skip_pruned(wanted);
             if credit.wait_for(|credit| number < credit.end).await.is_err() {
@@ -73,7 +73,8 @@ impl Pusher {
             match self.push_decided(number).await {
                 Ok(true) => number += 1,
                 Ok(false) => return,
-                // The frontend may need our signature to advance, and asks again only when it has advanced.
+                // Retry: the frontend may need this node's signature to advance, and subscribes again only after
+                // advancing.
                 Err(error) => {
                     if unreadable.replace(number) != Some(number) {
                         self.log_unreadable(number, &error);
@@ -84,11 +85,13 @@ impl Pusher {
         }
     }
 
-    /// Pushes the blocks that wait for signatures again after each renewal of our certificate: the old one may be why they wait.
+    /// After each renewal of this node's certificate, pushes the uncertified blocks again. The old certificate may be
+    /// the reason why they lack signatures.
     async fn run_renewals(&self, from: u64, credit: Credit) {
         let (mut renewals, ledger) = (self.host.signer.watch_renewals(), &self.joined.ledger);
         while renewals.changed().await.is_ok() {
-            // A node that collects no certificates knows only what the frontend's credit shows.
+            // A node that collects no block certificates knows only from the credit which blocks the frontend still
+            // needs.
             let until = credit.borrow().end;
             let first = ledger.certified_height().max(from).max(until.saturating_sub(WINDOW_BLOCKS_MAX)).max(1);
             for number in (first..until.min(ledger.height())).take_while(|number| !self.is_of_next_group(*number)) {
@@ -97,7 +100,7 @@ impl Pusher {
         }
     }
 
-    /// The first block from this one on that can be pushed. The frontend needs those before it from other nodes.
+    /// The first block from `number` on that is not pruned. The frontend must get the earlier blocks from other nodes.
     fn skip_pruned(&self, number: u64) -> u64 {
         let first = self.joined.ledger.first();
         if number < first
@@ -111,8 +114,8 @@ impl Pusher {
         number.max(first)
     }
 
-    /// Pushes what is signed and not decided yet, each block once for each regency, until the session ends. Nothing
-    /// here is late: whatever is left out comes again as soon as it is decided.
+    /// Pushes tentative blocks, each once per regency, until the session ends. A block may be skipped, because it is
+    /// pushed in any case as soon as it is decided.
     async fn run_tentative(&self, from: u64, credit: Credit) {
         let mut changes = self.joined.served.tentative().watch();
         let mut pushed: BTreeMap<u64, (Regency, [u8; 32])> = BTreeMap::new();
@@ -143,7 +146,7 @@ impl Pusher {
         }
     }
 
-    /// A frontend asks for a block with its body.
+    /// Answers a frontend's request for one block with its body.
     pub(super) async fn push_again(&self, number: u64) {
         if !self.reader.wants_bodies() || !self.may_have_new_blocks() || self.is_of_next_group(number) {
             return;
@@ -152,7 +155,7 @@ impl Pusher {
             self.push_once(number, true).await;
         } else if let Some(block) =
             self.joined.served.tentative().from(number).first().filter(|it| it.header.number == number)
-            // Asked again, because the configuration that removes the frontend may have come just before this block.
+            // Check again: the configuration that removes the frontend may have come just before this block.
             && self.may_have_new_blocks()
             && let Some(push) = self.tentative_push(block, true)
         {
@@ -160,7 +163,7 @@ impl Pusher {
         }
     }
 
-    /// What comes after the channel has moved is signed in another group.
+    /// Whether block `number` comes after the channel's move, so that another group signs it.
     fn is_of_next_group(&self, number: u64) -> bool {
         self.joined.moved.borrow().is_some_and(|last| number > last.number)
     }
@@ -175,7 +178,7 @@ impl Pusher {
         if right != Right::FormerMember {
             return Some(self.reader.wants_bodies());
         }
-        // Which block is the last of this group turns out a moment after its configuration, or after a restart.
+        // The group's last block becomes known a moment after its configuration, or only after a restart.
         let mut moved = self.joined.moved.subscribe();
         let last = moved.wait_for(Option::is_some).await.ok()?.as_ref()?.number;
         (number <= last).then_some(false)
@@ -202,7 +205,8 @@ impl Pusher {
         })
     }
 
-    /// The body goes along if it is our turn and it has not gone out before.
+    /// Pushes a decided block, and returns whether to go on. The body is included if it is this node's turn to send
+    /// bodies and the body was not sent with the tentative block.
     async fn push_decided(&self, number: u64) -> Result<bool, LedgerError> {
         let Some(block) = self.read(number).await? else { return Ok(true) };
         let is_new = || self.take_sent_early(number).is_none_or(|hash| hash != block.header.hash());
@@ -223,7 +227,8 @@ impl Pusher {
         }
     }
 
-    /// A disk that hangs must hold neither a worker nor all blocking threads.
+    /// Reads a block from the cache, or else on one of a limited number of blocking threads. A hung disk must hold
+    /// neither a runtime worker nor all blocking threads.
     async fn read(&self, number: u64) -> Result<Option<Arc<StoredBlock>>, LedgerError> {
         if let Some(block) = self.joined.ledger.cached(number) {
             return Ok(Some(block));
@@ -243,15 +248,15 @@ impl Pusher {
         );
     }
 
-    /// Says whether the frontend can be given further blocks.
+    /// Pushes a stored block. Returns whether the frontend can be sent further blocks.
     async fn push(&self, block: &Arc<StoredBlock>, with_body: bool) -> bool {
-        // Asked now that the block is stored: it may be the one that removes the frontend.
+        // Check the right only after the block is stored, because this block may remove the frontend.
         let Some(permits_body) = self.permits_body(block.number).await else { return false };
         let Some(push) = self.push_of(block, with_body && permits_body).await else { return false };
         self.send(push).await
     }
 
-    /// Copies the body only once the queue has room. Says whether the session lasts.
+    /// Queues a push, copying its body only once the queue has room. Returns `false` if the session has ended.
     async fn send(&self, push: Push) -> bool {
         self.pushes.reserve().await.map(|place| place.send(ToFrontend::Push(push).encode())).is_ok()
     }
@@ -271,21 +276,22 @@ impl Pusher {
         })
     }
 
-    /// The signature that the block was stored with, over this value. Blocks that others have made may lack it: those
-    /// are signed now.
+    /// This node's signature of the block over the metadata `value`. The stored signature is used if there is one. A
+    /// block that other nodes made may lack it, and is then signed here.
     ///
-    /// This never uses the verify pool. A block is often certified before its turn comes here. If it then waited behind
-    /// the requests of an overloaded node, so would the next one, and frontends would fall minutes behind.
+    /// Signing never uses the verify pool. A block is often certified before this node pushes it. If the block then
+    /// waited behind the requests of an overloaded node, so would the next one, and frontends would fall minutes
+    /// behind.
     async fn own_signature(&self, block: &Arc<StoredBlock>, value: Bytes) -> Option<MetadataSignature> {
         let (signer, style) = (&self.host.signer, self.joined.style);
         let stored = signatures_of(block.appended_metadata()).filter(|slot| slot.value == value);
         if let Some(own) = stored.and_then(|slot| signer.find_own(style, slot.signatures)) {
             return Some(own);
         }
-        // A frontend does not subscribe again within a session, so a token that fails is waited for.
+        // Retry while the token fails, because a frontend does not subscribe again within a session.
         while !self.pushes.is_closed() {
             let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
-            // The job outlives a push that is given up, so it has the turn.
+            // The job holds the permit, because it keeps running if the push is cancelled.
             let turn = Arc::clone(&self.host.sign_turns).acquire_owned().await;
             let sign = move || {
                 let _turn = turn;
@@ -307,7 +313,7 @@ fn signatures_of(metadata: Bytes) -> Option<Metadata> {
 
 static READS: Semaphore = Semaphore::const_new(PUSH_READS_MAX);
 
-/// The reads from files that the pushers of a process make at a time.
+/// How many file reads all pushers of the process may run at a time.
 const PUSH_READS_MAX: usize = 32;
 
 #[cfg(test)]
@@ -329,8 +335,7 @@ mod tests {
 
     const DEADLINE: Duration = Duration::from_secs(60);
 
-    /// What this replica, which has the chain of `ledger`, pushes of a block: the signature and the number of its
-    /// signer.
+    /// The signature and the signer's consenter id that `replica` pushes for block `number` of `ledger`.
     async fn pushed(world: &World, replica: u16, ledger: &Arc<Ledger>, number: u64) -> (Bytes, u32) {
         pushed_by(world.host(replica, ledger), number).await
     }
@@ -354,7 +359,7 @@ mod tests {
     }
 
     async fn pushed_by(host: Arc<SessionHost>, number: u64) -> (Bytes, u32) {
-        // What clients sent keeps the thread that checks it busy, for longer than this test takes.
+        // Keep the verify pool's thread busy for the whole test, as clients' requests would.
         let (done, working) = std::sync::mpsc::channel::<()>();
         let checks = host.verify.clone();
         let checking = tokio::spawn(async move { checks.run(move || working.recv()).await });
@@ -404,7 +409,7 @@ mod tests {
         while numbers.last() < Some(&15) {
             numbers.push(next_push(&mut queue).await.number);
         }
-        // One may be in the queue already, and one on its way.
+        // One block may be in the queue already, and one on its way.
         assert!(numbers.len() <= 4 && numbers.last() == Some(&15), "{numbers:?}");
     }
 

@@ -1,4 +1,4 @@
-//! Decides what a caller of the nodes' port may have of a channel.
+//! Decides which blocks and signatures of a channel a caller of the nodes' port may receive.
 //!
 //! The channel's newest configuration at this node decides, whichever group the caller names and whenever it connected:
 //!
@@ -8,16 +8,16 @@
 //! | a consenter | a key that the configuration names | our signatures for its embedded frontend, and [the blocks that its ledger lacks](super::block_server) |
 //! | a removed consenter | to be a member of this group | our signatures of the group's blocks |
 //!
-//! A session that asks for bodies counts only as a frontend, even with a consenter's TLS key. A consenter is not held to
-//! `Readers`, because it sees every envelope anyway and the channel needs its work.
+//! A session that asks for bodies counts only as a frontend, even with a consenter's TLS key. A consenter is not held
+//! to `Readers`, because it sees every envelope anyway and the channel needs its work.
 //!
-//! A removed consenter ordered these blocks with us, including the one that removed it, and knows their content. It needs
-//! our signatures to certify that block and leave the group cleanly, however late it comes. Until that block is certified
-//! it may also read the blocks.
+//! A removed consenter ordered these blocks with us, including the one that removed it, and knows their content. It
+//! needs our signatures to certify that block and leave the group cleanly, however late it comes. Until that block is
+//! certified it may also read the blocks.
 //!
-//! A member is identified by its TLS key or its delegate when it connects, and by its pinned key from then on, so a new TLS key ends no
-//! open connection. An idle group remembers TLS keys that have since been replaced; a caller with such a key does not
-//! count as a consenter.
+//! A member is identified by its TLS key or its delegate when it connects, and by its pinned key from then on, so a new
+//! TLS key ends no open connection. An idle group remembers TLS keys that have since been replaced; a caller with such
+//! a key does not count as a consenter.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -40,18 +40,18 @@ use rustls_pki_types::CertificateDer;
 use super::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
 
-/// What a caller may have of a channel.
+/// The role in which a caller may read a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Right {
-    /// It is a consenter.
+    /// A consenter of the channel's newest configuration.
     Consenter,
-    /// It is a frontend that has proved the identity of a reader.
+    /// A frontend that has proved an enrolment identity that satisfies `Readers`.
     Frontend,
-    /// It has ordered the channel with this group, and is no consenter any more.
+    /// A member of this group that the channel has removed from its consenters.
     FormerMember,
 }
 
-/// Why a caller may have nothing of a channel.
+/// Why a caller may not read a channel.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("config sequence {sequence} of channel {channel} refuses this caller: {why}")]
 pub(crate) struct NoRight {
@@ -60,7 +60,7 @@ pub(crate) struct NoRight {
     why: Refusal,
 }
 
-/// The cause and its remedy. The text names no channel, so a caller without a session may be told it.
+/// The cause of a refusal and its remedy. The text names no channel, so a caller without a session may be told it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {
     #[error("this ordering group has no channel here")]
@@ -75,11 +75,11 @@ pub(super) enum Refusal {
     NoReader(#[from] ReadDenied),
 }
 
-/// What a frontend's hello asks for, and how it backs that.
+/// What a frontend's hello asks for, and the proof of identity that comes with it.
 #[derive(Debug)]
 pub(super) struct Claim {
     pub(super) bodies: Bodies,
-    /// With the statement that this node has computed for the connection.
+    /// The enrolment proof, and the statement that it must sign, which this node has computed for the connection.
     pub(super) proof: Option<(EnrolmentProof, Statement)>,
 }
 
@@ -90,26 +90,27 @@ pub(crate) struct Reader {
     /// `None` for a caller that fetches blocks as a consenter.
     claim: Option<Claim>,
     timing: Timing,
-    /// Its place in the view, if it connected with the current key of a member.
+    /// The caller's replica id, if it connected with the current TLS key of a member.
     replica: Option<ReplicaId>,
-    /// A result is valid until the channel's configuration changes.
+    /// The grant for each channel. An entry is valid until the channel's configuration changes.
     cached: Mutex<BTreeMap<ChannelId, CachedGrant>>,
 }
 
-/// Weak, because a configuration keeps all its successors alive, and a session may last for months.
+/// A grant and the configuration that gave it. The reference is weak, because a configuration keeps all its successors
+/// alive, and a session may last for months.
 type CachedGrant = (Weak<ChannelConfig>, Result<Grant, Refusal>);
 
 /// What one configuration grants a caller, whatever the time.
 #[derive(Clone, Copy, Debug)]
 enum Grant {
     Consenter,
-    /// Until the enrolment certificate expires.
+    /// A frontend's permit, valid until its enrolment certificate expires.
     Frontend(ReadPermit),
 }
 
 #[derive(Debug)]
 enum Who {
-    /// Our own process.
+    /// The frontend embedded in this process.
     Ours,
     Other(Remote),
 }
@@ -118,11 +119,11 @@ enum Who {
 #[derive(Debug)]
 struct Remote {
     key: Spki,
-    /// None if it does not parse as Fabric reads certificates: then no organisation has issued it.
+    /// `None` if the certificate does not parse by Fabric's rules. It then counts as issued by no organisation.
     certificate: Option<Box<Certificate>>,
-    /// The pinned key of the member of the group that it is, if it is one.
+    /// The caller's pinned key, if the caller is a member of the group.
     member: Option<Bytes>,
-    /// Did the newest configuration of some channel name its TLS key when it came?
+    /// Whether the newest configuration of some channel named this member's TLS key when it connected.
     was_named: bool,
 }
 
@@ -130,7 +131,7 @@ impl Reader {
     /// Identifies a caller of this group.
     ///
     /// # Errors
-    /// The certificate has no key that could be read.
+    /// The certificate's public key cannot be read.
     pub(super) fn new(host: &SessionHost, caller: &Caller, claim: Option<Claim>) -> Result<Self, TlsError> {
         let (who, replica) = match caller {
             Caller::Embedded => (Who::Ours, Some(host.me)),
@@ -150,25 +151,22 @@ impl Reader {
         self.replica
     }
 
-    /// Is it our own process?
+    /// Whether the caller is the embedded frontend.
     pub(super) const fn is_ours(&self) -> bool {
         matches!(self.who, Who::Ours)
     }
 
-    /// Is it a member of the group?
+    /// Whether the caller is a member of the group.
     pub(super) const fn is_member(&self) -> bool {
         matches!(self.who, Who::Ours | Who::Other(Remote { member: Some(_), .. }))
     }
 
-    /// Has its hello asked for the bodies of blocks? Then it counts only as a frontend.
+    /// Whether the caller's hello asked for block bodies. Such a caller counts only as a frontend.
     pub(super) fn wants_bodies(&self) -> bool {
         self.claim.as_ref().is_some_and(|claim| claim.bodies == Bodies::Pushed)
     }
 
-    /// What it may have of this channel now. May read files.
-    ///
-    /// # Errors
-    /// Nothing, and why.
+    /// The caller's current right on the channel. May read files.
     pub(crate) fn right(&self, channel: &JoinedChannel) -> Result<Right, NoRight> {
         let config = channel.newest_config();
         let refuse = |why| NoRight { channel: config.channel_id().clone(), sequence: config.sequence(), why };
@@ -192,7 +190,8 @@ impl Reader {
         if self.is_member() && !self.wants_bodies() { right.or(Ok(Right::FormerMember)) } else { right }
     }
 
-    /// The first two rows of the table above.
+    /// Checks whether the caller is a consenter or a frontend under `config`, by the table in the module's
+    /// documentation.
     fn grant_under(&self, config: &ChannelConfig) -> Result<Grant, Refusal> {
         let Who::Other(remote) = &self.who else { return Ok(Grant::Consenter) };
         let is_consenter = remote.is_consenter(config);
@@ -206,12 +205,12 @@ impl Reader {
         Ok(Grant::Frontend(ReadPermit::issue(config, proof.over(statement))?))
     }
 
-    /// Waits until it may have something of this channel.
+    /// Waits until the caller has a right on the channel.
     pub(crate) async fn gains(&self, channel: &JoinedChannel) {
         self.wait_for_right(channel, |right| right.as_ref().ok().copied()).await;
     }
 
-    /// Waits until it may have nothing of this channel any more.
+    /// Waits until the caller has no right on the channel, and returns the reason.
     pub(crate) async fn loses(&self, channel: &JoinedChannel) -> NoRight {
         self.wait_for_right(channel, |right| right.clone().err()).await
     }
@@ -234,7 +233,7 @@ impl Reader {
 }
 
 impl Remote {
-    /// As no member of a group.
+    /// Describes the caller by its certificate alone, without checking for membership of a group.
     fn showing(certificate: &CertificateDer<'_>) -> Result<Self, TlsError> {
         let (key, certificate) = (Spki::of_owner(certificate)?, Certificate::from_der(certificate).ok().map(Box::new));
         Ok(Self { key, certificate, member: None, was_named: false })
@@ -248,14 +247,14 @@ impl Remote {
         config.consenters().iter().any(is_caller)
     }
 
-    /// Has the TLS authority of an orderer organisation issued its certificate?
+    /// Whether the TLS authority of an orderer organisation has issued the caller's certificate.
     fn is_of_orderers(&self, config: &ChannelConfig) -> bool {
         issuers(self.certificate.as_deref(), config).next().is_some()
     }
 }
 
-/// What the caller is under this configuration, by its TLS certificate alone. That is enough to propose a trial, and not
-/// to get a block.
+/// The caller's role under `config`, judged by its TLS certificate alone. That is enough to propose a trial, but not to
+/// get a block.
 pub(crate) fn right_of(caller: &Caller, config: &ChannelConfig) -> Option<Right> {
     let Caller::Tls(shown) = caller else { return Some(Right::Consenter) };
     let remote = Remote::showing(shown).ok()?;
@@ -280,11 +279,8 @@ fn has_tls_key(consenter: &Consenter, key: &Spki) -> bool {
 }
 
 impl SessionHost {
-    /// May this caller have a session with the group? The frontend inside a member always may, and so may any caller that
-    /// may read one of the group's channels.
-    ///
-    /// # Errors
-    /// Why not, for the caller.
+    /// May this caller have a session with the group? The frontend inside a member always may, and so may any caller
+    /// that may read one of the group's channels.
     pub(super) fn check_session(&self, reader: &Reader) -> Result<(), Refusal> {
         if reader.is_member() && !reader.wants_bodies() {
             return Ok(());
@@ -292,7 +288,7 @@ impl SessionHost {
         let mut refusal = Refusal::NoChannel;
         for config in self.newest_configs() {
             let Err(why) = reader.right_under(&config) else { return Ok(()) };
-            // A channel that knows the caller's organisation says more than one that does not.
+            // Prefer the refusal of a channel that knows the caller's organisation, which is more informative.
             if matches!(refusal, Refusal::NoChannel | Refusal::Stranger) {
                 refusal = why;
             }
@@ -300,8 +296,9 @@ impl SessionHost {
         Err(refusal)
     }
 
-    /// Who answers for the caller's frontends: the member, or else the organisations that have issued its certificate. One
-    /// that lists another's authority as its own thus does not come to share with that one's frontends.
+    /// Who is accountable for the caller's frontends: the member, or else the set of organisations that issued the
+    /// caller's certificate. So an organisation that lists another's authority as its own does not get its frontends
+    /// counted together with the other's.
     pub(super) fn sponsor_of(&self, reader: &Reader) -> Sponsor {
         let Who::Other(Remote { certificate, member, .. }) = &reader.who else { return Sponsor::named([""]) };
         if let Some(key) = member {
@@ -320,13 +317,13 @@ impl SessionHost {
             if let Err(why) = self.check_session(reader) {
                 return why.to_string();
             }
-            // The sender is ours.
+            // `self` owns the sender, so the wait cannot fail.
             let _ = configured.changed().await;
         }
     }
 
-    /// Lets frontends in and ends sessions as the configurations say, until the group ends. What happens in other
-    /// groups counts, too: a channel that has moved is configured there.
+    /// Follows the channels' configurations until the group ends: updates the trusted authorities, and makes sessions
+    /// check their rights again. Changes in other groups count too, because a moved channel is configured there.
     pub(crate) async fn follow_configurations(&self) {
         let (mut in_force, mut joined) = (self.validator.configurations(), self.channels.watch());
         loop {
@@ -362,8 +359,7 @@ impl SessionHost {
         joined.values().map(|channel| channel.newest_config()).chain(not_joined).collect()
     }
 
-    /// The member that shows this TLS key, as the configurations say now; or did, when the last of them named the
-    /// group.
+    /// The member with this TLS key, according to the last configuration that named the group.
     fn member_of_key(&self, key: &Spki) -> Option<&Consenter> {
         self.group.consenter(self.replica_of_key(key)?)
     }

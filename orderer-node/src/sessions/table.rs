@@ -39,7 +39,8 @@ impl Drop for Leaving<'_> {
 }
 
 impl Clients for SessionTable {
-    /// Passes on what became of a request. A frontend that does not take its answers loses them and asks again.
+    /// Sends a request's answer to its frontend's sessions. If a session's queue is full, the answer is dropped and the
+    /// frontend asks again.
     fn answer(&self, id: RequestId, digest: Digest, answer: Answer) {
         let Client::Frontend(frontend) = id.client else { return };
         if let Some(sessions) = self.lock().get(&frontend) {
@@ -65,13 +66,13 @@ impl SessionTable {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Counts one more of them, and says how many there are now.
+    /// Counts a refused request, and returns the new total.
     pub(super) fn count_refused(&self) -> u64 {
         self.refused.fetch_add(1, Ordering::Relaxed) + 1
     }
 
-    /// Gives the answers to this frontend to a session of the owner of this key, too. `sit` ends an earlier session
-    /// under the same lock: of two that begin together, the one that lasts must get the answers.
+    /// Registers a session under its frontend and its certificate's key. `sit` ends any earlier session, and runs under
+    /// the table's lock: if two sessions begin together, the survivor must be the one that gets the answers.
     pub(super) fn insert_with<T>(
         &self,
         (frontend, owner): (FrontendId, Spki),

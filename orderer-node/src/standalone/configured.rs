@@ -1,6 +1,6 @@
-//! Prepares the ledger of a channel that the configuration file names.
+//! Prepares the ledger of a channel that the settings name in `BFT.Channels`.
 //!
-//! The file may name another block at each start, so that is compared with the ledger every time.
+//! The settings may name a different block at each start, so the block is compared with the ledger every time.
 
 use std::path::{Path, PathBuf};
 
@@ -17,17 +17,17 @@ use super::setup::Setup;
 use crate::channels::registrar::Registrar;
 use crate::config::Config;
 
-/// Where the ledgers are.
+/// The folder of the frontend's ledgers.
 pub(super) fn ledgers_dir(config: &Config) -> PathBuf {
     config.data_dir.join("channels")
 }
 
-/// The folder for all else. A node uses neither this folder nor that of the ledgers.
+/// The folder for the frontend's other state. A node uses neither this folder nor [`ledgers_dir`].
 pub(super) fn own_dir(config: &Config) -> PathBuf {
     config.data_dir.join("frontend")
 }
 
-/// Returns the block to join with, and the height of the blocks that must lead to it, if there are any.
+/// Returns the block to join with. If the ledger's own blocks must lead to that block, also returns their height.
 pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> anyhow::Result<(Bytes, Option<u64>)> {
     let config = &setup.config;
     let _lock = lock(config, id)?;
@@ -47,18 +47,19 @@ pub(super) async fn prepare(setup: &Setup, id: &ChannelId, block: &Bytes) -> any
     let noted = note_onboarding(&own_dir(config).join("onboarding"), id, number, ledger.height());
     let own_height = noted.with_context(|| format!("channel {id}: {}", dir.display()))?;
     if number == 0 || number < ledger.height() {
-        // Accepted again if it is the same block; a fork otherwise.
+        // Appending a stored block again succeeds if it is identical, and reports a fork otherwise.
         ledger.append(number, block.clone()).map_err(failed)?;
     }
     if number == 0 && ledger.lost().first().is_some_and(|run| run.start == 0) {
         ledger.mend(std::slice::from_ref(block)).map_err(failed)?;
     }
     repair(id, &ledger, setup).await;
-    // Copies of one block may differ in their metadata.
+    // Prefer the stored copy of the block, because copies may differ in their metadata.
     Ok((ledger.read(number).ok().flatten().map_or_else(|| block.clone(), |stored| stored.encoded()), own_height))
 }
 
-/// The ledger's own lock does not show a frontend that runs in this data folder with other channels.
+/// Locks the frontend's folder. The ledger's own lock would not detect a frontend that runs in this data folder with
+/// other channels.
 fn lock(config: &Config, id: &ChannelId) -> anyhow::Result<Option<DirDisk>> {
     Registrar::lock_if_used(&own_dir(config)).map_err(|error| {
         let kind = error.downcast_ref::<DiskError>().map(|error| error.source.kind());
@@ -74,9 +75,9 @@ fn lock(config: &Config, id: &ChannelId) -> anyhow::Result<Option<DirDisk>> {
     })
 }
 
-/// Only the join block vouches for what is pulled below it. So a note keeps an earlier block from taking its place before
-/// the ledger has reached it. The note holds the height at which the pulling began, and the number of the join block.
-/// Returns that height, if the join block is ahead and the pulling began with blocks.
+/// Keeps a note with the height at which pulling began and the number of the join block. Only the join block vouches
+/// for the blocks pulled below it, so the note keeps an earlier block from replacing it before the ledger has reached
+/// it. Returns the height at which pulling began, if that is above 0 and the join block is still ahead.
 fn note_onboarding(dir: &Path, id: &ChannelId, number: u64, height: u64) -> anyhow::Result<Option<u64>> {
     let note = dir.join(id.as_str());
     let text = match std::fs::read(&note) {

@@ -30,9 +30,9 @@ pub(super) struct PlannedListener {
 
 struct ServerTls {
     identity: TlsIdentity,
-    /// Set if client certificates are required: the authorities besides those of the channels.
+    /// The authorities accepted besides those of the channels. `None` unless client certificates are required.
     client_authorities: Option<Vec<CertificateDer<'static>>>,
-    /// A client certificate that was valid this long ago is accepted too.
+    /// A client certificate is also accepted if it was valid this long ago.
     time_shift: Duration,
 }
 
@@ -104,7 +104,8 @@ impl Listener {
     }
 }
 
-/// Required certificates may be of any organization of the channels (fabric-channel/CONTRACT.md#transport).
+/// Builds a listener's TLS configuration. A required client certificate may come from any organisation of the channels
+/// (fabric-channel/CONTRACT.md#transport).
 fn security(tls: ServerTls, channels: &Channels) -> Result<(Arc<rustls::ServerConfig>, CertificateBinding), TlsError> {
     let (client_auth, binding) = match tls.client_authorities {
         None => (ClientAuth::Requested, CertificateBinding::NotRequired),

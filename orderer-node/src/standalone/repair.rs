@@ -1,8 +1,8 @@
 //! Repairs the ledger of a standalone frontend from pushed blocks, at its start (docs/internals/damage.md).
 //!
-//! The registrar repairs by pulling, which needs another orderer with certificates. This repair needs none: a ledger in
-//! memory begins before the lost blocks and collects them as any other. The nodes give a key one session, so it cannot
-//! run later.
+//! The registrar repairs by pulling blocks, which needs another orderer that has their certificates. This repair needs
+//! no such orderer: a ledger in memory starts before the lost blocks and collects them from the nodes' pushes as usual.
+//! It must run at the start, because the nodes allow only one session for each key.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -20,7 +20,7 @@ use crate::channels::registrar::relays::Relays;
 
 type Failure = Box<dyn std::error::Error + Send + Sync>;
 
-/// Gets back what the nodes give, up to the first failure: each one delays the start.
+/// Restores the ledger's lost blocks from the nodes. Stops at the first failure, because each failure delays the start.
 pub(super) async fn repair(id: &ChannelId, ledger: &Ledger, setup: &Setup) {
     for run in ledger.lost() {
         let collecting = async {
@@ -84,5 +84,5 @@ async fn collect(
 /// How long the start waits for one block.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Bounds the ledger in memory.
+/// The size limit of the in-memory ledger that collects lost blocks.
 const COLLECTED_BYTES_MAX: u64 = 4 * LEDGER_SEGMENT_BYTES;

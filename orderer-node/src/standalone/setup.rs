@@ -40,7 +40,7 @@ impl Setup {
             let is_first = join_blocks.insert(id.clone(), block).is_none();
             ensure!(is_first, "{}: channel {id} has a genesis block already", path.display());
         }
-        // The name may be right all the same: a later configuration may have it.
+        // Only warn about an unknown name, because a later configuration may have that consenter.
         for name in config.addresses.keys().filter(|name| config.admin.is_none() && !consenters.contains(name)) {
             tracing::warn!(
                 "BFT.AddressOverrides: {name:?} is no consenter of any channel at its beginning; they are called host:port, \
@@ -57,7 +57,8 @@ impl Setup {
         })
     }
 
-    /// The certificates whose expiry is monitored. One that TLS takes and Fabric's rules do not is left out.
+    /// The certificates whose expiry is monitored. A certificate that TLS accepts but Fabric's rules cannot parse is
+    /// left out.
     pub(super) fn watched_certificates(&self) -> Vec<WatchedCertificate> {
         let signing = WatchedCertificate::new("signing", self.msp.identity().certificate().der());
         let shown =
@@ -74,7 +75,7 @@ impl Setup {
         shown.chain(own).collect()
     }
 
-    /// For each listener, the identity that it shows if it has TLS on TCP.
+    /// For each listener, the TLS identity that it presents. `None` unless the listener uses TLS over TCP.
     pub(super) fn shown_on_tcp(&self) -> impl Iterator<Item = Option<&TlsIdentity>> {
         self.listeners.iter().map(|listener| listener.identity().filter(|_| matches!(listener.on, ListenOn::Tcp(_))))
     }

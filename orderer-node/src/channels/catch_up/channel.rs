@@ -26,7 +26,7 @@ use crate::execution::signer::SignatureStyle;
 use crate::fault::Fault;
 use crate::tasks::spawn;
 
-/// The work for one channel.
+/// Fetches the missing blocks of one channel.
 pub(super) struct ChannelCatchUp {
     shared: Arc<Shared>,
     channel: ChannelId,
@@ -34,26 +34,27 @@ pub(super) struct ChannelCatchUp {
     store: Arc<BlockStore>,
     choice: SourceChoice,
     answer_timeout: Duration,
-    /// Size of recent blocks.
+    /// An estimate of the size of recent blocks, which determines how many are requested at once.
     usual_block_bytes: usize,
-    /// The source that is being asked.
+    /// The index of the source that is being asked.
     source: usize,
-    /// The connection to that source, if one is open.
+    /// The connection to the current source, if one is open.
     reading: Option<Reading>,
-    /// Held while a source is asked, so that channels whose blocks nobody has keep no other one waiting.
+    /// A permit to be among the channels that fetch at once. Held only while a source is asked, so that a channel whose
+    /// blocks nobody has keeps no other channel waiting.
     place: Option<OwnedSemaphorePermit>,
     placed_at: Instant,
     /// When a source last delivered something that was missing.
     progress: Instant,
-    /// The sources that have failed since then.
+    /// The sources that have failed since `progress`.
     failed: BTreeSet<usize>,
-    /// Has one of them said that it lacks a block?
+    /// Whether one of the failed sources has said that it lacks a block.
     is_lacked: bool,
-    /// Have all failed, and one of them for that reason?
+    /// Set if all sources have failed, and at least one because it lacks a block.
     pub(super) is_starved: Arc<AtomicBool>,
-    /// Since when each of them has done nothing but refuse.
+    /// For each source whose latest attempts were all refused, the time of the first refusal.
     refusing: BTreeMap<usize, Instant>,
-    /// Have all failed, and has a refusal been waited out for as long as any answer?
+    /// Set if all sources have failed, and one has been refusing for as long as the longest answer timeout.
     pub(super) is_refused: Arc<AtomicBool>,
 }
 
@@ -122,7 +123,8 @@ impl ChannelCatchUp {
             if let Some(fetched) = fetched.filter(|_| ledger.first() == first) {
                 fetched?;
             } else {
-                // The ledger begins at a later block now, or another group of the channel has brought these.
+                // The ledger was fast-forwarded to a later block, or another group of the channel has supplied the
+                // blocks.
                 self.hang_up();
                 self.on_progress();
             }
@@ -132,7 +134,7 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Ends early if the ledger has got blocks in another way.
+    /// Fetches the blocks in `missing`, section by section. Ends early if the ledger gets blocks in another way.
     async fn fetch_missing(&mut self, missing: Missing) -> Result<(), Fault> {
         let Missing { from, tip } = missing;
         tracing::info!(channel = %self.channel, from, to = tip.number, "fetching the blocks that are missing here");
@@ -157,8 +159,8 @@ impl ChannelCatchUp {
         self.is_refused.store(false, Ordering::Relaxed);
     }
 
-    /// Follows the links from the tip down to the ledger. Returns the lowest section, and the last blocks of those
-    /// above.
+    /// Follows the hash links from the tip down to the ledger. Returns the lowest section, and the last block of each
+    /// higher section.
     async fn survey(&mut self, missing: Missing) -> Result<Option<(Section, Vec<Tip>)>, Fault> {
         let (mut top, mut tops) = (missing.tip, Vec::new());
         loop {
@@ -182,8 +184,8 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// The hashes of the blocks from `from` to `top`. None if a source fails and the first of them is here by now: the
-    /// sources may have pruned only what is no longer needed.
+    /// Fetches the header hashes of the blocks from `from` to `top`. `None` if a source fails and block `from` has
+    /// meanwhile reached the ledger, since the sources may have pruned only blocks that this node does not need.
     async fn link(&mut self, from: u64, top: Tip) -> Result<Option<Section>, Fault> {
         let mut section = Section::new(from, top);
         self.choice.turn_to(Wanted::Links);
@@ -216,7 +218,7 @@ impl ChannelCatchUp {
         if links.len() < count { Err(Failure::Lacks) } else { Ok(()) }
     }
 
-    /// Asks the chosen source.
+    /// Sends a request to the current source, connecting first if necessary.
     async fn ask(&mut self, ask: &Ask) -> Result<(), Failure> {
         let (source, group) = (&self.shared.sources[self.source], self.shared.group.id());
         let asking = async {
@@ -247,7 +249,7 @@ impl ChannelCatchUp {
         }
     }
 
-    /// Avoids the source that failed for a while.
+    /// Handles a failure: closes the connection, and avoids the current source for a time that depends on the failure.
     fn leave(&mut self, failure: Failure) -> Result<(), Fault> {
         let shared = Arc::clone(&self.shared);
         let (limits, is_ours) = (&shared.limits, matches!(failure, Failure::Ours(_)));
@@ -257,7 +259,7 @@ impl ChannelCatchUp {
             self.refusing.remove(&self.source);
         }
         let avoided = match failure {
-            // No fault of the source, but the pause before the next attempt is made by avoiding it.
+            // The source is not at fault, but avoiding it briefly provides the pause before the token is tried again.
             Failure::Ours(Fault::Token(_)) => limits.lacking_avoided,
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
@@ -296,7 +298,8 @@ impl ChannelCatchUp {
             self.failed.insert(self.source);
             let have_all_failed = self.failed.len() == shared.sources.len();
             self.is_starved.store(have_all_failed && self.is_lacked, Ordering::Relaxed);
-            // A member that is starting, or is about to be joined, refuses too.
+            // Only a lasting refusal counts, because a member that is starting, or is about to join the channel,
+            // refuses too.
             let is_lasting = self.refusing.values().any(|since| since.elapsed() >= limits.patience_max);
             self.is_refused.store(have_all_failed && is_lasting, Ordering::Relaxed);
         }
@@ -315,7 +318,7 @@ impl ChannelCatchUp {
 
     /// Switches to the best source. Waits while all are avoided.
     async fn choose_source(&mut self) {
-        // A long chain takes turns with the channels that wait.
+        // Give up the permit from time to time, so that a long chain does not keep other channels waiting.
         if self.place.is_some() && self.placed_at.elapsed() > TURN && self.shared.places.available_permits() == 0 {
             self.hang_up();
             self.place = None;
@@ -340,14 +343,15 @@ impl ChannelCatchUp {
                 tracing::warn!(channel = %self.channel, height,
                     "nobody gives the blocks that are missing here (docs/pruning.md#a-node-that-is-stuck)");
             }
-            // With no source at all, this waits until it is cancelled.
+            // If there are no sources at all, this loop runs until it is cancelled.
             let retry = self.choice.next_free().unwrap_or(now + STUCK_LOG_INTERVAL);
             sleep_until(retry).await;
         }
     }
 }
 
-/// A fetch that has stored the last missing block itself ends sooner.
+/// How long a fetch may go on after the last missing block is stored. A fetch that stored that block itself ends
+/// sooner.
 const LAST_STEPS_MAX: Duration = Duration::from_secs(5);
 
 fn out_of_place() -> Failure {

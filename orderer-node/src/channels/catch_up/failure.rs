@@ -8,15 +8,15 @@ use crate::fault::Fault;
 
 /// Why fetching from a source stops.
 pub(super) enum Failure {
-    /// It did what no correct node does.
+    /// The source did something that no correct node does.
     Misbehaved(Complaint),
-    /// It sent nothing in time.
+    /// The source sent nothing in time.
     Silent,
-    /// It sent only part of an answer in time.
+    /// The source sent only part of an answer in time.
     Slow,
-    /// It does not have what is wanted.
+    /// The source does not have the requested blocks.
     Lacks,
-    /// The connection failed, or it refused.
+    /// The connection failed, or the source refused it.
     Away(ReadingError),
     /// The next blocks have no certificate, and more sources must report their metadata values first.
     Unclear,
@@ -24,7 +24,7 @@ pub(super) enum Failure {
     Ours(Fault),
 }
 
-/// Something that no correct node sends.
+/// A source's misbehaviour, with a description for the log.
 pub(super) type Complaint = (Misbehaviour, String);
 
 impl From<LedgerError> for Failure {

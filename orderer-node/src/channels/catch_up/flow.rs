@@ -1,6 +1,6 @@
 //! Flow control for the blocks that one source sends to the ledger.
 //!
-//! Bounds the outstanding requests and the blocks that are being verified. It does no I/O.
+//! Bounds the outstanding requests and the blocks that are being verified. Does no I/O.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -22,7 +22,7 @@ use super::store::{Rules, Verified};
 /// The result of verifying a block.
 pub(super) type VerifyResult = Result<Verified, Failure>;
 
-/// The blocks in flight.
+/// Tracks the blocks that are requested from one source or are being verified.
 pub(super) struct Flow {
     /// The rules in force for the block that is stored next.
     pub(super) rules: Arc<Rules>,
@@ -30,12 +30,12 @@ pub(super) struct Flow {
     asks: VecDeque<Range<u64>>,
     /// The first block that was not asked for.
     unasked: u64,
-    /// The block that comes next.
+    /// The next block that is expected from the source.
     coming: u64,
     /// When the source began the oldest request, and the deadline for its answer.
     began: Instant,
     until: Instant,
-    /// In the order of their numbers.
+    /// The running verifications, in block order.
     verifying: FuturesOrdered<BoxFuture<'static, VerifyResult>>,
     verifying_bytes: usize,
 }
@@ -43,16 +43,17 @@ pub(super) struct Flow {
 /// How an answer ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Answered {
-    /// Blocks that came.
+    /// The number of blocks in the answer.
     pub(super) blocks: u64,
-    /// Since the source began the request.
+    /// The time since the source began to answer the request.
     pub(super) time: Duration,
-    /// The outstanding requests must be replaced, because they skip what this answer lacked.
+    /// Set if the answer was truncated while later requests were outstanding. Those would leave a gap, so they must be
+    /// replaced.
     pub(super) is_cut_short: bool,
 }
 
 impl Flow {
-    /// Nothing in flight yet; the ledger lacks the blocks from `from` on.
+    /// Starts with nothing in flight. `from` is the first block that the ledger lacks.
     pub(super) fn new(from: u64, rules: Arc<Rules>) -> Self {
         let now = Instant::now();
         Self {
@@ -103,22 +104,22 @@ impl Flow {
         self.until
     }
 
-    /// Extends the deadline by the time for which we did not read.
+    /// Extends the deadline by a time during which this node was not reading from the source.
     pub(super) fn forgive(&mut self, time: Duration) {
         self.until += time;
     }
 
-    /// Has a part of the answer come?
+    /// Whether part of the current answer has arrived.
     pub(super) fn has_begun(&self) -> bool {
         self.asks.front().is_some_and(|blocks| self.coming > blocks.start)
     }
 
-    /// May another block come?
+    /// Whether there is room to verify another block.
     pub(super) fn has_capacity(&self) -> bool {
         self.verifying.len() < VERIFYING_BLOCKS_MAX && self.verifying_bytes < VERIFYING_BYTES_MAX
     }
 
-    /// Is this the block that must come now?
+    /// Whether block `number` was requested and is the next one expected.
     pub(super) fn awaits(&self, number: u64) -> bool {
         number == self.coming && self.asks.front().is_some_and(|blocks| blocks.contains(&number))
     }
@@ -130,7 +131,8 @@ impl Flow {
         self.verifying.push_back(verifying);
     }
 
-    /// The source ends its answer before block `end`. `None` if that does not match what it sent.
+    /// Handles the end of an answer, which the source says stops before block `end`. `None` if that does not match the
+    /// blocks that it sent.
     pub(super) fn on_end(&mut self, end: u64, now: Instant, answer_timeout: Duration) -> Option<Answered> {
         let blocks = self.asks.pop_front().filter(|_| end == self.coming)?;
         let is_short = self.coming < blocks.end;
@@ -154,7 +156,7 @@ impl Flow {
         Some(verified)
     }
 
-    /// The block that was verified, with those after it that are ready too, up to one that is refused.
+    /// Collects `first` and the following blocks whose verification has finished, stopping at the first failure.
     pub(super) fn ready(&mut self, first: VerifyResult) -> (Vec<Verified>, Option<Failure>) {
         let (mut blocks, mut next) = (Vec::new(), Some(first));
         while let Some(result) = next {
@@ -173,7 +175,7 @@ impl Flow {
         (blocks, None)
     }
 
-    /// A block was not stored, so nothing after it can be.
+    /// Drops all running verifications. Called when a block was not stored, since no later block can be.
     pub(super) fn forget(&mut self) {
         self.verifying = FuturesOrdered::new();
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 /// Timeouts of block catch-up. The defaults are for production; tests shorten them.
 #[derive(Clone, Debug)]
 pub struct CatchUpLimits {
-    /// The initial timeout of one answer. It doubles when it expires, because blocks may be large, and shrinks again.
+    /// The initial timeout of one answer. The timeout doubles when it expires, because blocks may be large, and shrinks
+    /// again after good answers.
     pub patience_min: Duration,
     /// The longest timeout of one answer, and how long refusals may last before the blocks count as unavailable.
     pub patience_max: Duration,
@@ -32,7 +33,8 @@ impl Default for CatchUpLimits {
     }
 }
 
-/// Blocks whose hashes are in memory at once: 16 KiB of hashes. Each section above keeps only one hash.
+/// How many blocks form a section, whose hashes are in memory at once (16 KiB). Of each higher section, only one hash
+/// is kept.
 pub(super) const SECTION_BLOCKS: u64 = 512;
 
 /// Outstanding requests to one source, so that a distant or busy source is not idle between them.
@@ -48,16 +50,16 @@ pub(super) const ASKED_BYTES_MAX: usize = 4 << 20;
 /// The assumed size of a block until the first one has arrived.
 pub(super) const FIRST_BLOCK_BYTES: usize = 64 << 10;
 
-/// Blocks that may be verified at once, and the bytes of their bodies, unless a single one is larger. Reading from the
-/// source pauses at the bound. A body is held twice: as received and as stored.
+/// How many blocks may be in verification at once. Reading from the source pauses at this limit.
 pub(super) const VERIFYING_BLOCKS_MAX: usize = 32;
-/// See [`VERIFYING_BLOCKS_MAX`].
+/// The bytes of bodies in verification at which reading from the source pauses. A single body may be larger. Each body
+/// is held twice: as received and as stored.
 pub(super) const VERIFYING_BYTES_MAX: usize = 4 << 20;
 
-/// Blocks that are stored in one turn, if so many are ready.
+/// The most verified blocks that are stored in one call.
 pub(super) const STORED_AT_ONCE_MAX: usize = 16;
 
-/// How long a channel keeps its place among those that fetch, while all places are taken.
+/// How long a channel keeps its permit to fetch while no other permit is free.
 pub(super) const TURN: Duration = Duration::from_secs(10);
 
 /// How long closing a connection may take.
@@ -66,6 +68,7 @@ pub(super) const CLOSING_MAX: Duration = Duration::from_secs(1);
 /// The least time between log lines about a channel for which no source has blocks.
 pub(super) const STUCK_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-// An answer is cut short only where blocks have become much larger from one to the next.
+// Requests stay far below the limit of an answer, so that one is truncated only where blocks suddenly become much
+// larger.
 const _: () = assert!(ASKED_AT_ONCE_BYTES * 4 <= block_store::fetch::ANSWER_BYTES_MAX);
 const _: () = assert!(STORED_AT_ONCE_MAX <= VERIFYING_BLOCKS_MAX);

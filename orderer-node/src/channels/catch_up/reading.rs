@@ -14,13 +14,13 @@ use tokio::time::{Instant, timeout};
 use super::limits::CLOSING_MAX;
 use super::source::Connection;
 
-/// A source that has welcomed us.
+/// An open connection to a source that has accepted the read request.
 pub(super) struct Reading {
     reader: FrameReader<ReadHalf<Box<dyn Connection>>>,
     writer: FrameWriter<WriteHalf<Box<dyn Connection>>>,
 }
 
-/// Why a source gives nothing.
+/// Why reading from a source failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ReadingError {
     #[error("the connection failed: {0}")]
@@ -76,7 +76,7 @@ impl Reading {
         }
     }
 
-    /// Closes the connection cleanly, so that the source does not take it for broken.
+    /// Closes the connection cleanly, so that the source does not consider it broken.
     pub(super) async fn close(mut self) {
         // If closing times out, the source sees a broken connection.
         let _ = timeout(CLOSING_MAX, self.writer.shutdown()).await;

@@ -3,18 +3,18 @@
 use block_store::ledger::{Link, Tip};
 use fabric_proto::block::header_hash;
 
-/// The header hashes of consecutive blocks that end in a known one, found from there downwards.
+/// The header hashes of consecutive blocks, verified downwards from a top block whose hash is known.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Section {
     /// The first block of the section.
     from: u64,
     /// The last block of the section.
     top: u64,
-    /// From the last block downwards, to the one before the first when complete.
+    /// The hashes from `top` downwards. When the section is complete, the last one is that of block `from - 1`.
     hashes: Vec<[u8; 32]>,
 }
 
-/// A link that is not the one below what is known.
+/// A link whose header hash differs from the one that the chain requires for that block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the header of block {0} does not have the hash that the chain says")]
 pub(super) struct BrokenLink(u64);
@@ -28,18 +28,18 @@ pub(super) struct Expected {
 }
 
 impl Section {
-    /// The blocks from `from` to `top`, of which nothing is known but `top`.
+    /// A section for the blocks from `from` to `top`, in which only the hash of `top` is known so far.
     pub(super) fn new(from: u64, top: Tip) -> Self {
         Self { from, top: top.number, hashes: vec![top.header_hash] }
     }
 
-    /// The block whose link is needed next, and how many are in all; `None` when the section is complete.
+    /// The block whose link is needed next, and how many links are still needed. `None` when the section is complete.
     pub(super) fn wanted(&self) -> Option<(u64, u64)> {
         let last = self.lowest().number;
         (last >= self.from).then(|| (last, last - self.from + 1))
     }
 
-    /// Takes the link below the lowest block that is known.
+    /// Verifies the link of the lowest known block, and so learns the hash of the block below it.
     pub(super) fn push(&mut self, link: &Link) -> Result<(), BrokenLink> {
         let Tip { number, header_hash: known } = self.lowest();
         if header_hash(number, &link.previous_hash, &link.data_hash) != known {
@@ -49,7 +49,7 @@ impl Section {
         Ok(())
     }
 
-    /// The lowest block that is known; when complete, the one before the first.
+    /// The lowest block whose hash is known. When the section is complete, that is block `from - 1`.
     pub(super) fn lowest(&self) -> Tip {
         let below = self.hashes.len() as u64 - 1;
         Tip { number: self.top - below, header_hash: self.hashes[below as usize] }
@@ -59,7 +59,7 @@ impl Section {
         self.top
     }
 
-    /// What the header of one of its blocks must be; `None` for others.
+    /// What the header of block `number` must be. `None` if the block is outside the verified part of the section.
     pub(super) fn expected(&self, number: u64) -> Option<Expected> {
         let hash = |number: u64| self.hashes.get(usize::try_from(self.top.checked_sub(number)?).ok()?).copied();
         Some(Expected { number, previous_hash: hash(number.checked_sub(1)?)?, header_hash: hash(number)? })

@@ -13,14 +13,14 @@ use replica_host::tls::identity::TlsIdentity;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-/// Bytes to and from a source.
+/// A byte stream to a source.
 pub trait Connection: AsyncRead + AsyncWrite + Unpin + Send {}
 
 impl<IO: AsyncRead + AsyncWrite + Unpin + Send> Connection for IO {}
 
 type Dial = dyn Fn() -> BoxFuture<'static, std::io::Result<Box<dyn Connection>>> + Send + Sync;
 
-/// Another node that blocks can be had from.
+/// Another node from which blocks can be fetched.
 pub struct BlockSource {
     record: NodeRecord,
     dial: Box<Dial>,
@@ -41,7 +41,8 @@ impl BlockSource {
         Self { record: NodeRecord::new(replica, name), dial: Box::new(dial) }
     }
 
-    /// The other replicas of a group, at the directory's addresses. They know us by the certificate of `identity`.
+    /// Sources for the group's other replicas, at the addresses in `directory`. This node authenticates with
+    /// `identity`.
     #[must_use]
     pub fn of_group(
         group: &OrderingGroup,
@@ -63,7 +64,7 @@ impl BlockSource {
         others.map(source).collect()
     }
 
-    /// Its misbehaviour counts.
+    /// The source's misbehaviour counts.
     #[must_use]
     pub const fn record(&self) -> &NodeRecord {
         &self.record
@@ -81,7 +82,7 @@ pub(super) struct SourceChoice {
     wanted: Wanted,
 }
 
-/// What the sources are asked for. Each has a pace of its own, or quick headers would make up for slow blocks.
+/// The kind of request. A source's pace is tracked for each kind, or fast headers would make up for slow blocks.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Wanted {
     Links,
@@ -91,10 +92,10 @@ pub(super) enum Wanted {
 #[derive(Clone, Copy, Debug, Default)]
 struct SourceState {
     avoided_until: Option<Instant>,
-    /// Set if it has lacked a block: the others go first.
+    /// Set if the source has lacked a block. The other sources are then preferred.
     last_until: Option<Instant>,
-    /// By [`Wanted`], its recent time for all links of a request, and for one block. Zero at first, so that every source
-    /// is tried once.
+    /// The source's recent times, indexed by [`Wanted`]: for all links of a request, and for one block. Zero at first,
+    /// so that every source is tried once.
     paces: [Duration; 2],
 }
 
@@ -125,7 +126,7 @@ impl SourceChoice {
         Some(if stays { current } else { best })
     }
 
-    /// When a source may be asked again that is avoided now.
+    /// The earliest time at which an avoided source may be asked again.
     pub(super) fn next_free(&self) -> Option<Instant> {
         self.states.iter().filter_map(|state| state.avoided_until).min()
     }
@@ -134,13 +135,14 @@ impl SourceChoice {
         self.states[source].avoided_until = Some(until);
     }
 
-    /// Lets all others go first, up to the first progress after `until`. Otherwise two fast sources that have pruned a
-    /// block could take turns for ever.
+    /// Ranks `source` behind all others, until the first progress after `until`. Otherwise two fast sources that have
+    /// pruned a block could take turns for ever.
     pub(super) fn put_last(&mut self, source: usize, until: Instant) {
         self.states[source].last_until = Some(until);
     }
 
-    /// Some source has given something. One that was merely behind must get its place back, or a slow one keeps it.
+    /// Restores the rank of the sources whose time at the back has passed. Otherwise a slow source would stay ahead of
+    /// a fast one that was merely behind.
     pub(super) fn on_progress(&mut self, now: Instant) {
         for state in &mut self.states {
             state.last_until = state.last_until.filter(|until| *until > now);
@@ -152,7 +154,8 @@ impl SourceChoice {
         self.on_timed(source, pace);
     }
 
-    /// A bad pace fades only by halves: a source can make the last of its pipelined answers seem to take no time.
+    /// Records the time of an answer. The estimate falls by at most half each time, because a source can make the last
+    /// of its pipelined answers seem to take no time.
     pub(super) fn on_timed(&mut self, source: usize, pace: Duration) {
         let known = &mut self.states[source].paces[self.wanted as usize];
         *known = pace.max(*known / 2);

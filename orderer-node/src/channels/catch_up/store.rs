@@ -32,37 +32,38 @@ pub(super) struct BlockStore {
     pub(super) group: Arc<OrderingGroup>,
     pub(super) signer: BlockSigner,
     pub(super) style: SignatureStyle,
-    /// The last block that the group did not make: the one after which it took the channel up.
+    /// The last block that was made before this group took the channel up.
     pub(super) taken_up_at: u64,
-    /// The metadata values of blocks without a certificate.
+    /// The metadata values that the sources report for blocks without a certificate.
     pub(super) votes: Mutex<MetadataVotes>,
 }
 
-/// What a configuration says of the blocks under it. The same until the next config block.
+/// How blocks are verified under one configuration. Valid until the next config block.
 pub(super) struct Rules {
     last_config: u64,
-    /// None if this version cannot read the configuration, or it is another group's: no certificate is accepted then.
+    /// `None` if this release cannot read the configuration, or it is another group's. No certificate is accepted then.
     verifier: Option<CertificateVerifier>,
-    /// For blocks made before this group, up to the given number: they count as certified if a peer would accept them.
+    /// The last block made before this group, and the verifier for blocks up to that one. They count as certified if a
+    /// peer would accept them.
     others: Option<(u64, BlockVerifier)>,
 }
 
-/// A block that is the expected one, ready to be stored.
+/// A fetched block that matches its expected header, ready to be stored.
 pub(super) struct Verified {
     expected: Expected,
     given: FetchedBlock,
     source: ReplicaId,
-    /// The rules that its signatures were verified under. An earlier config block may replace them.
+    /// The rules under which the block's signatures were verified. Storing an earlier config block makes them outdated.
     rules: Arc<Rules>,
     signed: Result<Signed, Failure>,
     is_config: bool,
 }
 
-/// What is stored of a block.
+/// A fetched block in the form in which it is stored.
 struct Signed {
-    /// With our signature alone.
+    /// The encoded block, with only this node's signature.
     encoded: Bytes,
-    /// What certifies it, if that has come with it: the content of its signatures slot.
+    /// The content of the block's signatures slot, if the block came with a certificate.
     certificate: Option<Bytes>,
     complaint: Option<Complaint>,
 }
@@ -77,12 +78,12 @@ enum Signatures {
     Unknown,
 }
 
-/// What was stored of some blocks.
+/// The result of storing a run of blocks.
 pub(super) struct Put {
     pub(super) stored: Vec<Stored>,
-    /// The rules for the block after them.
+    /// The rules for the block after the stored ones.
     pub(super) rules: Arc<Rules>,
-    /// Why the rest was not.
+    /// Why the remaining blocks were not stored, if any remain.
     pub(super) outcome: Result<(), Failure>,
 }
 
@@ -98,7 +99,7 @@ impl BlockStore {
         self.votes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Verifies that a block is the expected one, and its certificate under these rules. It is slow but does not touch
+    /// Verifies a block against its expected header, and its certificate under `rules`. This is slow but does not touch
     /// the ledger, so any number of blocks can be verified in parallel.
     pub(super) fn verify_block(
         &self,
@@ -125,7 +126,7 @@ impl BlockStore {
         Ok(Verified { expected, given, source, rules, signed, is_config })
     }
 
-    /// The block with our signature over what the others sign.
+    /// Adds this node's signature to the block, over the metadata value that the other members sign.
     fn sign(
         &self,
         (header, data): (BlockHeader, BlockData),
@@ -166,7 +167,7 @@ impl BlockStore {
     }
 
     fn put_one(&self, verified: Verified, rules: &mut Arc<Rules>) -> Result<Stored, Failure> {
-        // It was verified before a config block ahead of it had been stored.
+        // Verify the block again if a config block was stored after its first verification.
         let is_outdated = !Arc::ptr_eq(&verified.rules, rules);
         let verified = if is_outdated {
             self.verify_block(Arc::clone(rules), verified.expected, verified.given, verified.source)?
@@ -187,7 +188,7 @@ impl BlockStore {
         Ok(Stored { is_certified, complaint })
     }
 
-    /// The rules for the block after this one, which the ledger has. Blocks on file I/O.
+    /// The rules for the successor of block `number`, which must be in the ledger. Blocks on file I/O.
     pub(super) fn rules_after(&self, number: u64) -> Result<Arc<Rules>, Failure> {
         let malformed = || Failure::Ours(Fault::Diverged { channel: self.channel.to_string(), number });
         let stored = self.ledger.read(number)?.ok_or_else(malformed)?;
@@ -207,7 +208,7 @@ impl BlockStore {
         Ok(Arc::new(Rules { last_config, verifier, others }))
     }
 
-    /// The rules for the block after this one, if others made it.
+    /// The verifier for the successor of block `number`, if that successor was made before this group.
     fn rules_of_others(&self, number: u64) -> Option<(u64, BlockVerifier)> {
         let chain = (number < self.taken_up_at).then(|| VerifiedChain::below(&self.ledger, number + 1).ok())??;
         Some((self.taken_up_at, BlockVerifier::new(chain.config()?)))
@@ -215,7 +216,7 @@ impl BlockStore {
 }
 
 impl Verified {
-    /// Bytes of its body.
+    /// The size of the block's body.
     pub(super) fn bytes(&self) -> usize {
         self.given.body.len()
     }
@@ -230,7 +231,7 @@ impl Rules {
         let (slot0, is_certified) = if let Some(verifier) = self.verifier_of_others(header.number) {
             let metadata = BlockMetadata { metadata: vec![given.clone()] };
             if verifier.verify_signatures(header, &metadata).is_err() {
-                // The members can still certify it, if all sign the value that its makers signed.
+                // The members can still certify the block, if all of them sign the value that its makers signed.
                 return Ok(Signatures::Few);
             }
             let slot0 = good_signatures(verifier, header, decode()?);
@@ -259,7 +260,7 @@ impl Rules {
     }
 }
 
-/// The data of a block, and its hash, if it is what the header's hash says.
+/// Decodes a block's body and returns it with its hash, if it matches the expected header hash.
 fn check_body(expected: Expected, body: &Bytes) -> Result<(BlockData, [u8; 32]), String> {
     let data = read_body(body)?;
     let data_hash = data_hash(&data.data);

@@ -35,7 +35,7 @@ pub struct TipAnswers {
     pub members: Voters,
     /// The members that did not answer, each with the reason.
     pub silent: Vec<String>,
-    /// Configurations that came into force on the way.
+    /// The configurations in the blocks that were fetched.
     pub configs: Vec<ChannelConfig>,
 }
 
@@ -53,8 +53,7 @@ enum NoAnswer {
 }
 
 impl BlockCatchUp {
-    /// Asks every other member for the blocks after the newest one of this ledger, and stores those that a peer would
-    /// take.
+    /// Asks every other member for the blocks after the ledger's newest, and stores those that a peer would accept.
     pub async fn level(&self, channel: &ChannelId, ledger: &Arc<Ledger>) -> TipAnswers {
         let mut heard = TipAnswers::default();
         for source in &self.shared.sources {
@@ -66,8 +65,8 @@ impl BlockCatchUp {
         heard
     }
 
-    /// The same, unless the channel opens first. Once the group has gone on, a later block of the old orderers would
-    /// contradict its first one.
+    /// Like [`Self::level`], but gives up once the channel opens. When the group has begun to order, a later block of
+    /// the old orderers would contradict the group's first block.
     pub(crate) async fn level_until_open(
         &self,
         channel: &ChannelId,
@@ -81,7 +80,7 @@ impl BlockCatchUp {
         }
     }
 
-    /// On success, this member has no further block that a peer would accept.
+    /// Fetches one member's later blocks. On success, that member has no further block that a peer would accept.
     async fn sync_with(
         &self,
         source: &BlockSource,
@@ -102,7 +101,8 @@ impl BlockCatchUp {
             let from = chain.next();
             reading.ask(&Ask::Blocks { channel: channel.clone(), from, count: BLOCKS_MAX as u16 }).await?;
             loop {
-                // A member that passed for silent could be outvoted, with a block that peers have.
+                // Keep waiting while bytes arrive. A member wrongly taken for silent could be outvoted although it
+                // holds a block that peers have.
                 let told = reading.next_within(answer_timeout, self.shared.limits.patience_max).await;
                 match told.ok_or(NoAnswer::Late)?? {
                     Told::Block(given) if given.number == chain.next() => {
@@ -130,7 +130,8 @@ impl BlockCatchUp {
         }
     }
 
-    /// None if the source has cut the block but still lacks its certificate.
+    /// Verifies a block that follows the chain's tip. `None` if the source has cut the block but still lacks its
+    /// certificate.
     fn verify_later(
         &self,
         channel: &ChannelId,
@@ -155,7 +156,7 @@ impl BlockSource {
     }
 }
 
-/// The block with the header that the chain demands of it.
+/// Assembles a fetched block, with the header that it must have in order to continue `chain`.
 fn whole_block(chain: &VerifiedChain, given: &FetchedBlock) -> Result<Block, String> {
     let data = read_body(&given.body)?;
     let previous_hash = chain.previous_hash().ok_or("nothing is known before it")?;

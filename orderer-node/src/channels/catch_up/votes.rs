@@ -13,7 +13,7 @@ use super::reading::Reading;
 use super::source::BlockSource;
 use super::store::BlockStore;
 
-/// Asks until the values of these blocks are known, or nobody is left to ask.
+/// Asks the sources until the metadata values of `blocks` are known, or no source is left to ask.
 pub(super) async fn collect(shared: &Shared, store: &BlockStore, blocks: Range<u64>, answer_timeout: Duration) {
     let poll = Poll { shared, store, answer_timeout, places: Semaphore::new(shared.group.view().f() + 1) };
     let mut asked = FuturesUnordered::new();
@@ -32,7 +32,8 @@ struct Poll<'a> {
     shared: &'a Shared,
     store: &'a BlockStore,
     answer_timeout: Duration,
-    /// Each source that is read costs the memory of a block. The faulty ones cannot hold all of `f + 1` places.
+    /// Limits the sources that are read at once, since each costs the memory of a block. With `f + 1` permits, faulty
+    /// sources cannot hold them all.
     places: Semaphore,
 }
 
@@ -48,7 +49,8 @@ impl Poll<'_> {
         }
     }
 
-    /// None if the source fails. `blocks` are then those that it has yet to answer for.
+    /// Records one source's metadata values. Returns `None` if the source fails, and leaves in `blocks` the range that
+    /// it has yet to answer.
     async fn ask(&self, source: &BlockSource, blocks: &mut Range<u64>) -> Option<()> {
         let _place = self.places.acquire().await.ok()?;
         let group = self.shared.group.id();
@@ -66,7 +68,8 @@ impl Poll<'_> {
                 self.store.votes().record(given.number, source.record().replica(), &given.signatures);
                 blocks.start += 1;
             }
-            // A source that has pruned this block still counts for later ones, which may need our signature.
+            // Skip a block that the source has pruned. Its answers still count for later blocks, which may need our
+            // signature.
             blocks.start = blocks.start.max(from + 1);
         }
         reading.close().await;

@@ -9,10 +9,10 @@ use serde::Serialize;
 
 use super::{ChannelInfo, ChannelStatus, ConsensusRelation};
 
-/// Where the channels are.
+/// The URL path of the list of channels.
 pub(super) const CHANNELS: &str = "/participation/v1/channels";
 
-/// The list of channels. `null` stands for none, as Fabric's clients compare it.
+/// The list of channels. An empty list is written as `null`, because Fabric's clients compare against that.
 #[derive(Serialize)]
 struct ChannelList {
     #[serde(rename = "systemChannel")]
@@ -34,7 +34,7 @@ struct ShownChannel {
     consensus_relation: ConsensusRelation,
     status: ChannelStatus,
     height: u64,
-    /// Why it is not active, and what to do. Fabric has no such field, and its programs ignore it.
+    /// Why the channel is not active, and what to do. Fabric has no such field, and its programs ignore it.
     #[serde(skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
 }
@@ -70,12 +70,12 @@ pub(super) fn block(bytes: Bytes) -> Response {
     uncached(([(CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
-/// A status with a text.
+/// An error response with `text` in a JSON body.
 pub(super) fn refusal(status: StatusCode, text: &str) -> Response {
     json(status, &Refusal { error: text })
 }
 
-/// 405 with what would be allowed.
+/// 405 with an `Allow` header that lists the allowed methods.
 pub(super) fn not_allowed(text: &str, allowed: &'static str) -> Response {
     let mut response = refusal(StatusCode::METHOD_NOT_ALLOWED, text);
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));

@@ -71,7 +71,7 @@ fn action_of<'a>(method: &str, path: &'a str) -> (&'static str, Option<&'a str>)
     }
 }
 
-/// Adds the block of a join to the request's entry, if it has one.
+/// Adds the block of a join to the request's audit entry, if the request is audited.
 pub(super) fn note_join(request: &Extensions, channel: &str, header: Option<&BlockHeader>) {
     let Some(audited) = request.get::<AuditedRequest>() else { return };
     audited.note(|entry| {
@@ -81,7 +81,8 @@ pub(super) fn note_join(request: &Extensions, channel: &str, header: Option<&Blo
     });
 }
 
-/// Adds the parties to an update. Call it before the update is submitted, while the old configuration is in force.
+/// Adds the parties of a config update to the request's audit entry. Call this before the update is submitted, while
+/// the old configuration is in force.
 pub(super) async fn note_update(request: &Extensions, channel: &str, envelope: Bytes) {
     let (Some(audited), Some(auditor)) = (request.get::<AuditedRequest>(), request.get::<Auditor>()) else { return };
     audited.note(|entry| entry.channel = Some(Text::name(channel)));

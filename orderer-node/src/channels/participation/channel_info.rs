@@ -8,9 +8,8 @@ use serde::Serialize;
 /// A channel as this node sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChannelInfo {
-    /// The channel's name.
     pub id: ChannelId,
-    /// What this node is in it.
+    /// This node's role in the channel.
     pub relation: ConsensusRelation,
     /// The node's progress in the channel.
     pub status: ChannelStatus,
@@ -18,15 +17,15 @@ pub struct ChannelInfo {
     pub height: u64,
 }
 
-/// What a node is in a channel.
+/// A node's role in a channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum ConsensusRelation {
-    /// One of its consenters.
+    /// The node is one of the channel's consenters.
     Consenter,
-    /// Not a consenter: it fetches blocks.
+    /// The node is no consenter, and fetches the channel's blocks.
     Follower,
-    /// It fetches configuration blocks only; orderers of older networks.
+    /// The node fetches only config blocks, as orderers of older networks may.
     ConfigTracker,
     /// The channel is ordered without a cluster.
     Other,
@@ -49,13 +48,13 @@ impl ConsensusRelation {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ChannelStatus {
-    /// It serves or follows the channel, or waits for the other consenters of a new one.
+    /// The node serves or follows the channel, or waits for the other consenters of a new channel.
     Active,
-    /// It waits for blocks or for other nodes.
+    /// The node waits for blocks or for other nodes.
     Onboarding,
-    /// It stores no blocks of the channel.
+    /// The node stores no blocks of the channel.
     Inactive,
-    /// It is stuck until somebody acts.
+    /// The channel is stuck until an operator acts.
     Failed,
 }
 
@@ -72,16 +71,13 @@ impl ChannelStatus {
     }
 }
 
-/// Which block is wanted.
+/// The block that a fetch request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BlockChoice {
-    /// The last one.
     Newest,
-    /// The first one.
     Oldest,
-    /// The last one with a configuration.
+    /// The newest config block.
     Config,
-    /// The one of this number.
     Number(u64),
 }
 
@@ -93,7 +89,7 @@ impl FromStr for BlockChoice {
             "newest" => Ok(Self::Newest),
             "oldest" => Ok(Self::Oldest),
             "config" => Ok(Self::Config),
-            // `parse` takes a plus sign too.
+            // Refuse a leading plus sign, which `parse` accepts.
             _ => match text.parse() {
                 Ok(number) if !text.starts_with('+') => Ok(Self::Number(number)),
                 _ => Err(BlockChoiceError(text.to_owned())),
@@ -102,7 +98,7 @@ impl FromStr for BlockChoice {
     }
 }
 
-/// A text that is neither a known word nor a number in digits.
+/// A block id that is neither a known word nor a number in digits.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("invalid block ID: '{0}' not equal <newest|oldest|config|(number)>")]
 pub struct BlockChoiceError(String);

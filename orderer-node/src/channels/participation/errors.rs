@@ -1,18 +1,18 @@
-//! The errors of a registrar. Those that Fabric's orderer has too keep its texts, because its clients match on them.
+//! The errors of a registrar. Errors that Fabric's orderer has too use Fabric's texts, because clients match on them.
 
-/// Why a channel is not joined.
+/// Why joining a channel failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum JoinError {
-    /// It is joined already, or being joined.
+    /// The channel is joined already, or being joined.
     #[error("channel already exists")]
     AlreadyExists,
-    /// Its data is still being deleted.
+    /// The channel's data is still being deleted.
     #[error("channel pending removal")]
     PendingRemoval,
-    /// Its data could not be deleted.
+    /// The channel's data could not be deleted.
     #[error("channel removal failure")]
     RemovalFailed,
-    /// For another reason, which the text gives.
+    /// The join is refused for the reason in the text.
     #[error("{0}")]
     Refused(String),
     /// The node cannot tell now, or not in time. The same request may succeed later.
@@ -20,16 +20,16 @@ pub enum JoinError {
     Unavailable(String),
 }
 
-/// Why a channel is not removed.
+/// Why removing a channel failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoveError {
-    /// It is not joined.
+    /// The channel is not joined.
     #[error("channel does not exist")]
     NotFound,
-    /// It is being removed already.
+    /// The channel is being removed already.
     #[error("channel pending removal")]
     PendingRemoval,
-    /// For another reason, which the text gives.
+    /// The removal failed for the reason in the text.
     #[error("{0}")]
     Failed(String),
     /// The node cannot tell now, or not in time. The same request may succeed later.
@@ -46,10 +46,10 @@ pub enum UpdateError {
     /// This node only follows the channel.
     #[error("channel is not ready, he is a follower")]
     Follower,
-    /// Its data is being deleted.
+    /// The channel's data is being deleted.
     #[error("channel pending removal")]
     PendingRemoval,
-    /// Its data could not be deleted.
+    /// The channel's data could not be deleted.
     #[error("channel removal failure")]
     RemovalFailed,
     /// Broadcast would not take the update, for the reason that the text gives.
@@ -60,7 +60,7 @@ pub enum UpdateError {
     Unavailable(String),
 }
 
-/// Why there is no block.
+/// Why fetching a block failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FetchError {
     /// The channel is not joined.
@@ -69,16 +69,16 @@ pub enum FetchError {
     /// This node only follows the channel and cannot vouch for its blocks.
     #[error("channel is not ready, he is a follower")]
     Follower,
-    /// Its data is being deleted.
+    /// The channel's data is being deleted.
     #[error("channel pending removal")]
     PendingRemoval,
-    /// Its data could not be deleted.
+    /// The channel's data could not be deleted.
     #[error("channel removal failure")]
     RemovalFailed,
     /// The channel has no such block yet.
     #[error("no such block number [{0}] in index")]
     NoSuchBlock(u64),
-    /// The block is there and could not be read.
+    /// The block is stored but could not be read.
     #[error("{0}")]
     Unreadable(String),
     /// The node cannot tell now, or not in time. The same request may succeed later.

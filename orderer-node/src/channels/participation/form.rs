@@ -12,38 +12,38 @@ use futures::stream;
 
 use crate::operations::http_server::{BodyError, read_body};
 
-/// Why a form is not read. All are the client's fault.
+/// Why a form cannot be read. Every variant is the client's fault.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum FormError {
-    /// Another content type, as the header lists it.
+    /// The content type is not that of a form. Holds the header's values.
     #[error("unsupported Content-Type: [{0}]")]
     ContentType(String),
     /// A content type that does not parse.
     #[error("cannot parse Mime media type: {0}")]
     MediaType(String),
-    /// Nothing separates the parts.
+    /// The content type names no boundary between the parts.
     #[error("cannot read form from request body: multipart: boundary is empty")]
     Boundary,
     /// The body does not arrive, or is too long.
     #[error("cannot read form from request body: {0}")]
     Body(#[from] BodyError),
-    /// The body is no form.
+    /// The body does not parse as a multipart form.
     #[error("cannot read form from request body: {0}")]
     Form(#[from] multer::Error),
     /// The part that is asked for is missing.
     #[error("form does not contains part key: {0}")]
     MissingPart(&'static str),
-    /// There is more in it.
+    /// The form has more parts than the one that is asked for.
     #[error("form contains too many parts")]
     TooManyParts,
 }
 
-/// True if the request brings a form.
+/// Whether the request's content type is `multipart/form-data`.
 pub(super) fn is_form(headers: &HeaderMap) -> bool {
     headers.get_all(CONTENT_TYPE).iter().any(|value| String::from_utf8_lossy(value.as_bytes()).contains(FORM))
 }
 
-/// The values of the header as Fabric prints them.
+/// The error for an unsupported content type, which lists the header's values as Fabric prints them.
 pub(super) fn content_types(headers: &HeaderMap) -> FormError {
     let values: Vec<_> =
         headers.get_all(CONTENT_TYPE).iter().map(|value| String::from_utf8_lossy(value.as_bytes())).collect();
@@ -62,7 +62,7 @@ pub(super) async fn only_file(
     let mut form = multer::Multipart::new(stream::iter([Ok::<_, Infallible>(body)]), boundary);
     let (mut wanted, mut others) = (Vec::new(), 0_usize);
     while let Some(field) = form.next_field().await? {
-        // Without a file name it is a value, whatever it is called.
+        // A part without a file name is a plain value, even if it has the wanted name.
         let is_file = field.file_name().is_some_and(|name| !name.is_empty());
         let is_wanted = is_file && field.name() == Some(key);
         let is_named = field.name().is_some_and(|name| !name.is_empty());

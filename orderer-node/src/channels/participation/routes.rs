@@ -264,5 +264,5 @@ fn bad(text: impl Into<String>) -> Refused {
 
 const BASE: &str = "/participation/v1/";
 
-/// What a client may ask for to get JSON.
+/// The media types in an `Accept` header that allow JSON.
 const ACCEPTED: [&str; 3] = ["application/json", "application/*", "*/*"];

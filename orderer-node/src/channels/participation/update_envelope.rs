@@ -4,7 +4,7 @@ use bytes::Bytes;
 use fabric_proto::common::{ChannelHeader, Envelope, HeaderType, Payload};
 use prost::Message;
 
-/// Why an envelope is no update. Fabric's texts.
+/// Why an envelope is not a config update. The texts are Fabric's.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum UpdateEnvelopeError {
     #[error("bad payload")]
@@ -21,7 +21,7 @@ pub(super) enum UpdateEnvelopeError {
     Update(prost::DecodeError),
 }
 
-/// The name of the channel that an encoded envelope is to update: the one in the update, which is what is signed.
+/// The name of the channel that an envelope updates. It is taken from the update itself, because that part is signed.
 pub(super) fn channel_of(envelope: &Envelope) -> Result<String, UpdateEnvelopeError> {
     let payload = Payload::decode(envelope.payload.clone()).map_err(|_| UpdateEnvelopeError::Payload)?;
     let header = payload.header.map(|header| header.channel_header).filter(|header| !header.is_empty());
@@ -36,19 +36,19 @@ pub(super) fn channel_of(envelope: &Envelope) -> Result<String, UpdateEnvelopeEr
     update(payload.data).map(|update| update.channel_id).map_err(UpdateEnvelopeError::Update)
 }
 
-/// Only the name is decoded: admission reads the rest, once it knows what that would cost.
+/// Decodes only the update's channel name. Admission decodes the rest, once it knows what that would cost.
 fn update(data: Bytes) -> Result<ConfigUpdate, prost::DecodeError> {
     ConfigUpdate::decode(ConfigUpdateEnvelope::decode(data)?.config_update)
 }
 
-/// Fabric's message without its signatures.
+/// Fabric's `ConfigUpdateEnvelope`, without its signatures.
 #[derive(Message)]
 struct ConfigUpdateEnvelope {
     #[prost(bytes = "bytes", tag = "1")]
     config_update: Bytes,
 }
 
-/// Fabric's message without its sets.
+/// Fabric's `ConfigUpdate`, without its read and write sets.
 #[derive(Message)]
 struct ConfigUpdate {
     #[prost(string, tag = "1")]

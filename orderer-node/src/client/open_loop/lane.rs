@@ -1,7 +1,7 @@
 //! One Broadcast stream of an open-loop load.
 //!
-//! It keeps many envelopes in flight and resends those that were neither accepted nor permanently refused. Resending is
-//! harmless: an envelope is ordered only once.
+//! A lane keeps many envelopes in flight and resends those that were neither accepted nor permanently refused.
+//! Resending is harmless: an envelope is ordered only once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) struct Lane {
     shared: Arc<Shared>,
 }
 
-/// What remains to be done when a stream has ended.
+/// Whether envelopes remain to be sent when a stream has ended.
 enum Remaining {
     Nothing,
     Something,

@@ -9,7 +9,7 @@ use std::time::Instant;
 use anyhow::Context as _;
 use tokio::sync::oneshot;
 
-/// The thread; it ends when this is dropped.
+/// Owns the timer thread, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Alarm(Arc<Shared>);
 

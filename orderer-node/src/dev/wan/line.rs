@@ -21,7 +21,7 @@ struct State {
 }
 
 impl Line {
-    /// The delay is constant if it has no deviation. `seed` makes the jitter repeatable.
+    /// Creates a line whose delay is constant if `delay` has no deviation. `seed` makes the jitter repeatable.
     pub(super) fn new(delay: OneWay, bytes_per_s: Option<f64>, seed: u64) -> Self {
         Self { delay, bytes_per_s, state: Mutex::new(State { noise: Noise::new(seed), free_at: None }) }
     }

@@ -29,7 +29,7 @@ pub const WAYS_PER_DECISION: u32 = 4;
 #[derive(Clone, Debug, PartialEq)]
 pub struct Matrix {
     sites: Vec<String>,
-    /// From the site of the row to that of the column and back.
+    /// `rows[a][b]` is the round trip from site `a` to site `b` and back.
     rows: Vec<Vec<RoundTrip>>,
 }
 

@@ -1,7 +1,7 @@
 //! `dev --wan`: emulates wide-area delays between the processes of a network.
 //!
-//! It needs no network emulator of the operating system: each process dials a relay instead of every node at
-//! another site. A client is at the site of its frontend, so its traffic is not delayed.
+//! No network emulator of the operating system is needed: each process dials a relay instead of every node at another
+//! site. A client is at the site of its frontend, so its traffic is not delayed.
 
 mod alarm;
 mod line;

@@ -20,7 +20,7 @@ pub(super) struct Broken;
 /// An item in flight.
 #[derive(Debug)]
 enum Cargo {
-    /// Dropping the permit frees their share of the line's buffer.
+    /// Data in flight. Dropping the permit frees its share of the line's buffer.
     Bytes {
         bytes: Bytes,
         _permit: OwnedSemaphorePermit,
@@ -67,7 +67,7 @@ async fn take(
             Ok(0) => Cargo::End,
             Err(_) => Cargo::Break,
             Ok(bytes) => {
-                // Tiny chunks cost more than their bytes.
+                // Charge a minimum, because a tiny chunk costs more memory than its bytes.
                 let charge = bytes.max(CHUNK_CHARGE_MIN) as u32;
                 let Ok(permit) = Arc::clone(&quota).acquire_many_owned(charge).await else { return };
                 Cargo::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }

@@ -1,7 +1,7 @@
 //! A TCP proxy that delays all connections to one process.
 //!
-//! It forwards bytes without parsing them, so TLS works end to end. The kernel's TCP handshake cannot be delayed from
-//! here; instead, the first bytes of a connection arrive as if the handshake had taken a round trip.
+//! The proxy forwards bytes without parsing them, so TLS works end to end. The kernel's TCP handshake cannot be delayed
+//! from here; instead, the first bytes of a connection arrive as if the handshake had taken a round trip.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
@@ -82,7 +82,7 @@ async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: 
         break_off(&near);
         return;
     };
-    // A failure only makes the connection slower.
+    // Ignore errors: without TCP_NODELAY the connection is only slower.
     let _ = (near.set_nodelay(true), far.set_nodelay(true));
     let outcome: Result<_, Broken> = {
         let ((near_in, near_out), (far_in, far_out)) = (near.split(), far.split());
@@ -100,11 +100,11 @@ async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: 
 
 /// Makes the other end see a reset instead of an end of stream.
 fn break_off(stream: &TcpStream) {
-    // On failure it sees an end of stream, which nodes and frontends handle the same way.
+    // If this fails, the other end sees an end of stream, which nodes and frontends handle like a reset.
     let _ = stream.set_zero_linger();
 }
 
-/// Two processes need only a few.
+/// The most connections through one relay. Two processes need only a few.
 const CONNECTIONS_MAX: usize = 256;
 const ACCEPT_PAUSE: std::time::Duration = std::time::Duration::from_millis(50);
 

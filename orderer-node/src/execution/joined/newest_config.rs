@@ -1,8 +1,8 @@
 //! The newest configuration of a channel that is known at this node.
 //!
-//! Usually that is the one in force. But the ledger may hold a config block a moment earlier, and after a restart until
-//! the replay has caught up; and the state is ahead of a ledger that lacks blocks. Readers are checked against the
-//! later of the two, so that none is sent the block that removes it.
+//! Usually the newest configuration is the one in force. But the ledger may hold a config block a moment earlier, and
+//! after a restart until the replay has caught up. Conversely, the state is ahead of a ledger that lacks blocks.
+//! Readers are checked against the later of the two, so that no reader is sent the block that removes it.
 
 use std::sync::{Arc, Mutex};
 
@@ -16,17 +16,17 @@ use prost::Message as _;
 
 use crate::execution::joined::JoinedChannel;
 
-/// What was found in the ledger, so that each config block is read once.
+/// Caches the ledger's last configuration, so that each config block is read once.
 #[derive(Debug, Default)]
 pub struct NewestConfig(Mutex<Looked>);
 
 #[derive(Debug, Default)]
 struct Looked {
-    /// The blocks below this one were looked at.
+    /// The ledger's height at the last look.
     height: u64,
-    /// The last config block among them.
+    /// The number of the last config block below `height`.
     config_block: Option<u64>,
-    /// What it configures.
+    /// The configuration in `config_block`.
     config: Option<Arc<ChannelConfig>>,
 }
 
@@ -45,7 +45,8 @@ impl JoinedChannel {
 }
 
 impl Looked {
-    /// A failed read is repeated at the next call. Until then the ledger does not serve that block either.
+    /// Refreshes the cache from the ledger. A failed read is repeated at the next call. Until then the ledger cannot
+    /// serve the unreadable block either.
     fn look(&mut self, ledger: &Ledger) {
         let height = ledger.height();
         if height == self.height {
@@ -64,7 +65,7 @@ impl Looked {
     }
 }
 
-/// The number of the config block that governs the block after this one.
+/// The number of the config block that governs the successor of `block`.
 fn config_block_of(block: &StoredBlock) -> Option<u64> {
     if block.config {
         return Some(block.number);

@@ -1,7 +1,7 @@
-//! Merges what one decision leaves over of a channel.
+//! Merges the envelopes that one decision orders for a channel that has already moved.
 //!
-//! Each piece may cost a synced file, and a decision can hold thousands of commands. The result depends only on the
-//! decision, so the spool recognises it after a restart.
+//! Each unmerged command may cost a synced spool file, and a decision can hold thousands of commands. The result
+//! depends only on the decision, so the spool recognises it after a restart.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use fabric_proto::ChannelId;
 
 /// Appends each [`Output::LeftOver`] to the channel's previous one, as long as the spool can read that as one command.
 pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
-    // For each channel, the place and the bytes of its newest piece.
+    // For each channel, the index in `merged` and the size in bytes of its newest output.
     let mut newest = BTreeMap::<ChannelId, (usize, usize)>::new();
     let mut merged: Vec<Output> = Vec::with_capacity(outputs.len());
     for output in outputs {
@@ -23,7 +23,8 @@ pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
                 && earlier.len() + envelopes.len() <= ENVELOPES_MAX
                 && *bytes + added <= MERGED_BYTES_MAX
             {
-                // An earlier sequence only makes the new group validate them at delivery.
+                // Naming an earlier config sequence is harmless: the new group then validates the envelopes at
+                // delivery.
                 *lowest = u64::min(*lowest, *sequence);
                 earlier.extend_from_slice(envelopes);
                 *bytes += added;
@@ -36,7 +37,7 @@ pub(crate) fn merge_left_overs(outputs: Vec<Output>) -> Vec<Output> {
     merged
 }
 
-/// A piece that times out is submitted again as a whole, so it stays small.
+/// Bytes of envelopes in one merged output. Small, because an output that times out is resubmitted as a whole.
 const MERGED_BYTES_MAX: usize = 1 << 20;
 
 const _: () = assert!(MERGED_BYTES_MAX < BODY_BYTES_MAX / 2);
@@ -46,7 +47,7 @@ const _: () = assert!(MERGED_BYTES_MAX < BODY_BYTES_MAX / 2);
 mod tests {
     use super::*;
 
-    /// Merges commands of a channel and a sequence, with so many envelopes of so many bytes.
+    /// Merges commands given as (channel, config sequence, number of envelopes, bytes per envelope).
     fn merged(commands: &[(&str, u64, usize, usize)]) -> Vec<String> {
         let outputs = commands.iter().map(|&(name, sequence, count, bytes)| Output::LeftOver {
             channel: ChannelId::new(name).unwrap(),

@@ -4,8 +4,9 @@
 //! file holds a checksum and one command's envelopes, encoded as that command. It is deleted once the channel has taken
 //! them.
 //!
-//! It refuses nothing, because what is ordered may have been acknowledged, and the journal would have to keep it with all
-//! that follows. The bound acts before that: the node takes no request of a channel that is full here.
+//! The spool refuses nothing. An ordered envelope may have been acknowledged, so the journal would otherwise have to
+//! keep it and everything after it. The size limit acts earlier: the node takes no requests for a channel whose spool
+//! is full.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -25,21 +26,18 @@ use super::{Envelopes, SpoolIndex};
 /// The spool folder of one group. Its methods do file I/O.
 #[derive(Debug)]
 pub struct Spool {
-    /// How long a new group may take before something waits here, and how often it is tried from here.
+    /// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
     pub(super) after: Duration,
     disk: Arc<dyn Disk>,
     pub(crate) index: SpoolIndex,
     /// The number of the next file. Locked while that file is written.
     next: Mutex<u64>,
-    /// One for each command in progress that could not be written: its channel, and the error.
+    /// The channel and the error of each pending command that could not be written.
     unkept: Mutex<Vec<Weak<(ChannelId, String)>>>,
 }
 
 impl Spool {
     /// Opens the folder. Damaged files are left alone: only the other members can resubmit their content.
-    ///
-    /// # Errors
-    /// The disk fails.
     pub fn open(disk: Arc<dyn Disk>, after: Duration) -> Result<Self, DiskError> {
         let (index, mut next) = (SpoolIndex::default(), 0);
         for name in disk.list()? {
@@ -65,7 +63,7 @@ impl Spool {
         Ok(Self { after, disk, index, next: Mutex::new(next), unkept: Mutex::default() })
     }
 
-    /// The channels that wait, with how many files each.
+    /// The number of spooled files of each channel.
     #[must_use]
     pub fn waiting(&self) -> BTreeMap<ChannelId, usize> {
         self.index.counts()
@@ -77,8 +75,8 @@ impl Spool {
         unkept.iter().filter_map(Weak::upgrade).map(Arc::unwrap_or_clone).collect()
     }
 
-    /// The note lasts as long as the result. Envelopes may yet be passed on from memory, and then no write follows that
-    /// could end it.
+    /// Records a failed write, until the returned handle is dropped. A later write cannot be relied on to clear the
+    /// record, because the envelopes may yet be resubmitted from memory.
     pub(super) fn note_unkept(&self, channel: &ChannelId, error: &DiskError) -> Arc<(ChannelId, String)> {
         let note = Arc::new((channel.clone(), error.to_string()));
         let mut unkept = self.unkept.lock().unwrap_or_else(PoisonError::into_inner);
@@ -101,7 +99,8 @@ impl Spool {
         Ok(())
     }
 
-    /// What is in a file. A damaged one is left alone from now on, as at a start, or all later ones would wait for it.
+    /// Reads a spooled file. A damaged file is dropped from the index and left on the disk, as at a start, so that
+    /// later files do not wait for it.
     pub(super) fn read(&self, channel: &ChannelId, number: u64) -> Result<Option<Envelopes>, DiskError> {
         let found = read_if_intact(&*self.disk, number)?;
         if found.is_none() {
@@ -110,17 +109,17 @@ impl Spool {
         Ok(found.map(|(envelopes, _)| envelopes))
     }
 
-    /// Forgets a file whose envelopes were passed on. If its name comes back after a loss of power, they are passed on
-    /// twice and ordered once.
+    /// Deletes a file whose envelopes were resubmitted. If the file reappears after a power loss, the envelopes are
+    /// submitted twice but ordered once.
     pub(super) fn remove(&self, channel: &ChannelId, number: u64) -> Result<(), DiskError> {
         self.disk.remove(&name_of(number))?;
         self.index.remove(channel, number);
         Ok(())
     }
 
-    /// Forgets the files of a channel whose chain is closed.
+    /// Deletes the files of a channel whose chain is closed.
     pub(super) fn discard(&self, channel: &ChannelId) -> Result<(), DiskError> {
-        // A file that is being written may be one of them.
+        // Wait for any write in progress, which may be for this channel.
         let _writing = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         self.index.cancel(channel).into_iter().try_for_each(|number| self.remove(channel, number))
     }
@@ -139,7 +138,8 @@ fn encode(envelopes: &Envelopes) -> Bytes {
     whole.finish()
 }
 
-/// Logs damage. An error is one that may pass, as EIO does on a network disk.
+/// Reads a file, or logs that it is damaged and returns `None`. An error is returned only if it may be transient, as
+/// EIO is on a network disk.
 fn read_if_intact(disk: &dyn Disk, number: u64) -> Result<Option<(Envelopes, Bytes)>, DiskError> {
     let name = name_of(number);
     match read(disk, number) {
@@ -176,7 +176,7 @@ fn decode(bytes: Bytes) -> Option<Envelopes> {
     }
 }
 
-/// No command is that long, so a longer file is damaged and is not read.
+/// A longer file is damaged and is not read, since no command is this long.
 const FILE_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";

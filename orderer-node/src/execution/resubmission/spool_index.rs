@@ -1,4 +1,4 @@
-//! What a spool holds of each channel, and whether that is enough. No question about one command goes through the files.
+//! The in-memory index of a spool's files by channel. No lookup for a single command scans all files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fabric_proto::ChannelId;
 use tokio_util::sync::CancellationToken;
 
-/// The files of one group's spool. Clones share them, and never wait for the disk.
+/// The index of one group's spool. Clones share it, and no method waits for the disk.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct SpoolIndex(Arc<Mutex<BTreeMap<ChannelId, Backlog>>>);
 
-/// The files of one channel. It has at least one.
+/// The spooled files of one channel. Never empty.
 #[derive(Debug, Default)]
 struct Backlog {
     files: BTreeMap<u64, File>,
@@ -20,12 +20,12 @@ struct Backlog {
 
 #[derive(Debug)]
 struct File {
-    /// Of the whole file, because a restart replays the same envelopes.
+    /// The SHA-256 of the whole file. It detects the duplicate when a restart replays the same envelopes.
     digest: [u8; 32],
     bytes: usize,
-    /// Ends an attempt that has read the file already.
+    /// Cancels a resubmission that has already read the file.
     discarded: CancellationToken,
-    /// Why its last attempt could not read or delete it.
+    /// Why the last attempt could not read or delete the file.
     fault: Option<String>,
 }
 
@@ -50,7 +50,7 @@ impl SpoolIndex {
         }
     }
 
-    /// Ends all attempts with the files of a channel, and gives their numbers.
+    /// Cancels the resubmission of all files of a channel, and returns their numbers.
     pub(super) fn cancel(&self, channel: &ChannelId) -> Vec<u64> {
         let backlogs = self.backlogs();
         let Some(backlog) = backlogs.get(channel) else { return Vec::new() };
@@ -64,7 +64,7 @@ impl SpoolIndex {
         }
     }
 
-    /// The channels whose oldest file fails, with the error. Their later files wait for it.
+    /// The channels whose oldest file cannot be read or deleted, with the error. That file holds up their later files.
     pub(crate) fn faults(&self) -> BTreeMap<ChannelId, String> {
         let of_oldest = |backlog: &Backlog| backlog.files.first_key_value()?.1.fault.clone();
         self.backlogs().iter().filter_map(|(channel, backlog)| Some((channel.clone(), of_oldest(backlog)?))).collect()
@@ -83,12 +83,12 @@ impl SpoolIndex {
         self.backlogs().get(channel).is_some_and(|backlog| backlog.digests.contains(digest))
     }
 
-    /// The channels, with how many files each.
+    /// The number of spooled files of each channel.
     pub(super) fn counts(&self) -> BTreeMap<ChannelId, usize> {
         self.backlogs().iter().map(|(channel, backlog)| (channel.clone(), backlog.files.len())).collect()
     }
 
-    /// The oldest file of a channel outside these, with that channel.
+    /// The number, channel and cancellation token of the oldest file whose channel is not in `but`.
     pub(super) fn oldest(&self, but: &BTreeSet<ChannelId>) -> Option<(u64, ChannelId, CancellationToken)> {
         let backlogs = self.backlogs();
         let others = backlogs.iter().filter(|(channel, _)| !but.contains(*channel));
@@ -102,10 +102,11 @@ impl SpoolIndex {
     }
 }
 
-/// Bytes of one channel in a group's spool at which the node takes no more of its requests there.
+/// Once a group's spool holds this many bytes of a channel, the node takes no more requests for the channel in that
+/// group.
 pub(crate) const SPOOLED_BYTES_MAX: usize = 256 << 20;
 
-/// Files count in whole blocks, which also bounds their number, and with it this index.
+/// File sizes are rounded up to a multiple of this. That bounds the number of files, and so the size of the index.
 const DISK_BLOCK_BYTES: usize = 4096;
 
 #[cfg(test)]

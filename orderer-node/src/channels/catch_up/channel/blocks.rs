@@ -27,7 +27,7 @@ impl ChannelCatchUp {
             match self.fetch_from_best(section).await {
                 Ok(()) => {}
                 Err(Failure::Unclear) => {
-                    // The answers to pipelined requests are no longer needed.
+                    // Close the connection, to drop the answers to pipelined requests.
                     self.hang_up();
                     let blocks = self.ledger.height()..section.top() + 1;
                     votes::collect(&self.shared, &self.store, blocks, self.answer_timeout).await;
@@ -38,7 +38,7 @@ impl ChannelCatchUp {
         Ok(())
     }
 
-    /// Fetches from the source that does best, until all is stored or another does better.
+    /// Fetches from the best source, until the section is stored or another source becomes better.
     async fn fetch_from_best(&mut self, section: &Section) -> Result<(), Failure> {
         let from = self.ledger.height();
         let rules = off_task(&self.store, move |store| store.rules_after(from - 1)).await??;
@@ -80,7 +80,7 @@ impl ChannelCatchUp {
             }
             let (count, since) = ((blocks.end - blocks.start) as u16, Instant::now());
             self.ask(&Ask::Blocks { channel: self.channel.clone(), from: blocks.start, count }).await?;
-            // The time for connecting counts for the pace, or a source could stall there unnoticed.
+            // The time to connect counts towards the source's pace. Otherwise a source could stall there unnoticed.
             flow.on_asked(blocks, since, since.elapsed() + self.answer_timeout);
         }
         Ok(())
@@ -117,7 +117,7 @@ impl ChannelCatchUp {
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
         self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.patience_min);
         if answered.is_cut_short {
-            // The answers to the requests behind it are no longer needed.
+            // Close the connection, to drop the answers to the requests after the truncated one.
             self.hang_up();
         }
         Ok(())
@@ -155,7 +155,8 @@ impl ChannelCatchUp {
     }
 }
 
-/// Hashing and verifying cost most of the processor time here, and blocks are independent of each other.
+/// Verifies a block in the pool. Hashing and verifying take most of a catch-up's processor time, and blocks are
+/// independent of each other.
 async fn verify_block(
     verify: WorkPool,
     store: Arc<BlockStore>,

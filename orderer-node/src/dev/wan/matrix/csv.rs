@@ -9,7 +9,7 @@ pub(super) fn read(text: &str) -> Result<Matrix, MatrixError> {
     let mut written: Vec<Option<Vec<Option<RoundTrip>>>> = vec![None; sites.len()];
     let has_decimal_commas =
         separator == ';' || rows.iter().flat_map(|(_, cells)| &cells[1..]).any(|it| it.contains(','));
-    // A header that is repeated for each page says nothing new.
+    // Skip repeats of the header, which a table may have on each page.
     for (line, cells) in rows.iter().filter(|(_, cells)| cells != header) {
         let wrong = |what: String| MatrixError::Line { line: *line, what };
         let (name, cells) = (&cells[0], without_padding(&cells[1..], sites.len()));
@@ -133,7 +133,8 @@ fn read_cell(cell: &str, has_decimal_commas: bool) -> Result<Option<RoundTrip>, 
     Ok(Some(RoundTrip { mean_ms: millis(mean)?, deviation_ms: millis(deviation)? }))
 }
 
-/// `1,234` is a time in range in both of its meanings. So is `1.234` in a table with decimal commas.
+/// Whether `number` could have either decimals or a thousands separator. `1,234` is a time in range in both readings,
+/// and so is `1.234` in a table with decimal commas.
 fn is_ambiguous(number: &str, has_decimal_commas: bool) -> bool {
     let marks: &[char] = if has_decimal_commas { &[',', '.'] } else { &[','] };
     let is_grouped = |(whole, rest): (&str, &str)| whole.len() == 1 && whole != "0" && rest.len() == 3;
@@ -142,9 +143,9 @@ fn is_ambiguous(number: &str, has_decimal_commas: bool) -> bool {
 
 const NO_HEADER: &str = "the first line names the sites, as site,Oregon,Ireland";
 const NO_VALUE: [&str; 7] = ["", "-", "–", "—", "n/a", "na", "#n/a"];
-/// More would be more links than one process can hold.
+/// The most sites in a matrix. More would need more links than one process can hold.
 const SITES_MAX: usize = 128;
-/// Longer than any round trip on Earth.
+/// The longest round trip that a matrix may hold. Longer than any on Earth.
 const ROUND_TRIP_MS_MAX: f64 = 10_000.0;
 
 #[cfg(test)]
