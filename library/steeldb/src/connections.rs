@@ -1,4 +1,4 @@
-//! Accepts the connections of a proxy, bounds their number, and refuses them while it starts.
+//! Accepts the connections of a proxy and bounds their number. Refuses them while the proxy starts.
 
 use std::fmt::Display;
 use std::io;
@@ -14,18 +14,21 @@ use crate::Proxy;
 
 const CONNECTIONS_MAX: usize = 1000;
 
-/// Beyond that bound or before the start, so many are heard at a time, and each for so long. Further ones wait in the
-/// listener's queue.
+/// How many connections are being refused at a time, either beyond [`CONNECTIONS_MAX`] or before the start. Each gets
+/// [`SURPLUS_TIME_MAX`] to send its first message. Further connections wait in the listener's queue.
 const SURPLUS_MAX: usize = 100;
 const SURPLUS_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// PostgreSQL's bound for a first message.
+/// PostgreSQL's limit on the size of a startup message.
 const STARTUP_BYTES_MAX: u32 = 10_000;
 
-/// Until the proxy has started, `delay` says what it waits for.
+/// Serves the connections from `accept` until `stopped` completes. Until `starting` yields the proxy, connections are
+/// refused with the text from `delay`, which says what the proxy waits for. `place` names the listener in the log.
 pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
-    (starting, delay): (impl Future<Output = Result<Proxy>>, impl Fn() -> String),
-    (place, mut accept): (impl Display, impl AsyncFnMut() -> io::Result<S>),
+    starting: impl Future<Output = Result<Proxy>>,
+    delay: impl Fn() -> String,
+    place: impl Display,
+    mut accept: impl AsyncFnMut() -> io::Result<S>,
     stopped: impl Future<Output = ()>,
 ) -> Result<()> {
     let (mut connections, mut surplus, mut proxy) = (JoinSet::new(), JoinSet::new(), None::<Proxy>);
@@ -33,7 +36,8 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     loop {
         let has_room = proxy.is_some() && connections.len() < CONNECTIONS_MAX;
         tokio::select! {
-            // Those that have ended give up their places before the next one is counted.
+            // Reap the connections that have ended before accepting the next one, so that they do not count against the
+            // limit.
             biased;
             () = &mut stopped => break,
             started = &mut starting, if proxy.is_none() => {
@@ -53,7 +57,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
                         } else {
                             fatal("57P03", &format!("the database system is starting up: {}", delay()))
                         };
-                        surplus.spawn(timeout(SURPLUS_TIME_MAX, turn_away(proxy, stream, refusal)));
+                        surplus.spawn(timeout(SURPLUS_TIME_MAX, refuse_connection(proxy, stream, refusal)));
                     }
                     (Err(error), _) => {
                         tracing::warn!("cannot accept a connection: {error}");
@@ -63,7 +67,7 @@ pub async fn serve<S: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
             }
         }
     }
-    // The aborts of open transactions get a moment to leave, or they would keep their places until their leases end.
+    // Give the aborts of open transactions a moment to be sent. Otherwise those would stay open until their leases end.
     connections.shutdown().await;
     sleep(Duration::from_millis(400)).await;
     Ok(())
@@ -75,8 +79,9 @@ fn fatal(code: &str, message: &str) -> Vec<u8> {
     [&b"E"[..], &(4 + fields.len() as u32).to_be_bytes()[..], fields.as_bytes()].concat()
 }
 
-/// Passes a CancelRequest on, and refuses all else. Drivers show an error only once encryption has been declined.
-async fn turn_away(
+/// Passes a CancelRequest on to the proxy, and answers any other connection with `refusal`. Requests for encryption are
+/// declined first, because drivers show an error only after that.
+async fn refuse_connection(
     proxy: Option<Proxy>,
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     refusal: Vec<u8>,

@@ -1,7 +1,7 @@
-//! What a transaction does to the database: rows, values of sequences, and changes of the schema. It does no I/O.
+//! What a transaction does to the database: rows, values of sequences, and changes of the schema. Does no I/O.
 //!
-//! A row is its text, and a table a multiset of rows. So no table needs a key, and equal effects do not depend on the
-//! order in which a replica has met the rows.
+//! A row is identified by its text, and a table is a multiset of rows. So no table needs a key, and effects compare
+//! equal whatever the order in which a replica has met the rows.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -16,30 +16,32 @@ use crate::protocol::AdvisoryLock;
 pub struct Effects {
     #[prost(message, repeated, tag = "1")]
     pub segments: Vec<Segment>,
-    /// Hashes of the rows that it has changed, also to the same values, and of the values that it has drawn. Of two
-    /// concurrent transactions with a common key only the first commits.
+    /// Hashes of the rows that the transaction has changed, even to the same values, and of the sequence values that it
+    /// has drawn. Of two concurrent transactions with a common key, only the first commits.
     #[prost(fixed64, repeated, tag = "2")]
     pub keys: Vec<u64>,
-    /// The tables that no commit since its snapshot may have written. The proxy adds them from the endorsements.
+    /// The tables that no commit since the transaction's snapshot may have written. The proxy takes them from the
+    /// endorsements.
     #[prost(string, repeated, tag = "3")]
     pub unchanged: Vec<String>,
-    /// The proxy adds them from the master's answers.
+    /// The transaction's advisory locks. The proxy takes them from the master's answers.
     #[prost(message, repeated, tag = "4")]
     pub locks: Vec<HeldLock>,
 }
 
-/// An advisory lock of the transaction. It was a master's, so another master may have granted it too.
+/// An advisory lock of a transaction. Only the transaction's master granted it, so another master may have granted it
+/// too.
 #[derive(Clone, PartialEq, Message)]
 pub struct HeldLock {
     #[prost(message, required, tag = "1")]
     pub lock: AdvisoryLock,
-    /// The commits that the master had seen at its reply, which is later than the grant. The snapshot would not do:
-    /// that of a waiter is older than the commit of the holder.
+    /// The number of commits that the master had seen when it replied, which is after it granted the lock. The snapshot
+    /// would not do, because a waiter's snapshot is older than the holder's commit.
     #[prost(uint64, tag = "2")]
     pub since: u64,
 }
 
-/// What happens up to a change of the schema, and that change.
+/// The changes of rows and sequences up to a change of the schema, followed by that change.
 #[derive(Clone, PartialEq, Message)]
 pub struct Segment {
     #[prost(message, repeated, tag = "1")]
@@ -50,10 +52,11 @@ pub struct Segment {
     pub statement: Option<Statement>,
 }
 
-/// No row is both old and new. Their order, and which of them are pairs, is advice on how to store them.
+/// The rows that a segment removes from one table and adds to it. No row is both old and new. The order of the rows,
+/// and which of them form pairs, is only advice on how to store them.
 #[derive(Clone, PartialEq, Message)]
 pub struct Table {
-    /// Quoted, and with its schema.
+    /// The table's quoted name, with its schema.
     #[prost(string, tag = "1")]
     pub name: String,
     #[prost(bytes = "bytes", repeated, tag = "2")]
@@ -63,11 +66,12 @@ pub struct Table {
     /// How many of the first old rows were updated to the first new ones.
     #[prost(uint64, tag = "4")]
     pub pairs: u64,
-    /// The rows that it has removed and written again, sorted. Those that exist get a new version, or a concurrent
-    /// FOR UPDATE would not fail.
+    /// The rows that the transaction has removed and written again unchanged, sorted. Those that exist get a new row
+    /// version, because a concurrent FOR UPDATE would not fail otherwise.
     #[prost(bytes = "bytes", repeated, tag = "5")]
     pub touched: Vec<Bytes>,
-    /// Advice: the rows in the order of writing, as places in `new` followed by `touched`. Empty if `new` has that order.
+    /// Advice on the order in which the rows were written, as indices into `new` followed by `touched`. Empty if `new`
+    /// is in that order.
     #[prost(uint32, repeated, tag = "6")]
     pub order: Vec<u32>,
 }
@@ -80,7 +84,7 @@ pub struct Sequence {
     pub value: i64,
     #[prost(bool, tag = "3")]
     pub is_called: bool,
-    /// Otherwise it has only advanced, and stays where it is if it is further already.
+    /// Whether the sequence was set. If not, it was only advanced, and applying this never moves it back.
     #[prost(bool, tag = "4")]
     pub is_set: bool,
 }
@@ -90,19 +94,20 @@ pub struct Sequence {
 pub struct Statement {
     #[prost(message, required, tag = "1")]
     pub step: messages::Step,
-    /// As a JSON object.
+    /// The settings under which the statement ran, as a JSON object.
     #[prost(string, tag = "2")]
     pub settings: String,
     #[prost(uint64, tag = "3")]
     pub time_us: u64,
-    /// Only in a copy: the states that it has met, if its success can depend on them.
+    /// Only in a copy of the database: the states of the sequences when the statement ran, if its success can depend on
+    /// them.
     #[prost(message, repeated, tag = "4")]
     pub sequences: Vec<Sequence>,
 }
 
-/// One thing that PostgreSQL has reported.
+/// One change that PostgreSQL has reported while running a transaction.
 pub enum Change {
-    /// `step` rises with each statement.
+    /// An insertion, update or deletion. `step` rises with each statement.
     Row {
         table: String,
         old: Option<Bytes>,
@@ -157,9 +162,11 @@ impl Effects {
         self.segments.iter().filter_map(|segment| segment.statement.as_ref())
     }
 
-    /// The keys that no commit since its snapshot may have left, and those that it leaves.
+    /// The keys for certification: first those that no commit since the snapshot may have recorded, then those that
+    /// this commit records.
     ///
-    /// Draws from one sequence go well together. Setting it conflicts with them, and with another setting.
+    /// Draws from one sequence do not conflict with each other. Setting the sequence conflicts with any draw, and with
+    /// another setting.
     pub fn certified_keys(&self) -> (Vec<u64>, Vec<u64>) {
         let (mut checked, mut left) = (self.keys.clone(), self.keys.clone());
         for Sequence { name, is_set, .. } in self.segments.iter().flat_map(|segment| &segment.sequences) {
@@ -173,7 +180,7 @@ impl Effects {
         (checked, left)
     }
 
-    /// The digest and the length of all but the advice.
+    /// The digest and the encoded length of the effects, without the advice on the order of rows.
     pub fn digest(&self) -> (Bytes, u64) {
         let mut canonical = self.clone();
         for table in canonical.segments.iter_mut().flat_map(|segment| &mut segment.tables) {
@@ -187,7 +194,7 @@ impl Effects {
 }
 
 impl HeldLock {
-    /// The keys that no commit after `since` may have left.
+    /// The certification keys of the locks that conflict with this one. No commit after `since` may have recorded them.
     pub fn rival_keys(&self) -> [u64; 2] {
         [false, !self.lock.is_shared].map(|is_shared| lock_key(AdvisoryLock { is_shared, ..self.lock }))
     }
@@ -198,8 +205,8 @@ impl Table {
         self.pairs > 0 || !self.order.is_empty()
     }
 
-    /// Old and new rows that make the same change, and leave the rows in the order of writing. Nobody has endorsed that
-    /// order, so it counts only if it names every new row, and none twice.
+    /// An equivalent change whose new rows are in the order in which they were written. No replica has endorsed that
+    /// order, so the result is `None` unless `order` names every new row, and none twice.
     pub fn as_written(&self) -> Option<Self> {
         if self.order.is_empty() {
             return None;
@@ -228,7 +235,7 @@ fn key(name: &str, value: &[u8]) -> u64 {
     hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
 }
 
-/// No table or sequence has an empty name.
+/// The certification key of an advisory lock. The empty name cannot clash with that of a table or sequence.
 fn lock_key(lock: AdvisoryLock) -> u64 {
     key("", &lock.encode_to_vec())
 }
@@ -237,14 +244,15 @@ fn lock_key(lock: AdvisoryLock) -> u64 {
 #[derive(Default)]
 struct Rows {
     changes: Vec<(Option<Bytes>, Option<Bytes>)>,
-    /// Where each new row stands among them.
+    /// For each new row, its indices in `changes`.
     written: HashMap<Bytes, Vec<usize>>,
     /// The first step that has removed each row, and the first that has written it.
     steps: HashMap<Bytes, (Option<u64>, Option<u64>)>,
 }
 
 impl Rows {
-    /// A row that is changed again keeps what it was at first.
+    /// Records a change. If the transaction changes a row that it has written itself, the two changes merge and keep
+    /// the first old value.
     fn push(&mut self, old: Option<Bytes>, new: Option<Bytes>, step: u64) {
         old.iter().for_each(|old| _ = self.steps.entry(old.clone()).or_default().0.get_or_insert(step));
         new.iter().for_each(|new| _ = self.steps.entry(new.clone()).or_default().1.get_or_insert(step));
@@ -265,7 +273,8 @@ impl Rows {
         }
         let (pairs, others): (Vec<_>, Vec<_>) =
             self.changes.into_iter().partition(|(old, new)| old.is_some() && new.is_some());
-        // One that an earlier step has written is the transaction's own. Within a step the order differs between replicas.
+        // A row that an earlier step has written is the transaction's own, and does not count as touched. Only steps
+        // are compared, because the order within a step differs between replicas.
         let touched = self.steps.into_iter().filter(|(_, (removed, written))| removed.is_some() && removed <= written);
         let mut touched: Vec<Bytes> = touched.map(|(row, _)| row).collect();
         touched.sort_unstable();

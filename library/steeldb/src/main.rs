@@ -1,4 +1,4 @@
-//! The program: it makes a group or changes its members, runs a replica, or runs a proxy.
+//! The `steeldb` program, which creates a group, changes its members, runs a replica, or runs a proxy.
 
 mod connections;
 mod members;
@@ -30,20 +30,22 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// How long the proxy waits for the replicas, which may be applying a large commit.
 const TIMEOUT: Duration = Duration::from_secs(180);
 
-/// When a proxy that waits for a quorum first logs why, and how often then.
+/// When a proxy that waits for a quorum first logs the reason. It repeats the warning every `WARNING_PAUSE`.
 const WARNING_DELAY: Duration = Duration::from_secs(5);
 const WARNING_PAUSE: Duration = Duration::from_secs(30);
 
-/// A query that no release can decode. Each answers it alike, and neither converts nor reads a table for it.
+/// A query that no release can decode. Every release gives the same answer, without converting or reading any table.
 const PROBE: &[u8] = &[0xff];
 
 const NO_ORDER: &str = "enough of them answer, but they have ordered nothing for this proxy";
 
-/// A replica cannot tell whether it has left the group's line of history, or the group has left its own.
+/// Advice to dump the tables first. A replica cannot tell whether it has left the group's history, or the group has
+/// left the replica's.
 const DUMP_FIRST: &str = "If any replica was restored from a copy, these tables may be the last with some commits: \
                           first stop the group and dump them, as \"Snapshots and backups\" in steeldb's README says";
 
-/// All replicas may give the same advice, and the group stops for good if more than `f` lose their folders.
+/// A warning against repairing many replicas at once. All replicas may give the same advice, and the group stops for
+/// good if more than `f` lose their folders.
 const NOT_ALONE: &str = "If a quorum of the others is not healthy, change nothing, and see \"New tables for one \
                          replica\" there";
 
@@ -117,16 +119,18 @@ enum Command {
     },
 }
 
-/// A statement passes through several tasks that each do little, and on one thread none has to wake another.
+/// Runs on one thread: a statement passes through several tasks that each do little, and none of them then has to wake
+/// another thread.
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     panics::count();
-    // A misspelt level counts as a target, and alone would silence the log. A level that is given replaces this one.
+    // Start from `warn`, because a misspelt level is read as a target and would silence the log. A valid level in the
+    // variable replaces `warn`.
     let wanted = std::env::var(EnvFilter::DEFAULT_ENV).ok().filter(|it| !it.is_empty());
     let filter = wanted.and_then(|it| EnvFilter::try_new(format!("warn,{it}")).ok());
     let filter = filter.unwrap_or_else(|| EnvFilter::new("warn,steeldb=info"));
     let is_terminal = std::io::stderr().is_terminal();
-    // It would report a write that fails with `eprintln!`, which panics for the same cause.
+    // The subscriber would report a failed write with `eprintln!`, which panics when stderr cannot be written.
     let log = tracing_subscriber::fmt().log_internal_errors(false);
     log.with_env_filter(filter).with_writer(output::stderr).with_ansi(is_terminal).init();
     let result = match Command::parse() {
@@ -216,12 +220,12 @@ async fn proxy(
         delay.replace("the proxy has a quorum, and waits a moment for the other replicas".to_owned());
         anyhow::Ok(start(client).await)
     };
-    let starting = (starting, || delay.borrow().clone());
+    let why_delayed = || delay.borrow().clone();
     let Some(sockets) = sockets else {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await;
         let listener = listener.with_context(|| format!("cannot listen on port {port}; choose another with --port"))?;
         let accept = async || listener.accept().await.and_then(|(stream, _)| stream.set_nodelay(true).map(|()| stream));
-        return connections::serve(starting, (listener.local_addr()?, accept), stopped).await;
+        return connections::serve(starting, why_delayed, listener.local_addr()?, accept, stopped).await;
     };
     let path = sockets.join(format!(".s.PGSQL.{port}"));
     if fs::symlink_metadata(&path).is_ok_and(|found| found.file_type().is_socket()) {
@@ -231,10 +235,10 @@ async fn proxy(
     let socket = NamedSocket::bind(&path, Some(0o660));
     let mut socket = socket.with_context(|| format!("cannot listen on {}", path.display()))?.removed_at_end();
     let accept = async || socket.accept().await;
-    connections::serve(starting, (path.display(), accept), stopped).await
+    connections::serve(starting, why_delayed, path.display(), accept, stopped).await
 }
 
-/// Waits until the group has ordered something for this client, and keeps in `delay` what it waits for.
+/// Waits until the group has ordered something for this client. Meanwhile `delay` says what the proxy waits for.
 async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client> {
     let mut warning_due = Instant::now() + WARNING_DELAY;
     let mut tell = move |detail: String| {
@@ -256,7 +260,7 @@ async fn connect(config: ClientConfig, delay: &RefCell<String>) -> Result<Client
         outcome = client.query_in_order(PROBE) => outcome,
         never = telling => never,
     };
-    // Any other outcome was ordered too.
+    // Only a timeout is a failure. Any other outcome shows that the group has ordered the probe.
     if let Err(Error::Timeout(why)) = outcome {
         bail!("see the logs or /healthz of the replicas; {NO_ORDER}: {why}");
     }

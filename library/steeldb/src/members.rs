@@ -10,7 +10,7 @@ use replica_host::disk::private;
 use replica_host::files::console;
 use replicated_service::{Client, Error, Failure, LocalGroup, Membership, PublicKey, SecretKey, write_membership};
 
-/// New replicas fetch the state and build their databases meanwhile.
+/// How long a change of members may take. New replicas fetch the state and build their databases in that time.
 const CHANGE_TIME_MAX: Duration = Duration::from_secs(3600);
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(60);
 
@@ -65,7 +65,7 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
         console::print(format!("{},{},{}\n", member.id, member.address, member.key))?;
     }
     if membership != *group.membership() {
-        // A replica or proxy that starts meanwhile must not read half a file.
+        // Write a draft and rename it, so that a replica or proxy that starts meanwhile never reads half a file.
         let (draft, path) = (folder.join("membership.toml.new"), folder.join("membership.toml"));
         let written = write_membership(&draft, &membership).map_err(anyhow::Error::from);
         written
@@ -80,7 +80,8 @@ pub async fn change(folder: &Path, added: &[Newcomer], removed: &[u32]) -> Resul
     Ok(())
 }
 
-/// A command that was cut off is repeated, and has still to write the file. A removal alone could be a mistyped one.
+/// Whether the group already has the requested members, as when an interrupted command is repeated to write the file. A
+/// removal alone never counts as done, because the member's number could be mistyped.
 fn is_done(present: &Membership, added: &[Newcomer], removed: &[u32]) -> bool {
     let members = || present.members().iter();
     let has = |new: &Newcomer| members().any(|it| (it.id, &it.address, it.key) == (new.member, &new.address, new.key));

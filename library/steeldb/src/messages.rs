@@ -1,7 +1,7 @@
 //! What the proxies of release 23865a62 and replicas say to each other, as Protocol Buffers.
 //!
-//! Replicas go on serving it. A [`Finish`] has every replica run the statements and commit on its own verdict, so they
-//! must be deterministic. Today's [`Proxy`](crate::Proxy) orders their effects instead.
+//! Replicas still serve these messages. A [`Finish`] makes every replica run the statements and commit on its own
+//! verdict, so the statements must be deterministic. The current [`Proxy`](crate::Proxy) orders their effects instead.
 
 use bytes::Bytes;
 use prost::{Enumeration, Message, Oneof};
@@ -10,7 +10,6 @@ use sha2::{Digest, Sha256};
 /// An ordered operation. Its result is an [`Outcome`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Operation {
-    /// What is to be done.
     #[prost(oneof = "Action", tags = "1, 2, 4")]
     pub action: Option<Action>,
     /// Transactions to end first, unchecked and without effect.
@@ -36,7 +35,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// The bytes to invoke.
+    /// Encodes the action as an [`Operation`], ready to be invoked.
     pub fn into_operation(self) -> Bytes {
         Operation { action: Some(self), ..Operation::default() }.encode_to_vec().into()
     }
@@ -45,13 +44,13 @@ impl Action {
 /// A transaction as its client saw it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Finish {
-    /// From the [`Outcome`] of its BEGIN.
+    /// The transaction's number, from the [`Outcome`] of its BEGIN.
     #[prost(uint64, tag = "1")]
     pub transaction: u64,
-    /// Its statements.
+    /// The transaction's statements.
     #[prost(message, repeated, tag = "2")]
     pub script: Vec<Step>,
-    /// The [`Transcript`] of their answers.
+    /// The [`Transcript`] of the answers that the client received.
     #[prost(bytes = "bytes", tag = "3")]
     pub digest: Bytes,
     /// False for a ROLLBACK, whose answers are checked all the same.
@@ -62,7 +61,6 @@ pub struct Finish {
 /// The result of an [`Operation`], equal at all correct replicas.
 #[derive(Clone, PartialEq, Message)]
 pub struct Outcome {
-    /// How it went.
     #[prost(enumeration = "Verdict", tag = "1")]
     pub verdict: i32,
     /// The SQLSTATE of [`Verdict::Failed`].
@@ -71,19 +69,19 @@ pub struct Outcome {
     /// After a BEGIN: the number of the transaction.
     #[prost(uint64, tag = "3")]
     pub transaction: u64,
-    /// The member that is master afterwards.
+    /// The member that is master after the operation.
     #[prost(uint32, tag = "4")]
     pub master: u32,
     /// How often the master has been replaced.
     #[prost(uint64, tag = "5")]
     pub term: u64,
-    /// How many transactions have written.
+    /// The number of committed transactions that have written.
     #[prost(uint64, tag = "6")]
     pub commits: u64,
     /// The spare transactions that were opened.
     #[prost(uint64, repeated, tag = "7")]
     pub spares: Vec<u64>,
-    /// The number of [`Verdict::Checked`], from 1.
+    /// After [`Verdict::Checked`]: the number of the check, counted from 1.
     #[prost(uint64, tag = "8")]
     pub check: u64,
 }
@@ -91,16 +89,16 @@ pub struct Outcome {
 /// The query whether a spare transaction is as good as one that begins now. Its result is a `bool`.
 #[derive(Clone, PartialEq, Message)]
 pub struct IsFresh {
-    /// From the [`Outcome`] that opened it.
+    /// The spare transaction's number, from the [`Outcome`] that opened it.
     #[prost(uint64, tag = "1")]
     pub transaction: u64,
-    /// From the same.
+    /// The master's term, from the [`Outcome`] that opened the transaction.
     #[prost(uint64, tag = "2")]
     pub term: u64,
 }
 
 impl Outcome {
-    /// The code of a conflict although nothing else has committed: another attempt would end alike.
+    /// The code of a conflict that arose although nothing else has committed, so that another attempt would fail too.
     pub(crate) const NEVER_APPLIES: &str = "0A000";
 
     pub(crate) fn of(verdict: Verdict) -> Self {
@@ -117,23 +115,23 @@ impl Outcome {
 pub enum Verdict {
     /// The operation is malformed or over a limit, or a deferred constraint is violated.
     Failed = 0,
-    /// As asked.
+    /// The operation was carried out.
     Done = 1,
-    /// Another transaction was first, or this one is no longer open.
+    /// Another transaction committed first, or this transaction has already ended.
     Conflict = 2,
-    /// The statements have other answers than the client names.
+    /// The statements give different answers than the client claims.
     Refuted = 3,
-    /// It keeps nothing, and each replica tells its own verdict on a [`Question`].
+    /// The transaction commits nothing. Each replica gives its own verdict on the answers in reply to a [`Question`].
     ///
-    /// The library keeps results in its checkpoints, and stops a replica whose checkpoint differs. A query that is not
-    /// deterministic must not cause that.
+    /// The verdict is not part of the result, because the library keeps results in its checkpoints and stops a replica
+    /// whose checkpoint differs. A non-deterministic query must not cause that.
     Checked = 4,
 }
 
-/// A question to the master, whose reply is an [`Answer`]. Without a step it asks for a sign of life.
+/// A question to the master, whose reply is an [`Answer`]. A question without a step is a ping.
 #[derive(Clone, PartialEq, Message)]
 pub struct Question {
-    /// From the [`Outcome`] of the BEGIN.
+    /// The transaction's number, from the [`Outcome`] of its BEGIN.
     #[prost(uint64, tag = "1")]
     pub transaction: u64,
     /// The next statement.
@@ -142,15 +140,16 @@ pub struct Question {
     /// The master first waits until it has seen this many transactions write.
     #[prost(uint64, tag = "3")]
     pub commits: u64,
-    /// Unless zero, it asks any replica for the [`Outcome`] of this check instead. The reply is empty if it has none.
+    /// If not zero, the question asks any replica for the [`Outcome`] of the check with this number, instead of running
+    /// a step. The reply is empty if the replica has no such outcome.
     #[prost(uint64, tag = "4")]
     pub check: u64,
 }
 
-/// One statement with all that it needs: no prepared statement or setting outlives it at a replica.
+/// One self-contained statement. No prepared statement or setting outlives a step at a replica.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
-    /// The text.
+    /// The statement's text.
     #[prost(string, tag = "1")]
     pub sql: String,
     /// The end of PostgreSQL's message Parse: the types of the parameters. Empty for none.
@@ -159,7 +158,7 @@ pub struct Step {
     /// The end of PostgreSQL's message Bind: formats and values. Empty for none.
     #[prost(bytes = "vec", tag = "3")]
     pub binding: Vec<u8>,
-    /// Whether it is run or only described.
+    /// Whether the statement is run or only described.
     #[prost(enumeration = "Mode", tag = "4")]
     pub mode: i32,
 }
@@ -170,7 +169,7 @@ impl Step {
         Self { sql: sql.to_owned(), ..Self::default() }
     }
 
-    /// Whether it is run, and has no parameters.
+    /// Whether the statement is run, not just described, and has no parameters.
     pub(crate) fn is_plain(&self) -> bool {
         self.mode() == Mode::Run && self.types.is_empty() && self.binding.is_empty()
     }
@@ -179,11 +178,11 @@ impl Step {
 /// What a [`Step`] does with its statement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 pub enum Mode {
-    /// Runs it.
+    /// Runs the statement.
     Run = 0,
-    /// Describes its parameters and columns.
+    /// Describes the statement's parameters and columns.
     DescribeStatement = 1,
-    /// Describes its columns in the formats of the binding.
+    /// Describes the statement's columns, in the formats of the binding.
     DescribePortal = 2,
 }
 
@@ -202,7 +201,7 @@ pub struct Answer {
     /// The command tag, such as `UPDATE 1`.
     #[prost(string, tag = "4")]
     pub tag: String,
-    /// The error, in which case there is nothing else.
+    /// The error. If it is set, all other fields are empty.
     #[prost(message, optional, tag = "5")]
     pub failure: Option<Failure>,
 }
@@ -228,7 +227,8 @@ pub struct Failure {
 }
 
 impl Failure {
-    /// An answer is over the limit. Unlike after an error of its own, PostgreSQL goes on with the next statement.
+    /// The code of an answer that is over the size limit. PostgreSQL itself has seen no error, so it goes on with the
+    /// next statement.
     pub(crate) const OVERSIZED: &str = "54S01";
 
     pub(crate) fn new(code: &str, message: impl Into<String>) -> Self {
@@ -244,7 +244,7 @@ impl Failure {
 #[derive(Clone, Default)]
 pub struct Transcript(Sha256);
 
-/// Whether the order of an answer's rows is part of it.
+/// Whether the order of an answer's rows counts when answers are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RowOrder {
     /// The statement ends in ORDER BY.

@@ -1,4 +1,4 @@
-//! Tells how a replica is: in its log when that changes, and over HTTP.
+//! Reports a replica's health: in the log when it changes, and over HTTP.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -14,18 +14,18 @@ use replicated_service::{Node, NodeStatus};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-const LOOK_PAUSE: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const STARTING: &str =
     "it is starting; if its tables were lost, they are first filled from the other members, so keep those running";
 
-/// The family of the panics, up to its value.
+/// The text of the metric `steeldb_panics`, up to its value.
 const PANICS: &str = "# HELP steeldb_panics Times that this process has met a bug and gone on.\n\
                       # TYPE steeldb_panics counter\n\
                       steeldb_panics";
 
-/// The log leaves out a trouble that ends within so many looks, as those of a start do.
-const LOOKS_MIN: u32 = 40;
+/// A problem is logged only once it has lasted this many polls, which leaves out the brief ones of a start.
+const POLLS_BEFORE_LOGGING: u32 = 40;
 
 /// The newest status, once the node has started.
 type Shown = watch::Receiver<Option<NodeStatus>>;
@@ -46,13 +46,13 @@ impl Monitor {
         Ok(Self(status))
     }
 
-    /// Once this is dropped, the replica is shown as stopping.
+    /// Polls the node's status for ever. Once this future is dropped, the replica is shown as stopping.
     pub async fn watch(self, node: &Node) -> Infallible {
-        let (mut seen, mut looks, mut told) = (None, 0_u32, None);
+        let (mut seen, mut polls, mut told) = (None, 0_u32, None);
         loop {
             let status = node.status();
-            looks = if std::mem::replace(&mut seen, status.trouble()) == seen { looks.saturating_add(1) } else { 0 };
-            if seen != told && (seen.is_none() || looks >= LOOKS_MIN) {
+            polls = if std::mem::replace(&mut seen, status.trouble()) == seen { polls.saturating_add(1) } else { 0 };
+            if seen != told && (seen.is_none() || polls >= POLLS_BEFORE_LOGGING) {
                 told = seen;
                 match seen {
                     Some(trouble) => tracing::warn!("this replica is not well: {trouble}"),
@@ -60,7 +60,7 @@ impl Monitor {
                 }
             }
             self.0.send_replace(Some(status));
-            tokio::time::sleep(LOOK_PAUSE).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

@@ -26,10 +26,11 @@ use crate::limits::OPEN_MAX;
 /// The database of the clients.
 pub const DATABASE: &str = "steeldb";
 
-/// That of a group that is still one of release 23865a62. It is built anew at each start.
+/// The database of a group that still runs the protocol of release 23865a62. It is rebuilt at each start.
 pub const FORMER_DATABASE: &str = "steeldb_former";
 
-/// A commit need not wait for the disk, since the replica's journal has it. The rest keeps replicas alike.
+/// The settings of every cluster. A commit need not wait for the disk, since the replica's journal has it. The other
+/// settings keep replicas alike.
 const SETTINGS: &str = "
 listen_addresses = ''
 synchronous_commit = off
@@ -67,7 +68,7 @@ steeldb.locked = '{}'
 steeldb.has_rolled_back = off
 ";
 
-/// Run once, in `template1`.
+/// The SQL that sets up a new cluster. It runs once, in `template1`.
 const SETUP: [&str; 6] = [
     include_str!("postgres/setup/functions.sql"),
     include_str!("postgres/setup/changes.sql"),
@@ -77,18 +78,20 @@ const SETUP: [&str; 6] = [
     include_str!("postgres/setup/schema.sql"),
 ];
 
-/// The file that says that a cluster is whole, and has the format of its setup. One of release 23865a62 has none.
+/// The file that marks a cluster as completely set up, and holds the version of that setup. A cluster of release
+/// 23865a62 has no such file.
 const FORMAT_FILE: &str = "data/steeldb-format";
 const FORMAT: &str = "11\n";
 
-/// The file with the version at which the tables were found to have commits that the group lacks. It is in the cluster,
-/// so that new tables have none.
+/// The file that holds the version at which the tables were found to have commits that the group lacks. It lies inside
+/// the cluster, so that a new cluster starts without it.
 pub(crate) const OTHER_COMMITS_FILE: &str = "data/steeldb-other-commits";
 
-/// The file that names the history of which these tables are. It outlasts a cluster that is replaced.
+/// The file that names the history to which the tables belong. It survives the replacement of the cluster.
 const HISTORY_FILE: &str = "history";
 
-/// The ending of its copy beside the member's folder, which is still there if neither folder is mounted.
+/// The extension of the copy of [`HISTORY_FILE`] beside the member's folder. That copy is still there if neither the
+/// member's nor the cluster's folder is mounted.
 const NOTE_ENDING: &str = "history";
 
 const BEGUN_ANEW: &str = "this replica has run in another history: the group has begun anew, or its folder \
@@ -107,25 +110,26 @@ const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 /// How long the `initdb` of a replica that was killed may take to finish.
 const MAKING_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// A running PostgreSQL. It stops when this is dropped, or the process is killed.
+/// A running PostgreSQL server. It stops when this value is dropped or the process is killed.
 pub struct Server {
     folder: PathBuf,
     programs: PathBuf,
-    /// Who runs it, if we are root, which PostgreSQL refuses.
+    /// The user who runs PostgreSQL if this process is root, because PostgreSQL refuses to run as root.
     user: Option<User>,
-    /// Keeps a second replica from stopping the cluster of a running one.
+    /// The locked `folder`, which keeps a second replica from stopping the cluster of a running one.
     lock: File,
-    /// The folder of the running cluster. An operator may move it, so its path is not used to stop the server.
+    /// The open folder of the running cluster. An operator may move the folder, so its path is not used to stop the
+    /// server.
     data: Option<File>,
-    /// A shell that stops the server when its input ends, which it does with this process.
+    /// A shell that stops the server when its standard input closes, which happens when this process ends.
     watcher: Option<Child>,
-    /// Where the history is noted outside the folder, and what precedes it there: the member's key, since the file can
-    /// outlast its group.
+    /// The path of the history's copy outside `folder`, and the member's key, which precedes the history in that file
+    /// because the file can outlast its group.
     note: Option<(PathBuf, String)>,
     is_dropped: Arc<AtomicBool>,
     /// Whether the answer to the last probe is overdue.
     is_silent: Arc<AtomicBool>,
-    /// Whether the group has the history of these tables, once it has shown one.
+    /// Whether the group has the same history as the tables. Set once the group has shown its history.
     is_same_history: Arc<OnceLock<bool>>,
 }
 
@@ -135,8 +139,8 @@ impl Server {
         Self::start_with(folder, None).await
     }
 
-    /// Starts the cluster that goes with the folder `member`. If that is empty, a new cluster starts, and an earlier one
-    /// is set aside.
+    /// Starts the cluster that belongs to the member's folder `member`. If that folder is empty, a new cluster starts,
+    /// and any earlier cluster is set aside.
     pub async fn start_for(folder: &Path, member: &Path, key: PublicKey) -> Result<Self> {
         Self::start_with(folder, Some((std::path::absolute(member)?, key))).await
     }
@@ -159,19 +163,20 @@ impl Server {
         write_atomically(&self.folder.join(FORMAT_FILE), FORMAT.as_bytes())
     }
 
-    /// Waits until it has stopped without being dropped, and probes it meanwhile. An idle replica would notice neither
-    /// its end nor its [silence](Self::silence).
+    /// Waits until PostgreSQL stops unexpectedly, and probes it meanwhile. Without this, an idle replica would notice
+    /// neither the server's end nor its [silence](Self::silence).
     pub fn stopped(&self) -> impl Future<Output = anyhow::Error> + use<> {
         let (socket, log, is_dropped) = (self.socket(), self.folder.join("log"), Arc::clone(&self.is_dropped));
         let is_silent = Arc::clone(&self.is_silent);
         async move {
-            // An operator may have ended only this connection.
+            // Reconnect when the connection breaks, since an operator may have ended only this connection.
             while let Ok(mut idle) =
                 noting_silence(&is_silent, Connection::open(&socket, Role::Owner, "postgres")).await
             {
-                // A connection outlasts its socket, which a cleaner of old files may delete.
-                while socket.exists() && !matches!(tokio::time::timeout(LOOK_PAUSE, idle.next()).await, Ok(Err(_))) {
-                    // It needs no new connection, and no lock that a client or a fill could hold.
+                // Check the socket's file too. A cleaner of old files may delete it, and an open connection would not
+                // notice.
+                while socket.exists() && !matches!(tokio::time::timeout(POLL_INTERVAL, idle.next()).await, Ok(Err(_))) {
+                    // This probe needs no new connection, and no lock that a client or a state transfer could hold.
                     if noting_silence(&is_silent, idle.run("SELECT")).await.is_err() {
                         break;
                     }
@@ -187,7 +192,7 @@ impl Server {
         }
     }
 
-    /// Gives the trouble while it does not answer the probe of [`Self::stopped`].
+    /// A health check that reports a problem while PostgreSQL does not answer the probe of [`Self::stopped`].
     pub fn silence(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let is_silent = Arc::clone(&self.is_silent);
         move || is_silent.load(Ordering::Relaxed).then_some(SILENT)
@@ -197,8 +202,8 @@ impl Server {
         Arc::clone(&self.is_silent)
     }
 
-    /// Members that have all lost their folders begin a new history, and would serve an empty database as if all were
-    /// well.
+    /// Fails if the tables belong to a different history than the group's, and otherwise records `history`. Members
+    /// that have all lost their folders begin a new history, and would serve an empty database as if all were well.
     pub(crate) fn check_history(&self, history: &[u8]) -> Result<()> {
         let path = self.folder.join(HISTORY_FILE);
         match fs::read(&path) {
@@ -211,7 +216,7 @@ impl Server {
             }
             _ => write_atomically(&path, history)?,
         }
-        // The group's folder may be read-only.
+        // Only warn if the copy cannot be written, because the group's folder may be read-only.
         if let Some((note, key)) = &self.note
             && let content = [key.as_bytes(), history].concat()
             && !fs::read(note).is_ok_and(|noted| noted == content)
@@ -222,8 +227,9 @@ impl Server {
         clusters::end_trial(&self.folder)
     }
 
-    /// A replica that has neither folder expects the history in which it last ran. One that lacks only its tables does
-    /// not: its journal names the history, and that is how an operator accepts a new one.
+    /// Restores the history file from its outside copy if both of the replica's folders are empty, so that the replica
+    /// expects the history in which it last ran. A replica that lacks only its tables does not: its journal names the
+    /// history, and that is how an operator accepts a new history.
     fn recall_history(&self, member: &Path) -> Result<()> {
         let Some((note, key)) = &self.note else { return Ok(()) };
         let path = self.folder.join(HISTORY_FILE);
@@ -237,17 +243,18 @@ impl Server {
         noted.strip_prefix(key.as_bytes()).map_or(Ok(()), |history| write_atomically(&path, history))
     }
 
-    /// Whether these tables are known to be of another history than this one.
+    /// Whether the tables are known to belong to a different history than `history`.
     pub(crate) fn has_other_history(&self, history: &[u8]) -> bool {
         fs::read(self.folder.join(HISTORY_FILE)).is_ok_and(|known| !known.is_empty() && known != history)
     }
 
-    /// A later start may be unable to find that out, since the others prune their logs.
+    /// Records that the tables at `version` have commits that the group lacks. A later start may be unable to find that
+    /// out, since the other members prune their logs.
     pub(crate) fn note_other_commits(&self, version: u64) -> Result<()> {
         write_atomically(&self.folder.join(OTHER_COMMITS_FILE), version.to_string().as_bytes())
     }
 
-    /// The version that was last noted.
+    /// The version that [`Self::note_other_commits`] last recorded.
     pub(crate) fn other_commits(&self) -> Result<Option<u64>> {
         let path = self.folder.join(OTHER_COMMITS_FILE);
         let noted = match fs::read_to_string(&path) {
@@ -257,15 +264,17 @@ impl Server {
         noted.parse::<u64>().map(Some).with_context(|| format!("{} is damaged", path.display()))
     }
 
-    /// Gives the trouble while the group has not shown the history of these tables. That holds only for a replica that
-    /// keeps up: its group then has no history yet, and the first operation will stop it.
+    /// A health check that reports a problem while the group has not shown the history of the tables. It is meaningful
+    /// only for a replica that keeps up: its group then has no history yet, and the first operation will stop the
+    /// replica.
     pub fn missing_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let has_history = fs::metadata(self.folder.join(HISTORY_FILE)).is_ok_and(|file| file.len() > 0);
         let is_same = Arc::clone(&self.is_same_history);
         move || (has_history && is_same.get() != Some(&true)).then_some(BEGUN_ANEW)
     }
 
-    /// Gives the cause and the remedy once the group has shown another history than that of these tables.
+    /// A check that returns the cause and the remedy once the group has shown a different history than that of the
+    /// tables.
     pub fn other_history(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let is_same = Arc::clone(&self.is_same_history);
         move || (is_same.get() == Some(&false)).then_some(BEGUN_ANEW)
@@ -325,7 +334,7 @@ impl Server {
             clusters::undo_other_trial(folder, member)?;
             server.recall_history(member)?;
         }
-        // The lock of a server that died with its machine could name a process of today.
+        // Remove stale lock files. After a crash of the machine, the process id in them may belong to another process.
         let _ = fs::remove_file(folder.join(".s.PGSQL.5432.lock"));
         if is_served(&data) == Some(false) {
             fs::remove_file(data.join(LOCK_FILE))?;
@@ -357,7 +366,8 @@ impl Server {
         }
         if !has_cluster {
             clusters::begin_making(folder)?;
-            // It outlives a replica that is killed. So it shares the lock, as its input, and the next start waits for it.
+            // `initdb` outlives a replica that is killed. It inherits the lock as its standard input, so that the next
+            // start waits for it.
             let arguments = ["--username=owner", "--auth=trust", "--locale=C", "--encoding=UTF8"];
             server.call("initdb", &arguments, server.lock.try_clone()?.into())?;
             clusters::mark_if_on_trial(folder)?;
@@ -378,8 +388,9 @@ impl Server {
         Ok(server)
     }
 
-    /// The watcher shares the lock, as its output, so it cannot stop the server of a later start. It holds `data` as
-    /// its error output, and outlives the stray signals that a service manager sends to all processes of a replica.
+    /// Starts the shell that stops the server when this process ends. The shell inherits the lock as its standard
+    /// output, so it cannot stop the server of a later start. It holds `data` as its standard error, and ignores the
+    /// stray signals that a service manager sends to all processes of a replica.
     fn watch(&self, data: &File) -> std::io::Result<Child> {
         let mut command = self.command(Path::new("/bin/sh"));
         command.args(["-c", r#"trap '' HUP USR1 USR2; read -r _; exec "$0" stop --silent --wait --mode=immediate"#]);
@@ -406,7 +417,8 @@ impl Server {
         Ok(())
     }
 
-    /// Only a server that is known to run is signalled: the process number in an old file may be another's by now.
+    /// Stops the server of the cluster `data`, but only if it is known to run. The process id in an old lock file may
+    /// belong to another process.
     fn stop(&self, data: File) {
         let path = |folder: &File| PathBuf::from(format!("/proc/self/fd/{}", folder.as_raw_fd()));
         let arguments = ["stop", "--wait", "--mode=fast", "--pgdata=/proc/self/fd/0"];
@@ -418,16 +430,17 @@ impl Server {
     }
 }
 
-/// Sets the flag while the answer is overdue. It counts looks, so a pause of this process is not blamed on PostgreSQL.
+/// Awaits `answer`, and sets `is_silent` while it is overdue. Polls are counted instead of time, so that a pause of
+/// this process is not blamed on PostgreSQL.
 async fn noting_silence<T>(is_silent: &AtomicBool, answer: impl Future<Output = T>) -> T {
-    let (mut answer, mut looks) = (std::pin::pin!(answer), 0_u32);
+    let (mut answer, mut polls) = (std::pin::pin!(answer), 0_u32);
     loop {
-        if let Ok(answer) = tokio::time::timeout(LOOK_PAUSE, &mut answer).await {
+        if let Ok(answer) = tokio::time::timeout(POLL_INTERVAL, &mut answer).await {
             is_silent.store(false, Ordering::Relaxed);
             return answer;
         }
-        looks = looks.saturating_add(1);
-        is_silent.store(looks >= SILENT_LOOKS, Ordering::Relaxed);
+        polls = polls.saturating_add(1);
+        is_silent.store(polls >= POLLS_UNTIL_SILENT, Ordering::Relaxed);
     }
 }
 
@@ -465,8 +478,9 @@ pub async fn drop_database(owner: &mut Connection, name: &str) -> Result<()> {
     owner.run(&format!("DROP DATABASE IF EXISTS {name} WITH (FORCE)")).await.map(drop)
 }
 
-/// Does the process that the folder's lock names serve it? None if that is not known. A server that was killed stays a
-/// zombie until it is reaped, which a container's first process may never do. After a boot its number is another's.
+/// Whether the process named in the cluster's lock file serves that cluster. `None` if that is unknown. A server that
+/// was killed stays a zombie until it is reaped, which a container's first process may never do. After a reboot, its id
+/// belongs to another process.
 fn is_served(data: &Path) -> Option<bool> {
     let process = fs::read_to_string(data.join(LOCK_FILE)).ok()?.lines().next()?.parse().ok()?;
     let identity = |folder: &Path| fs::metadata(folder).ok().map(|it| (it.dev(), it.ino()));
@@ -478,12 +492,13 @@ fn is_served(data: &Path) -> Option<bool> {
 const SOCKET_FILE: &str = ".s.PGSQL.5432";
 const LOCK_FILE: &str = "postmaster.pid";
 
-const LOOK_PAUSE: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-/// As long as a service may lag.
-const SILENT_LOOKS: u32 = 5;
+/// After this many polls without an answer, PostgreSQL counts as silent. That is as long as the library lets a service
+/// lag.
+const POLLS_UNTIL_SILENT: u32 = 5;
 
-/// The letter by which Linux tells what a process does.
+/// The state letter of a process in `/proc/PID/stat`, such as `R` or `Z`.
 pub fn process_state(process: u32) -> Option<char> {
     fs::read_to_string(format!("/proc/{process}/stat")).ok()?.rsplit_once(") ")?.1.chars().next()
 }
@@ -493,7 +508,8 @@ pub fn programs() -> Option<PathBuf> {
     find_programs(&std::env::var_os("PATH").unwrap_or_default(), Path::new(DEBIAN_RELEASES), None)
 }
 
-/// A cluster keeps its `major` release when an upgrade of the system has put a newer one beside it.
+/// Finds the folder of PostgreSQL's programs, on `path` or else below `releases`. There it prefers the cluster's
+/// `major` release, even if an upgrade of the system has installed a newer one.
 fn find_programs(path: &OsStr, releases: &Path, major: Option<&str>) -> Option<PathBuf> {
     let newest = fs::read_dir(releases).into_iter().flatten().flatten().map(|release| release.path()).max();
     let debian = major.map(|major| releases.join(major.trim())).into_iter().chain(newest).map(|it| it.join("bin"));

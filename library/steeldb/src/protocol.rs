@@ -1,7 +1,7 @@
 //! What proxies and replicas say to each other, as Protocol Buffers.
 //!
-//! An [`Operation`] is ordered, and a [`Request`] goes to one replica. Both begin with a zero byte, which none of the
-//! released [`messages`] does.
+//! An [`Operation`] is ordered, and a [`Request`] goes to one replica. Both are encoded after a zero byte, with which
+//! none of the [`messages`] of release 23865a62 begins.
 
 mod advisory;
 mod fingerprint;
@@ -22,20 +22,20 @@ pub fn marked(message: &impl Message) -> Bytes {
     bytes.into()
 }
 
-/// `None` for a message of release 23865a62.
+/// Strips the zero byte that marks a message of the current protocol. `None` for a message of release 23865a62.
 pub fn unmarked(bytes: &Bytes) -> Option<Bytes> {
     (bytes.first() == Some(&0)).then(|| bytes.slice(1..))
 }
 
-/// Its result is a [`messages::Outcome`].
+/// An ordered operation. Its result is a [`messages::Outcome`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Operation {
     #[prost(oneof = "Action", tags = "1, 2, 3, 4, 8")]
     pub action: Option<Action>,
-    /// Transactions to end first, without effect, and holders of advisory locks.
+    /// Transactions to abort first, and holders of advisory locks to release.
     #[prost(uint64, repeated, tag = "5")]
     pub aborted: Vec<u64>,
-    /// Those that are still in use.
+    /// Transactions and holders of advisory locks that are still in use, whose leases are renewed.
     #[prost(uint64, repeated, tag = "6")]
     pub renewed: Vec<u64>,
     /// Whether to open a few transactions afterwards, for BEGINs that are yet to come.
@@ -51,14 +51,15 @@ pub enum Action {
     /// A part of effects that are too long for one operation.
     #[prost(message, tag = "2")]
     Stage(Part),
-    /// The last part of a transaction's [`Effects`](crate::effects::Effects). Commits them unless another was first.
+    /// The last part of a transaction's [`Effects`](crate::effects::Effects). Commits them unless a conflicting
+    /// transaction has committed first.
     #[prost(message, tag = "3")]
     Commit(Part),
-    /// Replaces the master of this term, unless that has happened.
+    /// Replaces the master of the given term, unless that term has already ended.
     #[prost(uint64, tag = "4")]
     Depose(u64),
-    /// Changes the advisory locks of a connection. The outcome has their holder in the place of a transaction, or the code
-    /// of a [`LockRefusal`].
+    /// Changes the advisory locks of a connection. The outcome has the holder's number in its field `transaction`, or
+    /// else the code of a [`LockRefusal`].
     #[prost(message, tag = "8")]
     Hold(Holding),
 }
@@ -69,50 +70,52 @@ pub struct Part {
     pub transaction: u64,
     #[prost(bytes = "bytes", tag = "2")]
     pub bytes: Bytes,
-    /// Of the connection's advisory locks. It commits only while they last.
+    /// The holder of the connection's advisory locks. The transaction commits only if those locks have not expired.
     #[prost(uint64, optional, tag = "3")]
     pub holder: Option<u64>,
 }
 
-/// Its answer is a [`Reply`].
+/// A request to one replica, outside the order. The replica answers with a [`Reply`].
 #[derive(Clone, PartialEq, Message)]
 pub struct Request {
-    #[prost(enumeration = "Wish", tag = "1")]
-    pub wish: i32,
+    #[prost(enumeration = "RequestKind", tag = "1")]
+    pub kind: i32,
     #[prost(uint64, tag = "2")]
     pub transaction: u64,
     /// The replica first waits a moment until it has seen this many transactions write.
     #[prost(uint64, tag = "3")]
     pub commits: u64,
-    /// Where `script` stands among the bytes of [`Wish::Upload`], or where [`Wish::Download`] begins.
+    /// The byte offset of `script` within a script sent by [`RequestKind::Upload`], or the offset at which a
+    /// [`RequestKind::Download`] begins.
     #[prost(uint64, tag = "4")]
     pub offset: u64,
-    /// An encoded [`Script`], or its rest.
+    /// An encoded [`Script`], or its last part if the others were uploaded.
     #[prost(bytes = "bytes", tag = "5")]
     pub script: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
-pub enum Wish {
-    /// A sign of life.
+pub enum RequestKind {
+    /// Asks for a sign of life.
     Ping = 0,
-    /// Keeps a part of a script.
+    /// Stores a part of a long script at the replica.
     Upload = 1,
-    /// Runs one step, and gives the first piece of its answer.
+    /// Runs one step, and returns the first piece of its answer.
     Answer = 2,
-    /// The next piece.
+    /// Returns the next piece of the current answer.
     More = 3,
-    /// Runs steps that were answered before, gives their fingerprints, and keeps the transaction for further ones.
+    /// Runs steps that were answered before, returns their fingerprints, and keeps the transaction for further steps.
     Resume = 4,
-    /// The same, and rolls back.
+    /// Runs steps that were answered before, returns their fingerprints, and rolls back.
     Confirm = 5,
-    /// The same, and gives an [`Endorsement`]. If there are effects, it keeps them and their locks until the commit.
+    /// Runs steps that were answered before, and returns their fingerprints and an [`Endorsement`]. If there are
+    /// effects, the replica keeps them and their locks until the commit.
     Endorse = 6,
-    /// The same, with the first part of the effects.
+    /// Like [`RequestKind::Endorse`], and also returns the first part of the effects.
     EndorseAndSend = 7,
-    /// A part of the effects.
+    /// Returns a part of the endorsed effects.
     Download = 8,
-    /// Rolls back.
+    /// Rolls back the replica's run of the transaction, which frees its locks.
     Release = 9,
     /// Cancels the statement that runs.
     Cancel = 10,
@@ -120,40 +123,40 @@ pub enum Wish {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Script {
-    /// How many steps the replica must have run. With none, it begins the transaction anew.
+    /// How many steps the replica must already have run. If 0, the replica begins the transaction anew.
     #[prost(uint64, tag = "1")]
     pub done: u64,
-    /// For that beginning.
+    /// The session with which the transaction begins. Set only if `done` is 0.
     #[prost(message, optional, tag = "2")]
     pub session: Option<Session>,
     #[prost(message, repeated, tag = "3")]
     pub steps: Vec<Step>,
 }
 
-/// What a transaction inherits from its connection. No replica keeps it.
+/// What a transaction inherits from its connection. No replica keeps this between transactions.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Session {
-    /// By their names in lower case.
+    /// The connection's settings, by their names in lower case.
     #[prost(btree_map = "string, string", tag = "1")]
     pub settings: std::collections::BTreeMap<String, String>,
-    /// By the names of sequences.
+    /// The `currval` of each sequence, by the sequence's name.
     #[prost(btree_map = "string, sint64", tag = "2")]
     pub currvals: std::collections::BTreeMap<String, i64>,
     #[prost(sint64, optional, tag = "3")]
     pub lastval: Option<i64>,
     #[prost(bool, tag = "4")]
     pub is_read_only: bool,
-    /// It changes nothing below SERIALIZABLE but what SHOW says.
+    /// Below SERIALIZABLE, this flag only affects what SHOW says.
     #[prost(bool, tag = "5")]
     pub is_deferrable: bool,
 }
 
-/// One statement with all that it needs.
+/// One statement, with everything that a replica needs to run it.
 #[derive(Clone, PartialEq, Message)]
 pub struct Step {
     #[prost(message, required, tag = "1")]
     pub statement: messages::Step,
-    /// Its place in the transaction, from 0.
+    /// The step's position in the transaction, from 0.
     #[prost(uint64, tag = "2")]
     pub number: u64,
     /// The data of COPY FROM.
@@ -170,7 +173,7 @@ pub struct Step {
     pub reads_catalogs: bool,
     #[prost(enumeration = "Rows", tag = "7")]
     pub rows: i32,
-    /// The key of its [`Fingerprint`]. No replica learns it before the step is answered.
+    /// The key of the step's [`Fingerprint`]. No replica learns the key before the step is answered.
     #[prost(bytes = "bytes", tag = "8")]
     pub key: Bytes,
     /// The values that the master has drawn from sequences.
@@ -185,7 +188,7 @@ pub enum Rows {
     Sequence = 1,
     /// The first row is a heading, and the others are a multiset.
     Headed = 2,
-    /// They are the master's own, as a plan is.
+    /// The rows are not compared, because they describe the master's own database, as a query plan does.
     Nothing = 3,
 }
 
@@ -200,26 +203,27 @@ pub struct Reply {
     pub answer: Option<Answer>,
     #[prost(bytes = "bytes", repeated, tag = "4")]
     pub fingerprints: Vec<Bytes>,
-    /// The steps whose answers a commit since the snapshot can have caused, by their places among the fingerprints.
+    /// The steps whose answers may be due to a commit since the snapshot, as indices into `fingerprints`.
     #[prost(uint32, repeated, tag = "5")]
     pub outdated: Vec<u32>,
     #[prost(message, optional, tag = "6")]
     pub endorsement: Option<Endorsement>,
-    /// The last part is shorter than a full one.
+    /// A part of the encoded effects. A part shorter than a full one is the last.
     #[prost(bytes = "bytes", tag = "7")]
     pub effects: Bytes,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Enumeration)]
 pub enum Status {
-    /// It lags, or the request is malformed. An empty reply, such as one of release 23865a62, says the same.
+    /// The replica lags, or the request is malformed. An empty reply, such as one of release 23865a62, decodes as this
+    /// too.
     Unfit = 0,
     Done = 1,
-    /// It had to give up what it ran of the transaction, which can begin anew.
+    /// The replica had to roll back its run of the transaction. The proxy can have the run begin anew.
     Lost = 2,
-    /// It lacks the snapshot, since it has started later, or the memory.
+    /// The replica lacks the snapshot, because it started later, or lacks the memory.
     Unable = 3,
-    /// The transaction is no longer open.
+    /// The transaction has ended.
     Closed = 4,
     /// The answer to a ping before the group has had its first [`Operation`].
     Waiting = 5,
@@ -241,7 +245,7 @@ pub struct Answer {
     pub columns: Option<Bytes>,
     #[prost(bytes = "bytes", optional, tag = "3")]
     pub copy: Option<Bytes>,
-    /// The columns that tell how this replica stores a table. They are not compared.
+    /// The columns that describe how this replica stores a table. Their values are not compared.
     #[prost(uint32, repeated, tag = "4")]
     pub local_columns: Vec<u32>,
     /// The body of each DataRow or CopyData.
@@ -252,10 +256,10 @@ pub struct Answer {
     /// The command tag, such as `UPDATE 1`.
     #[prost(string, tag = "7")]
     pub tag: String,
-    /// It voids all pieces before it.
+    /// An error, which voids all earlier pieces of the answer.
     #[prost(message, optional, tag = "8")]
     pub error: Option<Report>,
-    /// They are not compared.
+    /// PostgreSQL's notices, which are not compared between replicas.
     #[prost(message, repeated, tag = "9")]
     pub notices: Vec<Report>,
     #[prost(sint64, repeated, tag = "10")]
@@ -266,7 +270,7 @@ pub struct Answer {
     /// In the last piece: the settings that PostgreSQL reports to drivers, as far as the transaction has changed them.
     #[prost(btree_map = "string, string", tag = "12")]
     pub settings: std::collections::BTreeMap<String, String>,
-    /// The advisory locks that the step has asked for, for its transaction. They are not compared.
+    /// The transaction-level advisory locks that the step has requested. They are not compared between replicas.
     #[prost(message, repeated, tag = "13")]
     pub locks: Vec<AdvisoryLock>,
 }
@@ -280,7 +284,7 @@ impl Answer {
         self.parameters.is_some() || self.columns.is_some() || self.copy.is_some() || !self.local_columns.is_empty()
     }
 
-    /// What its rows take in memory.
+    /// The memory that the piece's rows take.
     pub fn bytes(&self) -> usize {
         self.rows.iter().map(|row| row.len() + size_of::<Bytes>()).sum()
     }
@@ -298,7 +302,7 @@ impl Answer {
 /// How a transaction would end at one replica.
 #[derive(Clone, PartialEq, Message)]
 pub struct Endorsement {
-    /// Of a deferred constraint or a bound.
+    /// The error if a deferred constraint is violated or a limit is exceeded.
     #[prost(message, optional, tag = "1")]
     pub error: Option<Report>,
     /// The digest of the effects. Empty if there are none.
@@ -307,13 +311,14 @@ pub struct Endorsement {
     /// The hashes of what changes of the schema have computed for rows.
     #[prost(string, tag = "3")]
     pub computed: String,
-    /// The settings that outlast it, and the last values that it has drawn.
+    /// The settings that outlast the transaction, and the last values that it has drawn from sequences.
     #[prost(message, required, tag = "4")]
     pub session: Session,
-    /// The length of the effects without their advice. The proxy takes little more from any replica.
+    /// The encoded length of the effects without their advice. The proxy downloads at most twice this from any replica.
     #[prost(uint64, tag = "5")]
     pub bytes: u64,
-    /// The tables that `postgres/setup/reads.sql` has reported. They are not compared.
+    /// The tables that `postgres/setup/reads.sql` has reported, which no concurrent commit may have written. They are
+    /// not compared between endorsements.
     #[prost(string, repeated, tag = "6")]
     pub unchanged: Vec<String>,
 }

@@ -1,5 +1,5 @@
 //! The proxy: to an application it is a PostgreSQL server, and to the replicas a client. Only the application trusts
-//! it.
+//! the proxy.
 
 mod advisory;
 mod ballot;
@@ -33,18 +33,20 @@ use tokio::io::{AsyncRead, AsyncWrite};
 pub struct Proxy(Arc<Group>);
 
 impl Proxy {
-    /// A proxy for the group of this client, whose timeout must exceed the 60 seconds that a statement may take.
+    /// Starts a proxy for the group of `client`. The client's own timeout must exceed the 60 seconds that a statement
+    /// may take.
     ///
-    /// It replaces a master that is silent for longer than the timeout. It first waits as long for all members to
-    /// serve, so that no master is replaced for starting last. It aborts a transaction after four hours.
+    /// The proxy replaces a master that is silent for longer than `timeout`. At its start it waits up to `timeout` for
+    /// all members to serve, so that no master is replaced for starting last. It aborts a transaction after four hours.
     pub async fn start(client: Client, timeout: Duration, masters: Masters) -> Self {
         Self::start_limited(client, timeout, masters, Self::TRANSACTION_TIMEOUT).await
     }
 
-    /// Long enough for a large dump, and too short for an ordinary load to fill the disks with dead rows.
+    /// The default limit on a transaction's duration. Long enough for a large dump, and too short for an ordinary load
+    /// to fill the disks with dead rows.
     pub const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(4 * 3600);
 
-    /// The same with another limit for transactions.
+    /// Like [`Self::start`], but aborts transactions after `transaction_timeout`.
     pub async fn start_limited(
         client: Client,
         timeout: Duration,
@@ -62,7 +64,7 @@ impl Proxy {
         Self(Arc::new(Group::new(client, timeout, masters, transaction_timeout)))
     }
 
-    /// Speaks PostgreSQL's protocol on the stream until the application leaves. It asks for no password.
+    /// Speaks PostgreSQL's protocol on the stream until the application disconnects. Asks for no password.
     pub async fn serve(&self, stream: impl AsyncRead + AsyncWrite + Unpin) -> io::Result<()> {
         Session::new(Arc::clone(&self.0), stream).serve().await
     }

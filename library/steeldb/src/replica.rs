@@ -1,4 +1,4 @@
-//! The replicated service: the books in memory, and the tables in PostgreSQL as its storage.
+//! The replicated service: its state in memory, and the tables in PostgreSQL as its storage.
 
 mod advisory;
 mod blocking;
@@ -42,10 +42,11 @@ use crate::messages::{self, IsFresh, Outcome};
 use crate::postgres::{Connection, DATABASE, FORMER_DATABASE, Role, Server, drop_database};
 use crate::protocol::{Operation, unmarked};
 
-/// The service of one member. If its PostgreSQL fails, it unwinds as in a panic, and its node stops with the cause.
+/// The service of one member. If its PostgreSQL fails, the service unwinds as in a panic, and its node stops with the
+/// cause.
 pub struct Replica {
     master: Master,
-    /// A snapshot must write to the disk.
+    /// In a mutex because `Service::snapshot` has only `&self`, and must write to the disk.
     inner: Mutex<Inner>,
 }
 
@@ -58,21 +59,21 @@ struct Inner {
 struct Core {
     master: Master,
     stage: Stage,
-    /// Opened on the service's thread, when it is first needed.
+    /// Opened on the service's thread when first needed.
     database: Option<Database>,
     server: Server,
     diagnosis: Diagnosis,
 }
 
 enum Stage {
-    /// No operation was executed.
+    /// No operation has been executed yet.
     Initial,
     Former(Box<former::engine::Engine>),
     Current(Box<Engine>),
 }
 
 impl Replica {
-    /// The service, on a server that nothing else uses.
+    /// Creates the service on a PostgreSQL server that nothing else uses.
     pub fn new(server: Server) -> Result<Self> {
         let master = Master::new(server.socket(), server.silence_flag());
         let core = Core {
@@ -85,18 +86,19 @@ impl Replica {
         Ok(Self { master, inner: Mutex::new(Inner { core, runtime: Blocking::new()? }) })
     }
 
-    /// The handler that the same node needs.
+    /// The handler of direct requests, which the same node needs for `NodeConfig::direct`.
     pub fn master(&self) -> Master {
         self.master.clone()
     }
 
-    /// Tells, once its node has failed, whether only a copy of the others' tables mends the cause.
+    /// A check for use after the node has failed: whether only a copy of the other members' tables can repair the
+    /// cause.
     pub fn needs_copy(&self) -> impl Fn() -> bool + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.is_unfit()
     }
 
-    /// Gives the trouble while its tables are ahead of the order.
+    /// A health check that reports a problem while the tables have commits that the order has not reached.
     pub fn unordered_commits(&self) -> impl Fn() -> Option<&'static str> + use<> {
         let diagnosis = self.inner().core.diagnosis.clone();
         move || diagnosis.trouble()
@@ -107,12 +109,13 @@ impl Replica {
     }
 }
 
-/// A release has promised it. The fields clean up after themselves.
+/// Empty, and kept only because a released version implements `Drop`. The fields clean up after themselves.
 impl Drop for Replica {
     fn drop(&mut self) {}
 }
 
-/// A panic would be printed with a backtrace, as if the program were at fault.
+/// Unwraps the result, or stops the node by unwinding. A real panic would print a backtrace, as if the program were at
+/// fault.
 fn or_stop<T>(result: Result<T>) -> T {
     result.unwrap_or_else(|error| {
         resume_unwind(Box::new(Error::Node(format!("the replica cannot go on with its PostgreSQL: {error:#}"))))
@@ -165,7 +168,8 @@ impl Service for Replica {
         Some(inner)
     }
 
-    /// It differs from the others' as soon as this replica has refused a commit alone.
+    /// The stamp of the last log entry. It differs from the other members' as soon as this replica alone has refused a
+    /// commit.
     fn state_stamp(&self) -> Bytes {
         match &self.inner().core.stage {
             Stage::Current(engine) => engine.books.stamp.clone(),
@@ -175,7 +179,7 @@ impl Service for Replica {
 }
 
 impl Core {
-    /// Keeps what the error says about the tables.
+    /// Records what an error reveals about the state of the tables.
     fn note(&self, error: &anyhow::Error) {
         self.diagnosis.note(error);
         if error.downcast_ref::<Unfit>().is_some_and(Unfit::has_other_commits)
@@ -213,12 +217,13 @@ impl Core {
         Ok(outcome)
     }
 
-    /// Moves the tables of release 23865a62, if there are any, into today's database.
+    /// Converts the group from release 23865a62, moving that release's tables, if any, into the current database.
     async fn leave_former(&mut self, at: &At<'_>) -> Result<()> {
         let (socket, entry) = (self.server.socket(), Books::default().next_entry(at, Bytes::new(), Bytes::new()));
         let database = open(&mut self.database, &self.server).await?;
         let is_done = database.version >= at.position();
-        // Journals from before the conversion would have it replace the tables, with all their later commits.
+        // Refuse tables that have commits already. Replaying a journal from before the conversion would replace them,
+        // and lose all later commits.
         ensure!(is_done || database.version == 0, Unfit::Foreign);
         let mut register = Register::default();
         match std::mem::replace(&mut self.stage, Stage::Initial) {
@@ -277,7 +282,7 @@ async fn open<'a>(database: &'a mut Option<Database>, server: &Server) -> Result
     Ok(database.insert(Database::open(&server.socket(), DATABASE).await?))
 }
 
-/// The database that has taken the place of the present one.
+/// Imports a copy from another member, and returns the database that has replaced the present one.
 fn load(runtime: &Blocking, socket: &Path, copy: &mut dyn Read) -> Result<Database> {
     let mut import = runtime.run(Import::begin(socket))?;
     while runtime.run(import.add(read_record(copy)?))? {}
@@ -285,7 +290,8 @@ fn load(runtime: &Blocking, socket: &Path, copy: &mut dyn Read) -> Result<Databa
 }
 
 impl Inner {
-    /// Its transactions end, since the database is about to change without them.
+    /// Runs `fill` to bring the database up to date from other members. All transactions end first, since the database
+    /// changes under them.
     fn fill(&mut self, fill: impl FnOnce(&Blocking, &mut Transactions, &mut Database) -> Result<()>) -> io::Result<()> {
         let Self { core, runtime } = self;
         core.stage = Stage::Initial;
@@ -308,7 +314,8 @@ impl Storage for Inner {
         self.core.database.as_ref().map_or(0, |database| database.version)
     }
 
-    /// A state of another history needs no fill, which would overwrite the tables before the state is refused.
+    /// Returns 0 for a state of another history, so that no state transfer overwrites the tables before that state is
+    /// refused.
     fn version_of(&self, snapshot: &State) -> u64 {
         let books = Books::read(snapshot).ok().flatten();
         books.filter(|books| !self.core.server.has_other_history(&books.history)).map_or(0, |books| books.stored)
@@ -324,11 +331,13 @@ impl Storage for Inner {
     fn replace(&mut self, copy: &mut dyn Read) -> io::Result<()> {
         let noted = self.core.server.other_commits();
         self.fill(|runtime, transactions, database| {
-            // A copy lacks those commits. Tables that have taken a commit of the group since have turned out to fit.
+            // Refuse the copy if the tables were found to have commits that it lacks. The finding lapses once the
+            // tables have taken a further commit of the group, which shows that they fit.
             let noted = noted?;
             ensure!(noted.is_none_or(|version| database.version > version), Unfit::Noted);
             let socket = transactions.runs.socket();
-            // The next copy may be hours away, and a full disk may be what has ended this one.
+            // Delete a failed copy at once. The next copy may be hours away, and a full disk may be why this one
+            // failed.
             *database = load(runtime, socket, copy).inspect_err(|_| {
                 if let Err(error) = runtime.run(copy::drop_remains(socket)) {
                     tracing::warn!("a part of a copy stays on the disk until the next copy or start: {error:#}");
@@ -344,11 +353,12 @@ impl Storage for Inner {
         let Some(database) = self.core.database.as_mut().filter(|database| has_base || from > database.pruned) else {
             return Ok(None);
         };
-        // The other's last entry was never ordered. Empty changes tell it so, whereas a copy would replace its tables.
+        // The other member's last entry was never ordered. Empty changes tell it so, whereas a copy would replace its
+        // tables.
         if !has_base {
             return Ok(Some(Box::new(Export::changes(&socket, from, from).map_err(io::Error::other)?)));
         }
-        // Entries without effects come only at the beginning of a log.
+        // Check only the first entry, since entries without effects occur only at the beginning of a log.
         let first =
             format!("SELECT effects IS NULL FROM steeldb.log WHERE position > {from} ORDER BY position LIMIT 1");
         if self.runtime.run(database.connection.run(&first)).map_err(io::Error::other)? != ["f"] {
@@ -359,7 +369,8 @@ impl Storage for Inner {
 
     fn apply(&mut self, changes: &mut dyn Read) -> io::Result<()> {
         self.fill(|runtime, transactions, database| {
-            // `f + 1` members have sent these bytes alike, so no faulty one can have good tables refused.
+            // `f + 1` members have sent these same bytes, so a faulty member cannot make this replica refuse its good
+            // tables.
             let last = runtime.run(database.recall(database.version))?;
             let Record::Entry(base) = read_record(changes)? else { bail!(Unfit::OtherCommits) };
             ensure!(last.is_some_and(|last| last.stamp == base.stamp), Unfit::OtherCommits);

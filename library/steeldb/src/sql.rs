@@ -1,8 +1,8 @@
-//! Which statements a replica runs, and what it must know of them beforehand.
+//! Decides which statements a replica runs, and finds out what it must know about them beforehand.
 //!
 //! A text with a semicolon goes to PostgreSQL in a Parse message, which takes only one statement. So the first words
-//! say what it is, and no COMMIT can hide behind them. What words cannot show, `postgres/setup` refuses in the
-//! database.
+//! determine the statement's kind, and no COMMIT can hide behind them. What the words cannot show, the SQL in
+//! `postgres/setup` refuses in the database.
 
 mod catalogs;
 mod edits;
@@ -28,7 +28,7 @@ use crate::protocol::{Report, Rows};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// It can read and write rows.
+    /// A statement that can read and write rows.
     Query,
     CopyFrom,
     /// A statement that later ones depend on, although it writes no row: SAVEPOINT, those of cursors, and the like.
@@ -42,7 +42,7 @@ pub enum Kind {
         name: String,
         is_local: bool,
     },
-    /// Those that are committed as statements.
+    /// A statement that is committed as its text, and run again at every replica.
     Replicated(Scope),
 }
 
@@ -74,13 +74,15 @@ const OBJECTS: [&str; 15] = [
     "statistics",
 ];
 
-/// The parser recurses once for each element of a list, and must not exhaust the stack.
+/// The most tokens in a statement that is given to the parser. The parser recurses once for each element of a list, and
+/// must not exhaust the stack.
 const TOKENS_MAX: usize = 2000;
 
-/// At each `/*` the parser reads on to the end of the operator signs that follow it, and then goes back.
+/// The longest run of operator characters with a `/*` in it that is given to the parser. At each `/*` the parser reads
+/// to the end of the run and then goes back, which takes quadratic time.
 const COMMENT_SIGNS_MAX: usize = 200;
 
-/// They tell how one replica stores a table.
+/// Functions whose results depend on how one replica stores a table.
 const SIZES: [&str; 4] = ["pg_table_size", "pg_indexes_size", "pg_relation_size", "pg_total_relation_size"];
 
 pub fn kind(sql: &str) -> Result<Kind, Report> {
@@ -93,14 +95,14 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
     let kind = match words[..] {
         ["select" | "with" | "values" | "table" | "(" | "insert" | "update" | "delete" | "merge", ..]
         | ["show" | "do" | "call" | "execute", ..] => Kind::Query,
-        // It would make a table without telling the event triggers.
+        // Refuse EXPLAIN of a statement that makes a table, because it would do so without firing the event triggers.
         ["explain", ..] if !has("create") && (!has("into") || has("insert") || has("merge")) => Kind::Query,
         ["explain", ..] => return Err(refusal(&["explain of a statement that makes a table"])),
         ["copy", ..] if has("from") => Kind::CopyFrom,
         ["copy", ..] => Kind::Query,
         ["prepare", _, "as" | "(", ..] => Kind::Prepare,
         ["rollback", "to", ..] | ["rollback", "work" | "transaction", "to", ..] => Kind::RollbackTo,
-        // Only ACCESS SHARE has both words. `pg_dump` takes it for every table.
+        // ACCESS SHARE, the only mode with both words, keeps no writers out. `pg_dump` takes it for every table.
         ["lock", ..] if !(has("access") && has("share")) => Kind::Lock,
         ["savepoint" | "release" | "lock" | "declare" | "fetch" | "move" | "close", ..]
         | ["set", "constraints", ..]
@@ -140,7 +142,8 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
     Ok(kind)
 }
 
-/// Whether PostgreSQL would read it as a time of its own clock, as it does `'now'` and `'[today 10:00,infinity)'`.
+/// Whether PostgreSQL would read the literal as a time of its own clock, as it does `'now'` and `'[today
+/// 10:00,infinity)'`.
 fn is_relative_time(token: Token) -> bool {
     let words = || token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
     let is_among = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));
@@ -153,7 +156,7 @@ fn is_relative_time(token: Token) -> bool {
     token.text.starts_with('\'') && words().any(is_time) && words().filter(|word| !is_usual(word)).count() <= others_max
 }
 
-/// Whether a literal is cast to a text, and to no time. `pg_dump` writes every text so.
+/// Whether a literal is cast to a text type, and not on to a time type. `pg_dump` writes every text with such a cast.
 fn stays_text(sql: &str, literal: Token) -> bool {
     const TIMES: [&str; 5] = ["date", "time", "timetz", "timestamp", "timestamptz"];
     let callee = sql[..literal.start].trim_end().strip_suffix('(').map(|it| it.trim_end_matches([' ', '(', '"']));
@@ -180,7 +183,8 @@ fn parse(sql: &str) -> Option<Result<ResolvedNode, ParserError>> {
     fits_parser(sql).then(|| std::panic::catch_unwind(|| postgresql_cst_parser::parse(sql)).ok())?
 }
 
-/// In PostgreSQL's words. No replica may be asked, since its grammar could take the text for a statement.
+/// The syntax error in `sql`, worded as PostgreSQL would. No replica may be asked, since its grammar might accept the
+/// text and run it.
 fn syntax_error(sql: &str) -> Option<Report> {
     let (start, end) = match parse(sql)?.err()? {
         ParserError::ParseError { start_byte_pos, end_byte_pos, .. } => (start_byte_pos, end_byte_pos),
@@ -201,7 +205,8 @@ fn fits_parser(sql: &str) -> bool {
     }
     let mut follows_literal = false;
     Tokens::new(sql).enumerate().all(|(count, token)| {
-        // The parser may take it for a string of its own, without escapes, and find tokens where we count none.
+        // The parser may read a continued string as a separate one without escapes, and find tokens where this lexer
+        // counts none.
         let is_doubtful = follows_literal && token.text.contains('\\');
         follows_literal = token.class == Class::Literal;
         count < TOKENS_MAX && !is_doubtful
@@ -252,12 +257,14 @@ pub fn evaluated_calls(sql: &str) -> Vec<String> {
     calls.chain(Tokens::new(sql).filter(|word| word.is("session_user"))).map(|name| name.name()).collect()
 }
 
-/// A column that it reads which tells what transaction has written a row. A replica writes all rows of a commit in a
-/// transaction of its own, and all rows of a copy anew. So replicas can agree on an answer that is not PostgreSQL's.
+/// The system column, if any, by which the statement reads which transaction has written a row. A replica writes all
+/// rows of a commit in a transaction of its own, and all rows of a copy anew. So replicas can agree on an answer that
+/// plain PostgreSQL would not give.
 ///
-/// After RETURNING, `xmax` tells an insertion from an update, as it does in PostgreSQL. A name that the statement gives
-/// to something else is taken for that everywhere, as in `min(x) AS xmin`. A change of the schema is left alone, because
-/// parameters and fields have such names too. So are the catalogs, where tools read these columns to notice a change.
+/// After RETURNING, `xmax` tells an insertion from an update, as it does in PostgreSQL. A name that the statement
+/// defines as an alias, as in `min(x) AS xmin`, counts as that alias everywhere. Changes of the schema are exempt,
+/// because parameters and fields have such names too. So are catalog queries, in which tools read these columns to
+/// notice a change.
 pub fn writer_column(sql: &str) -> Option<&'static str> {
     const COLUMNS: [&str; 4] = ["xmin", "xmax", "cmin", "cmax"];
     let (mut is_used, mut is_defined) = ([false; COLUMNS.len()], [false; COLUMNS.len()]);
@@ -281,24 +288,24 @@ pub fn writer_column(sql: &str) -> Option<&'static str> {
     (!reads_catalogs(query) && Scope::of(sql) != Some(Scope::Schema)).then_some(COLUMNS[index])
 }
 
-/// Whether it fails unless the value of some sequence is within bounds that it sets.
+/// Whether the statement may set bounds on a sequence, and so fail depending on the sequence's current value.
 pub fn may_bound_sequence(sql: &str) -> bool {
     first_words(sql, 1) == ["alter"]
         && Tokens::new(sql).any(|token| token.is_any(&["minvalue", "maxvalue", "as", "type"]))
 }
 
-/// Whether its answer can depend on rows that were committed after its snapshot, even without an error.
+/// Whether the statement's answer can depend on rows that were committed after its snapshot, even without an error.
 pub fn sees_later_commits(sql: &str) -> bool {
     Tokens::new(sql).any(|token| token.is_any(&["conflict", "alter", "create", "do", "call"]))
 }
 
-/// Whether no later statement can depend on it: it copies a table, or only reads the catalogs.
+/// Whether no later statement can depend on this one, because it copies a table or only reads the catalogs.
 pub fn is_self_contained(sql: &str, reads_catalogs: bool) -> bool {
     let copies_table = matches!(&first_words(sql, 2)[..], [verb, next] if verb == "copy" && next != "(");
     copies_table || (reads_catalogs && !Tokens::new(sql).any(|token| token.is("set_config")))
 }
 
-/// What replicas compare of its rows.
+/// How replicas compare the rows of the statement's answer.
 pub fn rows(sql: &str) -> Rows {
     let has = |word| Tokens::new(sql).any(|token| token.is(word));
     match Tokens::new(sql).next() {
@@ -307,13 +314,14 @@ pub fn rows(sql: &str) -> Rows {
         Some(first) if first.is("fetch") => Rows::Sequence,
         Some(first) if first.is("copy") && has("order") => Rows::Sequence,
         Some(first) if first.is("copy") && has("header") && !has("false") => Rows::Headed,
-        // The catalogs are in another order at each replica, and tools leave ties in their queries.
+        // Compare catalog queries without order: the catalogs are stored in a different order at each replica, and
+        // tools leave ties in their queries.
         _ if outer_tokens(sql).any(|token| token.is("order")) && !reads_catalogs(sql) => Rows::Sequence,
         _ => Rows::Multiset,
     }
 }
 
-/// Those outside all parentheses.
+/// The tokens outside all parentheses.
 pub fn outer_tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     let mut depth = 0_i64;
     Tokens::new(sql).filter(move |token| {
@@ -322,7 +330,7 @@ pub fn outer_tokens(sql: &str) -> impl Iterator<Item = Token<'_>> {
     })
 }
 
-/// The text as a constant of SQL.
+/// The text as an SQL string literal.
 pub fn literal(text: &str) -> String {
     format!("E'{}'", text.replace('\0', "").replace('\\', "\\\\").replace('\'', "''"))
 }

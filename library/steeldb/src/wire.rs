@@ -68,7 +68,7 @@ pub fn take_values(body: &mut Bytes) -> Option<Vec<Option<Bytes>>> {
     (0..body.try_get_u16().ok()?).map(|_| take(body)).collect()
 }
 
-/// The same with some values replaced, and with whatever follows them.
+/// Re-encodes a count and its values, with some values replaced. Any bytes after the values are kept.
 pub fn map_values(body: &Bytes, mut replace: impl FnMut(usize, &[u8]) -> Option<Vec<u8>>) -> Option<Vec<u8>> {
     let mut rest = body.clone();
     let values = take_values(&mut rest)?;
@@ -85,12 +85,13 @@ pub fn map_values(body: &Bytes, mut replace: impl FnMut(usize, &[u8]) -> Option<
 
 /// A column of a RowDescription.
 pub struct Column<'a> {
-    /// Its name, type and modifier.
+    /// The column's name, and the bytes of its type, size and modifier.
     pub shape: [&'a [u8]; 2],
     pub is_binary: bool,
 }
 
-/// After its name, each has table (4 bytes), number (2), type (4), size (2), modifier (4) and format (2).
+/// The columns in the body of a RowDescription. After its name, each has table (4 bytes), number (2), type (4), size
+/// (2), modifier (4) and format (2).
 pub fn columns(body: &[u8]) -> impl Iterator<Item = Column<'_>> {
     let mut rest = body.get(2..).unwrap_or_default();
     std::iter::from_fn(move || {
@@ -100,13 +101,13 @@ pub fn columns(body: &[u8]) -> impl Iterator<Item = Column<'_>> {
     })
 }
 
-/// The RowDescription of one column, with this type and size in the place of its own.
-pub fn retype(body: &[u8], (type_id, size): (u32, i16)) -> Option<Bytes> {
+/// The RowDescription of a single column, with its type and size replaced.
+pub fn retype(body: &[u8], type_id: u32, size: i16) -> Option<Bytes> {
     let (head, fields) = body.split_last_chunk::<12>()?;
     Some([head, &type_id.to_be_bytes(), &size.to_be_bytes(), &fields[6..]].concat().into())
 }
 
-/// Whether the formats and values of a Bind ask for each column of the result in the binary format.
+/// From the formats and values of a Bind: a function that tells whether a result column is wanted in the binary format.
 pub fn result_formats(binding: &[u8]) -> Option<impl Fn(usize) -> bool> {
     let mut rest = Bytes::copy_from_slice(if binding.is_empty() { &[0; 6] } else { binding });
     let formats = 2 * usize::from(rest.try_get_u16().ok()?);

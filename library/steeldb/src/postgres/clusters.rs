@@ -1,9 +1,9 @@
-//! Which cluster a replica starts, and which it may delete.
+//! Decides which PostgreSQL cluster a replica starts, and which it may delete.
 //!
-//! An empty member's folder asks for new tables, but it may only be a volume that is not mounted. So until the group has
-//! shown the history of the old tables, the new cluster is on trial: it goes with the new member's folder, and a start
-//! with any other folder puts the old cluster back. An operator may have renamed the clusters meanwhile, so the one on
-//! trial has the same mark as that folder.
+//! An empty member folder asks for new tables, but it may only be a volume that is not mounted. So the new cluster is
+//! on trial until the group has shown the history of the old tables: it belongs to the new member folder, and a start
+//! with any other member folder puts the old cluster back. An operator may have renamed the clusters meanwhile, so the
+//! cluster on trial and the new member folder both get a mark file of the same name.
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind};
@@ -15,20 +15,21 @@ use replica_host::disk::private;
 
 use super::{FORMAT_FILE, write_atomically};
 
-/// How the name of a cluster begins that is set aside. Nothing compares it with the group's, so only an operator
-/// deletes it.
+/// The prefix of the name of a cluster that is set aside. Nothing compares such a cluster with the group's tables, so
+/// only an operator deletes it.
 pub(super) const REPLACED: &str = "data.replaced-";
 
-/// The file with two names: that of the cluster which waits, and that of the trial's mark.
+/// The file that exists during a trial. It names the cluster that is set aside, and the trial's mark file.
 const TRIAL_FILE: &str = "trial";
 
-/// The file that is there while a cluster is made.
+/// The file that exists while a cluster is being created.
 const UNFINISHED_FILE: &str = "unfinished";
 
-/// Among the settings of a cluster of release 23865a62, which made it anew at each start.
+/// Lines in the settings by which a cluster of release 23865a62 is recognised. That release rebuilt its cluster at each
+/// start.
 const FORMER_SETTINGS: &str = "\nlisten_addresses = ''\nfsync = off\nfull_page_writes = off\n";
 
-/// A start replaces a cluster that has no format, so such a one must be known to hold nothing.
+/// Fails if the cluster has no format file and may hold data, because a start replaces a cluster without that file.
 pub(super) fn check_origin(folder: &Path) -> Result<()> {
     let data = folder.join("data");
     for name in [FORMAT_FILE, UNFINISHED_FILE] {
@@ -46,7 +47,8 @@ pub(super) fn check_origin(folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// The folder is about to be deleted, so hidden entries count: they may be snapshots.
+/// Whether `data` is absent, or empty apart from `lost+found`. Hidden entries count, because the folder is about to be
+/// deleted and they may be snapshots.
 fn holds_nothing(data: &Path) -> io::Result<bool> {
     match fs::read_dir(data) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(true),
@@ -54,7 +56,8 @@ fn holds_nothing(data: &Path) -> io::Result<bool> {
     }
 }
 
-/// For root, who gives the folder to `user`. That one could not run another's cluster, whose owner would be locked out.
+/// When root starts a replica, checks that the cluster belongs to `user`, who is about to be given the folder. That
+/// user could not run another user's cluster, and the cluster's owner would be locked out.
 pub(super) fn check_owner(folder: &Path, user: u32) -> Result<()> {
     let data = folder.join("data");
     let Some(found) = fs::metadata(&data).ok().filter(|_| folder.join(FORMAT_FILE).exists()) else { return Ok(()) };
@@ -73,7 +76,7 @@ pub(super) fn begin_making(folder: &Path) -> Result<()> {
     let data = folder.join("data");
     write_atomically(&folder.join(UNFINISHED_FILE), &[])?;
     if data.exists() {
-        // First, so that what a crash leaves does not pass for a whole cluster.
+        // Remove the format file first, so that the remains after a crash do not pass for a complete cluster.
         remove(folder, FORMAT_FILE)?;
         fs::remove_dir_all(&data).with_context(|| format!("cannot delete {}", data.display()))?;
     }
@@ -90,12 +93,12 @@ pub(super) fn is_unfinished(folder: &Path) -> bool {
     folder.join(UNFINISHED_FILE).exists()
 }
 
-/// The cluster has its format.
+/// Records that the new cluster is complete. Call this once it has its format file.
 pub(super) fn end_making(folder: &Path) -> Result<()> {
     remove(folder, UNFINISHED_FILE)
 }
 
-/// Sets the cluster in `folder` aside for the empty folder `member`, and gives its new place.
+/// Sets the cluster in `folder` aside because the member folder `member` is empty, and returns the cluster's new path.
 pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
     private::create_folder(member)
         .and_then(|()| member.parent().map_or(Ok(()), sync))
@@ -104,7 +107,7 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
     let (name, mut random) = (name.context("too many clusters are set aside")?, [0; 16]);
     aws_lc_rs::rand::fill(&mut random).ok().context("the system gives no random bytes")?;
     let (aside, mark) = (folder.join(&name), format!("new-tables-{:032x}", u128::from_be_bytes(random)));
-    // The mark comes last, so that the next start undoes whatever a crash leaves of this.
+    // Write the mark last, so that the next start undoes these steps if a crash interrupts them.
     write_atomically(&folder.join(TRIAL_FILE), format!("{name} {mark}").as_bytes())?;
     fs::rename(folder.join("data"), &aside).and_then(|()| sync(folder))?;
     private::create(&member.join(mark))
@@ -118,8 +121,9 @@ pub(super) fn begin_trial(folder: &Path, member: &Path) -> Result<PathBuf> {
     Ok(aside)
 }
 
-/// Puts the old cluster back, unless `member` is the folder for which it was set aside. One on trial has no commit that
-/// is not the others' too, and one without a format has passed [`check_origin`]. Any other stays where it is.
+/// Puts the old cluster back, unless `member` is the folder for which it was set aside. The present cluster is deleted
+/// only if it is on trial, and so has no commit that the others lack, or if it has no format file, and so has passed
+/// [`check_origin`]. Any other cluster stays where it is.
 pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
     let Some((aside, mark)) = read_trial(folder)? else { return Ok(()) };
     let has = |place: &Path, name: &str| {
@@ -138,7 +142,7 @@ pub(super) fn undo_other_trial(folder: &Path, member: &Path) -> Result<()> {
     end_trial(folder)
 }
 
-/// The place of the cluster that waits, and the name of the mark.
+/// The path of the cluster that is set aside, and the name of the mark file. `None` outside a trial.
 fn read_trial(folder: &Path) -> Result<Option<(PathBuf, String)>> {
     let path = folder.join(TRIAL_FILE);
     let names = match fs::read_to_string(&path) {
@@ -149,7 +153,7 @@ fn read_trial(folder: &Path) -> Result<Option<(PathBuf, String)>> {
     Ok(Some((folder.join(name), mark.to_owned())))
 }
 
-/// From now on the present cluster stays.
+/// Ends the trial, so that the present cluster stays.
 pub(super) fn end_trial(folder: &Path) -> Result<()> {
     remove(folder, TRIAL_FILE)
 }

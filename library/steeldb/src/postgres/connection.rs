@@ -1,4 +1,4 @@
-//! A connection to the replica's PostgreSQL. After an `Err` it is of no use, unless that is a [`Report`].
+//! A connection to the replica's PostgreSQL. After an `Err` other than a [`Report`], the connection is unusable.
 
 use std::path::Path;
 
@@ -12,7 +12,7 @@ use crate::messages::{Mode, Step};
 use crate::protocol::Report;
 use crate::wire::{self, Frame};
 
-/// How the connections of [`Role::Export`] are found.
+/// The `application_name` by which the connections of [`Role::Export`] are found.
 pub const EXPORT: &str = "steeldb export";
 
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ pub enum Role {
     Owner,
     /// Applies effects, with triggers off. No timeout may end it, and it is never the victim of a deadlock.
     Apply,
-    /// Runs the ordered statements of release 23865a62, with the same precedence.
+    /// Runs the ordered statements of release 23865a62. Like [`Role::Apply`], it is never the victim of a deadlock.
     Ordered,
     /// Runs a transaction that is not ordered, and never commits.
     Speculative,
@@ -42,9 +42,9 @@ impl std::fmt::Display for Ended {
 pub struct Connection {
     stream: UnixStream,
     input: BytesMut,
-    /// What is queued. It is written while answers are read, so that a long pipeline cannot block both sides.
+    /// The queued messages. They are written while answers are read, so that a long pipeline cannot block both sides.
     output: BytesMut,
-    /// The number of the server's process.
+    /// The id of the PostgreSQL process that serves this connection.
     pub process: u32,
 }
 
@@ -58,7 +58,7 @@ impl Connection {
                 ["user", "applier"],
                 ["deadlock_timeout", "20d"],
                 ["search_path", "pg_catalog"],
-                // A plan is made once, maybe while its table is still empty.
+                // Forbid sequential scans, because each plan is made only once, perhaps while its table is still empty.
                 ["plan_cache_mode", "force_generic_plan"],
                 ["enable_seqscan", "off"],
             ],
@@ -74,13 +74,13 @@ impl Connection {
         Ok(connection)
     }
 
-    /// Runs the replica's own SQL, which must succeed. Gives the first column of the rows, or the lines of a COPY.
+    /// Runs the replica's own SQL, which must succeed. Returns the first column of the rows, or the lines of a COPY.
     pub async fn run(&mut self, sql: &str) -> Result<Vec<Bytes>> {
         self.queue_query(sql);
         self.ready().await
     }
 
-    /// The same for a query of one value.
+    /// Runs the replica's own query for a single value, and returns that value as text.
     pub async fn text(&mut self, sql: &str) -> Result<String> {
         Ok(String::from_utf8(self.run(sql).await?.pop().context("a query gives no value")?.into())?)
     }
@@ -95,7 +95,8 @@ impl Connection {
         wire::put(&mut self.output, b'c', &[]);
     }
 
-    /// Queues a client's statement, which PostgreSQL takes only if it is one.
+    /// Queues a client's statement in the extended protocol, in which PostgreSQL refuses a text with several
+    /// statements.
     pub fn queue_step(&mut self, step: &Step) {
         self.queue_prepare("", &step.sql, &step.types);
         let output = &mut self.output;
@@ -109,7 +110,8 @@ impl Connection {
         }
     }
 
-    /// Queues a step and a Sync. A simple query costs PostgreSQL less, and without a semicolon it is one statement too.
+    /// Queues a step and a Sync. A step without parameters or semicolons is sent as a simple query, which costs
+    /// PostgreSQL less and cannot hold several statements either.
     pub fn queue_single(&mut self, step: &Step) {
         if step.is_plain() && !step.sql.contains([';', '$']) {
             return self.queue_query(&step.sql);
@@ -118,14 +120,14 @@ impl Connection {
         self.queue_sync();
     }
 
-    /// `types` is the end of the message Parse, or empty.
+    /// Queues a Parse message. `types` is the end of that message, with the parameters' types, or empty.
     pub fn queue_prepare(&mut self, name: &str, sql: &str, types: &[u8]) {
         let types: &[u8] = if types.is_empty() { &[0; 2] } else { types };
         wire::put(&mut self.output, b'P', &[name.as_bytes(), b"\0", sql.as_bytes(), b"\0", types]);
     }
 
-    /// Queues a run of a prepared statement. Parameters and results are in the binary format, which for a text is that
-    /// text.
+    /// Queues the execution of a prepared statement. Parameters and results are in the binary format, which for the
+    /// type `text` is the text itself.
     pub fn queue_execute(&mut self, name: &str, parameters: &[&[u8]]) {
         let lengths: Vec<_> = parameters.iter().map(|value| (value.len() as u32).to_be_bytes()).collect();
         let count = (parameters.len() as u16).to_be_bytes();
@@ -136,18 +138,19 @@ impl Connection {
         wire::put(&mut self.output, b'E', &[&[0; 5]]);
     }
 
-    /// The same for a statement that runs once.
+    /// Like [`Self::queue_execute`], for an unnamed statement that runs once.
     pub fn queue_call(&mut self, sql: &str, parameters: &[&[u8]]) {
         self.queue_prepare("", sql, &[]);
         self.queue_execute("", parameters);
     }
 
-    /// PostgreSQL sends answers at a Sync, and after an error it skips all up to the next.
+    /// Queues a Sync. PostgreSQL sends its answers at a Sync, and after an error it skips all messages up to the next
+    /// one.
     pub fn queue_sync(&mut self) {
         wire::put(&mut self.output, b'S', &[]);
     }
 
-    /// Runs a statement that must succeed, and gives its rows.
+    /// Runs a statement that must succeed, and returns its rows.
     pub async fn call(&mut self, sql: &str, parameters: &[&[u8]]) -> Result<Vec<Vec<Option<Bytes>>>> {
         self.queue_call(sql, parameters);
         self.queue_sync();
@@ -158,7 +161,8 @@ impl Connection {
         Ok(rows)
     }
 
-    /// Reads to the end of a query or to a Sync, with no error on the way. Gives what `run` gives.
+    /// Reads up to the next ReadyForQuery, and fails on any error. Returns the first column of the rows, or the lines
+    /// of a COPY.
     pub async fn ready(&mut self) -> Result<Vec<Bytes>> {
         let mut values = Vec::new();
         while let Some(row) = self.row().await? {
@@ -167,7 +171,7 @@ impl Connection {
         Ok(values)
     }
 
-    /// The next row before that end.
+    /// The next row, or `None` at the next ReadyForQuery.
     pub async fn row(&mut self) -> Result<Option<Vec<Option<Bytes>>>> {
         loop {
             let Frame { kind, mut body } = self.next().await?;
@@ -182,7 +186,7 @@ impl Connection {
         }
     }
 
-    /// Reads to that end, and gives the tag of each statement.
+    /// Reads up to the next ReadyForQuery, and returns the command tag of each statement.
     pub async fn tags(&mut self) -> Result<Vec<String>> {
         let mut tags = Vec::new();
         loop {
@@ -196,7 +200,7 @@ impl Connection {
         }
     }
 
-    /// Reads on to the end after an error.
+    /// After an ErrorResponse with this `body`, reads up to the next ReadyForQuery and returns the error.
     async fn failure(&mut self, body: &[u8]) -> anyhow::Error {
         loop {
             match self.next().await {
@@ -207,7 +211,7 @@ impl Connection {
         }
     }
 
-    /// Writes what is queued, whose answers are read later.
+    /// Writes the queued messages without reading their answers.
     pub async fn flush(&mut self) -> Result<()> {
         Ok(self.stream.write_all_buf(&mut self.output).await?)
     }

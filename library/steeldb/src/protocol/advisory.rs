@@ -8,17 +8,19 @@ use super::Report;
 pub struct AdvisoryLock {
     #[prost(sint64, tag = "1")]
     pub key: i64,
-    /// Whether the key was given as two halves, which makes it another lock.
+    /// Whether the key was given as two 32-bit halves. PostgreSQL treats such a lock as distinct from one with a 64-bit
+    /// key.
     #[prost(bool, tag = "2")]
     pub is_pair: bool,
     #[prost(bool, tag = "3")]
     pub is_shared: bool,
 }
 
-/// All locks that a connection is to have from now on.
+/// The complete set of advisory locks that a connection is to hold.
 #[derive(Clone, PartialEq, Message)]
 pub struct Holding {
-    /// None if it has had none. No transaction has the number of a holder.
+    /// The connection's number as a holder, or `None` if it has no locks yet. Holders and transactions never share a
+    /// number.
     #[prost(uint64, optional, tag = "1")]
     pub holder: Option<u64>,
     #[prost(message, repeated, tag = "2")]
@@ -28,7 +30,7 @@ pub struct Holding {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LockRefusal {
     Held,
-    /// Only by connections whose proxies are silent. A few seconds will tell whether they are gone.
+    /// The lock is held only by connections whose proxies are silent. A few seconds will tell whether those are gone.
     Expiring,
     TooMany,
     /// The locks that the connection had have expired.

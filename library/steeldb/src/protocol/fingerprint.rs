@@ -1,8 +1,8 @@
 //! The hash of an answer, by which replicas confirm what the master has said.
 //!
-//! Rows without an order are hashed one by one and added up, so an answer of any length needs no memory. Whoever knows
-//! the key can find other rows with the same sum. But the master learns it only after it has answered (MSet-Add-Hash,
-//! of Clarke, Devadas, van Dijk, Gassend and Suh, 2003).
+//! Unordered rows are hashed one by one and the hashes are added up, so an answer of any length needs no memory.
+//! Whoever knows the key can find other rows with the same sum, but the master learns the key only after it has
+//! answered (MSet-Add-Hash, of Clarke, Devadas, van Dijk, Gassend and Suh, 2003).
 
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
@@ -15,14 +15,14 @@ pub struct Fingerprint {
     rows: Rows,
     local_columns: Vec<u32>,
     is_copy: bool,
-    /// All that has an order.
+    /// The hash of all parts of the answer whose order counts.
     whole: Sha256,
     sum: u128,
     count: u64,
     error: Option<String>,
 }
 
-/// How the first row of a COPY in the binary format begins, and the message that ends it.
+/// The header with which the first row of a COPY in the binary format begins. `BINARY_END` is its trailer.
 const BINARY_HEAD: &[u8] = b"PGCOPY\n\xff\r\n\0\0\0\0\0\0\0\0\0";
 const BINARY_END: &[u8] = b"\xff\xff";
 
@@ -41,7 +41,7 @@ impl Fingerprint {
         }
     }
 
-    /// Adds the next piece. Where the pieces end does not matter.
+    /// Adds the next piece of the answer. The result does not depend on how the answer is split into pieces.
     pub fn add(&mut self, piece: &Answer) {
         let local: Vec<u8> = piece.local_columns.iter().flat_map(|column| column.to_be_bytes()).collect();
         let local = Some(&local[..]).filter(|it| !it.is_empty());

@@ -16,27 +16,29 @@ pub struct Report {
     pub code: String,
     #[prost(string, tag = "2")]
     pub message: String,
-    /// By their letters in the protocol.
+    /// The other fields, by their letters in PostgreSQL's protocol.
     #[prost(btree_map = "uint32, string", tag = "3")]
     fields: BTreeMap<u32, String>,
 }
 
-/// Severity, detail, hint, position, its like in an inner statement, that statement, context, the five names, and the
-/// routine, by which drivers tell some errors apart.
+/// The letters of the fields that are kept: severity, detail, hint, position, internal position, internal query,
+/// context, the five object names, and the routine, by which drivers tell some errors apart.
 const LETTERS: &[u8] = b"VDHPpqWstcdnR";
 
-/// PostgreSQL's source files that write tables, temporary files and the status of transactions, or number those.
+/// PostgreSQL's source files that write tables, temporary files and the status of transactions, or assign transaction
+/// ids.
 const STORAGE_SOURCES: [&str; 6] = ["md.c", "fd.c", "buffile.c", "slru.c", "varsup.c", "multixact.c"];
 
-/// The classes and codes of a lack of resources, an operator's doing, a failing system, and damage.
+/// The SQLSTATE classes and codes of insufficient resources, operator intervention, system errors, and corruption.
 const TROUBLES: [&str; 5] = ["53", "57", "58", "XX001", "XX002"];
 
-/// PostgreSQL's routines whose errors say nothing of the server: RAISE takes any code, and the other misses a file for
-/// any number that is no tablespace. A plain `RAISE;` keeps the routine of the error that it passes on.
-const OBEDIENT_ROUTINES: [&str; 2] = ["exec_stmt_raise", "pg_tablespace_location"];
+/// PostgreSQL's routines whose error codes say nothing about the server's health. RAISE takes any code, and
+/// `pg_tablespace_location` reports a missing file for any number that is no tablespace. A plain `RAISE;` keeps the
+/// routine of the error that it passes on.
+const ROUTINES_WITH_REQUESTED_CODES: [&str; 2] = ["exec_stmt_raise", "pg_tablespace_location"];
 
-/// The one function of ours that raises a replica's own trouble. Clusters keep the text with which they were set up, so
-/// only the error's context can mark it.
+/// The only function of steeldb that uses RAISE for a real fault of the replica. Existing clusters keep the function's
+/// text from their setup, so only the error's context can identify such a fault.
 const TROUBLE_FUNCTION: &str = "steeldb.rank_new_objects()";
 
 const FIELD_CHARACTERS_MAX: usize = 4096;
@@ -58,7 +60,7 @@ impl Report {
         Self::new("54000", format!("a transaction takes at most {TRANSACTION_LOCKS_MAX} advisory locks; split it"))
     }
 
-    /// Less than a warning, of which some frameworks can make an error.
+    /// A report of severity NOTICE. That is below WARNING, which some frameworks can turn into an error.
     pub fn notice(message: &str) -> Self {
         let mut notice = Self::new("00000", message);
         notice.fields.insert(b'V'.into(), "NOTICE".to_owned());
@@ -75,13 +77,13 @@ impl Report {
         self
     }
 
-    /// It counts characters from 1.
+    /// Sets the error's position in the statement, in characters counted from 1.
     pub fn with_position(mut self, position: usize) -> Self {
         self.fields.insert(b'P'.into(), position.to_string());
         self
     }
 
-    /// For a statement that this text precedes.
+    /// Shifts the error's position, for a statement that follows `text` in the application's query.
     pub fn behind(self, text: &str) -> Self {
         match self.field(b'P').and_then(|position| position.parse::<usize>().ok()) {
             Some(position) => self.with_position(position.saturating_add(text.chars().count())),
@@ -102,10 +104,11 @@ impl Report {
         };
         let fields = LETTERS.iter().filter_map(|letter| Some((u32::from(*letter), text(*letter)?))).collect();
         let code = text(b'C').unwrap_or_default();
-        // A read-only disk passes for a missing privilege, and a quota for an internal error. Only their source tells.
+        // PostgreSQL reports a read-only disk as a missing privilege, and a disk quota as an internal error. Only the
+        // source file that raised the error tells them apart.
         let is_of_storage = text(b'F').is_some_and(|file| STORAGE_SOURCES.contains(&&*file));
         let is_disguised = is_of_storage && ["42501", "54000", "XX000"].contains(&&*code);
-        // `steeldb.refuse` raises the code that passes a client's handlers.
+        // `steeldb.refuse` raises `assert_failure` (P0004), which a client's `WHEN OTHERS` does not catch.
         let is_refusal = code == "P0004" && text(b's').is_some_and(|schema| schema == "steeldb");
         let message = text(b'M').unwrap_or_default();
         let code = if is_disguised {
@@ -126,7 +129,7 @@ impl Report {
         self.field(b'R')
     }
 
-    /// Whether PostgreSQL ends the connection with it.
+    /// Whether PostgreSQL ends the connection with this error.
     pub fn is_fatal(&self) -> bool {
         matches!(self.field(b'V'), Some("FATAL" | "PANIC"))
     }
@@ -135,24 +138,24 @@ impl Report {
         self.code.starts_with("40")
     }
 
-    /// Whether it is of a foreign key, or of a unique or exclusion constraint. They also see rows newer than the
-    /// snapshot.
+    /// Whether the error is the violation of a foreign key, or of a unique or exclusion constraint. Those checks also
+    /// see rows that are newer than the snapshot.
     pub fn sees_later_commits(&self) -> bool {
         matches!(&self.code[..], "23001" | "23503" | "23505" | "23P01")
     }
 
-    /// Whether it may come of one replica's timing or resources, so that no other could confirm it. This goes by the
-    /// code alone, as proxies of release 23865a62 do.
+    /// Whether the error may stem from one replica's timing or resources, so that no other replica could confirm it.
+    /// This goes by the code alone, as proxies of release 23865a62 do.
     pub fn is_circumstantial(&self) -> bool {
         self.is_conflict() || self.is_among(&TROUBLES) || self.code == "55P03"
     }
 
-    /// Whether it comes of a full disk or memory, of damage, or of an operator.
+    /// Whether the error is a fault of this replica: a full disk or memory, damage, or an operator's intervention.
     pub fn is_own_trouble(&self) -> bool {
         self.is_genuine(&TROUBLES)
     }
 
-    /// Whether it comes of a disk that is full, failing or damaged.
+    /// Whether the error stems from a disk that is full, failing or damaged.
     pub fn is_of_disk(&self) -> bool {
         self.is_genuine(&["53100", "58", "XX001", "XX002"])
     }
@@ -170,10 +173,10 @@ impl Report {
         self.is_genuine(&["40P01"])
     }
 
-    /// Whether it is of these classes, and not just because a statement has asked for it. Every replica would meet
-    /// that, and all would stop.
+    /// Whether the code is in one of `classes`, and not merely because a statement asked for that code. Every replica
+    /// would meet such a requested error, and all of them would stop.
     fn is_genuine(&self, classes: &[&str]) -> bool {
-        let is_asked_for = self.routine().is_some_and(|routine| OBEDIENT_ROUTINES.contains(&routine));
+        let is_asked_for = self.routine().is_some_and(|routine| ROUTINES_WITH_REQUESTED_CODES.contains(&routine));
         let is_ours = self.field(b'W').is_some_and(|context| context.contains(TROUBLE_FUNCTION));
         self.is_among(classes) && (is_ours || !is_asked_for)
     }
@@ -182,12 +185,12 @@ impl Report {
         classes.iter().any(|class| self.code.starts_with(class))
     }
 
-    /// Appends it as an ErrorResponse.
+    /// Appends the report as an ErrorResponse.
     pub fn put_error(&self, severity: &str, output: &mut BytesMut) {
         self.put(b'E', severity, output);
     }
 
-    /// Appends it as a NoticeResponse.
+    /// Appends the report as a NoticeResponse.
     pub fn put_notice(&self, output: &mut BytesMut) {
         let severity = self.field(b'V').filter(|it| ["NOTICE", "INFO", "LOG", "DEBUG"].contains(it));
         self.put(b'N', severity.unwrap_or("WARNING"), output);
@@ -199,7 +202,7 @@ impl Report {
         for (letter, value) in
             [(b'S', severity), (b'V', severity), (b'C', &self.code), (b'M', &self.message)].into_iter().chain(others)
         {
-            // A zero byte from the master would begin a field of its choice, such as another code.
+            // Drop zero bytes. With one, a faulty master could begin a field of its choice, such as another code.
             body.extend([letter].into_iter().chain(value.bytes().filter(|byte| *byte != 0)).chain([0]));
         }
         wire::put(output, kind, &[&body, b"\0"]);

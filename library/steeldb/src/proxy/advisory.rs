@@ -8,12 +8,12 @@ use crate::messages::Verdict;
 use crate::protocol::{Action, AdvisoryLock, Holding, LockRefusal, Report};
 use crate::sql::{self, Class, Token, Tokens};
 
-/// A query whose only column calls a function for the advisory locks of sessions.
+/// A query whose only column calls a function that takes or releases a session-level advisory lock.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Call {
     pub function: Function,
     pub is_shared: bool,
-    /// The statement that gives the key in its place, as a column of the same name.
+    /// The query rewritten to return the lock's key instead of calling the function, in a column of the same name.
     pub key_query: String,
 }
 
@@ -24,23 +24,24 @@ pub enum Function {
     Unlock,
 }
 
-/// The lock that a call means, and the settings that end a wait for it.
+/// The lock that a call asks for, and the timeouts that end a wait for it.
 pub struct LockRequest {
     pub lock: AdvisoryLock,
     pub lock_timeout: Option<Duration>,
     pub statement_timeout: Option<Duration>,
 }
 
-/// Dropping it releases them.
+/// The session-level advisory locks of one connection. Dropping this value releases them.
 pub struct AdvisoryLocks {
     order: Order,
-    /// The number by which the replicas know them, while there are any.
+    /// The number by which the replicas know this connection's locks. `None` while it has none.
     holder: Option<u64>,
-    /// How often each was taken.
+    /// How often each lock was taken.
     counts: BTreeMap<AdvisoryLock, u64>,
 }
 
-/// Stands for a holder of which it is not known what the replicas have. They have none with this number.
+/// A holder number that no replica knows. It replaces the real number once the proxy cannot tell which locks the
+/// replicas still grant, so that commits fail.
 const GIVEN_UP: u64 = u64::MAX;
 
 impl Call {
@@ -69,7 +70,7 @@ impl Call {
         Some(Self { function, is_shared: plain.is_some(), key_query })
     }
 
-    /// From the value of `key_query`.
+    /// Parses the value that `key_query` has returned.
     pub fn request(&self, value: &[u8]) -> Option<LockRequest> {
         let mut words = str::from_utf8(value).ok()?.split(' ');
         let (key, lock_timeout, statement_timeout) =
@@ -79,7 +80,7 @@ impl Call {
     }
 }
 
-/// From a time as PostgreSQL shows it. Zero has no unit, and is no limit.
+/// Parses a timeout as PostgreSQL shows it. Zero is shown without a unit, and means no limit.
 fn time_limit(shown: &str) -> Option<Duration> {
     let (number, unit) = shown.split_at(shown.find(|it: char| !it.is_ascii_digit())?);
     let units = [("ms", 1), ("s", 1000), ("min", 60_000), ("h", 3_600_000), ("d", 86_400_000)];
@@ -87,13 +88,14 @@ fn time_limit(shown: &str) -> Option<Duration> {
     Some(Duration::from_millis(millis) * number.parse().ok()?)
 }
 
-/// The statement that the replicas get, if this one begins with a call that releases all locks.
+/// If `sql` begins with a call of `pg_advisory_unlock_all`, the rewritten statement that the replicas run instead.
 pub fn unlocking_all(sql: &str) -> Option<String> {
     let (head, _, rest) = first_call(sql).filter(|(_, name, _)| name.name() == "pg_advisory_unlock_all")?;
     Some(format!("{head} steeldb.pg_advisory_unlock_all{rest}"))
 }
 
-/// The text up to the end of a query's word SELECT, the function that follows, and the text from its parenthesis on.
+/// Splits a query whose first column is a function call into the text up to and including SELECT, the function's name,
+/// and the text from its opening parenthesis on.
 fn first_call(sql: &str) -> Option<(&str, Token<'_>, &str)> {
     Tokens::new(sql).next().filter(|first| first.is_any(&["select", "with"]))?;
     let verb = sql::outer_tokens(sql).find(|token| token.is_any(&["select", "insert", "update", "delete", "merge"]));
@@ -111,33 +113,33 @@ impl AdvisoryLocks {
         Self { order, holder: None, counts: BTreeMap::new() }
     }
 
-    /// A commit names it, and fails if the locks have expired.
+    /// The holder's number. A commit names it, and fails if the locks have expired.
     pub const fn holder(&self) -> Option<u64> {
         self.holder
     }
 
-    /// Asks once.
+    /// Asks the replicas for `lock` once, without waiting for it.
     pub async fn take(&mut self, lock: AdvisoryLock) -> Result<Result<(), LockRefusal>, Report> {
         let mut counts = self.counts.clone();
         *counts.entry(lock).or_default() += 1;
         self.hold(counts).await
     }
 
-    /// False if the connection does not have it.
+    /// Releases `lock` once. Returns `false` if the connection does not hold it.
     pub async fn release(&mut self, lock: AdvisoryLock) -> Result<bool, Report> {
         let mut counts = self.counts.clone();
         let Some(count) = counts.remove(&lock) else { return Ok(false) };
         counts.extend((count > 1).then_some((lock, count - 1)));
         let released = self.hold(counts.clone()).await;
         if !matches!(released, Ok(Ok(()))) {
-            // The application is told of the loss, and is rid of it with its last lock.
+            // The locks are lost. The application is told, and can commit again once it has released its last lock.
             self.counts = counts;
             self.give_up();
         }
         released?.map(|()| true).map_err(LockRefusal::report)
     }
 
-    /// The error says that they have not lasted until now.
+    /// Releases all locks. An error means that the locks may have been lost before this call.
     pub async fn release_all(&mut self) -> Result<(), Report> {
         if self.holder.is_none() {
             return Ok(());
@@ -151,7 +153,7 @@ impl AdvisoryLocks {
     async fn hold(&mut self, counts: BTreeMap<AdvisoryLock, u64>) -> Result<Result<(), LockRefusal>, Report> {
         let holding = Holding { holder: self.holder, locks: counts.keys().copied().collect() };
         let outcome = self.order.invoke(Action::Hold(holding)).await.map_err(|why| {
-            // It may still be executed, also after a later one.
+            // The operation may still be executed, even after a later one, so the state of the locks is unknown.
             self.give_up();
             Report::new("08006", why)
         })?;
@@ -167,7 +169,7 @@ impl AdvisoryLocks {
         Ok(Ok(()))
     }
 
-    /// Ends the locks at the replicas. While the application believes that it has some, it cannot commit.
+    /// Releases the locks at the replicas. While the application believes that it holds any, it cannot commit.
     fn give_up(&mut self) {
         if let Some(holder) = std::mem::replace(&mut self.holder, (!self.counts.is_empty()).then_some(GIVEN_UP)) {
             self.order.leave(holder, Some(Duration::ZERO));

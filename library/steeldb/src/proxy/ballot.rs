@@ -1,7 +1,8 @@
-//! Counts what replicas say of a transaction: whether enough confirm it, and if not, why. It does no I/O.
+//! Counts the replicas' replies about a transaction: whether enough confirm it, and if not, why. Does no I/O.
 //!
-//! Answers need `f + 1`, of which one is correct. Effects need a quorum. Each replica keeps the locks of what it has
-//! endorsed, and two quorums share a correct one. So locks exclude each other whoever the masters were.
+//! Answers need `f + 1` replicas, of which one is correct. Effects need a quorum. Each replica keeps the locks of the
+//! effects that it has endorsed, and two quorums share a correct replica. So locks exclude each other whoever the
+//! masters were.
 
 use std::collections::BTreeMap;
 
@@ -19,15 +20,15 @@ pub struct Ballot<'a> {
     heard: Voters,
 }
 
-/// Why too few confirm.
+/// Why too few replicas confirm a transaction.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Finding {
-    /// Too few could tell, or other transactions have come between.
+    /// Too few replicas could check the transaction, or concurrent commits explain their different results.
     Unconfirmed,
-    /// A correct replica has another answer to this step, or else other effects.
+    /// A correct replica has a different answer to `step`, or different effects if `step` is `None`.
     Differs {
         step: Option<usize>,
-        /// Whether `f + 1` agree with each other, and not with the master.
+        /// Whether `f + 1` replicas agree with each other, and not with the master.
         is_against_master: bool,
     },
 }
@@ -37,10 +38,10 @@ impl<'a> Ballot<'a> {
         Self { view, expected, master, votes: Vec::new(), heard: Voters::NONE }
     }
 
-    /// Returns whether it confirms the answers.
+    /// Records a reply, and returns whether it confirms the answers.
     pub fn add(&mut self, replica: ReplicaId, reply: Reply) -> bool {
         let confirms = reply.status() == Status::Done && reply.fingerprints == self.expected;
-        // A member that is silent is among the faulty, so the others are worth waiting for.
+        // A silent or unfit member counts among the faulty, so it must not shorten the wait for the others.
         if reply.status() != Status::Unfit {
             self.heard.insert(replica);
         }
@@ -48,12 +49,13 @@ impl<'a> Ballot<'a> {
         confirms
     }
 
-    /// Those that have replied, with a vote or without.
+    /// The replicas that have replied with any status but `Unfit`, whether or not they could vote.
     pub const fn heard(&self) -> Voters {
         self.heard
     }
 
-    /// The votes of enough replicas that confirm the answers, and end the transaction alike.
+    /// The votes of a sufficient set of replicas that confirm the answers and agree on the transaction's end, if there
+    /// is one.
     pub fn agreed(&self) -> Option<Vec<&(ReplicaId, Reply)>> {
         let mut confirming = self.votes.iter().filter(|(_, reply)| reply.fingerprints == self.expected);
         confirming.find_map(|(_, reply)| {
@@ -64,8 +66,8 @@ impl<'a> Ballot<'a> {
         })
     }
 
-    /// The endorsement of these votes, with the tables that `f + 1` of them rely on. All correct replicas name a table
-    /// that the transaction has read, and a faulty one can neither add one nor leave it out.
+    /// The endorsement that `votes` share, with the `unchanged` tables that `f + 1` of them name. All correct replicas
+    /// name a table that the transaction has read, so a faulty replica can neither add a table nor leave one out.
     pub fn endorsement(&self, votes: &[&(ReplicaId, Reply)]) -> Option<Endorsement> {
         let mut voters = BTreeMap::<&String, Voters>::new();
         for (replica, reply) in votes {
@@ -77,7 +79,8 @@ impl<'a> Ballot<'a> {
         Some(Endorsement { unchanged: voters.into_keys().cloned().collect(), ..votes.first()?.1.endorsement.clone()? })
     }
 
-    /// `may_be_outdated` tells whether a replica that has seen this many commits may rightly differ at a step.
+    /// Explains why the transaction is not confirmed. `may_be_outdated(step, commits)` tells whether a replica that has
+    /// seen that many commits may rightly differ at that step.
     pub fn finding(&self, may_be_outdated: impl Fn(usize, u64) -> bool) -> Finding {
         let of_master = self
             .votes

@@ -1,4 +1,4 @@
-//! A connection's transaction block, by PostgreSQL's rules: explicit or implicit, sound or failed.
+//! A connection's transaction block, by PostgreSQL's rules: explicit or implicit, healthy or failed.
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -16,29 +16,31 @@ use crate::sql::{self, Kind};
 pub struct Block {
     group: Arc<Group>,
     cancellation: Arc<Cancellation>,
-    /// What the last commit has left.
+    /// The connection's settings and sequence values as of the last commit.
     pub session: Session,
     pub advisory_locks: AdvisoryLocks,
-    /// See [`Answer::settings`].
+    /// The settings that the open transaction has changed; see [`Answer::settings`].
     uncommitted: Settings,
-    /// Begun at the first statement that needs the replicas.
+    /// The transaction at the replicas. It begins with the first statement that needs them.
     transaction: Option<Transaction>,
-    /// Why the replicas no longer have it. Only its end helps, but drivers first go back to a savepoint.
-    doom: Option<Report>,
+    /// Why the replicas have lost the transaction. Only ending the block helps, but drivers first roll back to a
+    /// savepoint.
+    lost_because: Option<Report>,
     is_explicit: bool,
     has_failed: bool,
-    /// Whether the last statement has failed for a conflict or a timeout.
+    /// Whether the last statement failed because of a conflict or a timeout.
     was_disturbed: bool,
     pub modes: Modes,
-    /// The modes before they were changed behind so many savepoints.
+    /// The earlier modes to restore when a savepoint ends, each with the number of savepoints at the time of the
+    /// change.
     outer_modes: Vec<(usize, Modes)>,
-    /// For the application, before whatever else it gets next.
+    /// Notices to send to the application before its next message.
     pub notices: Vec<Report>,
 }
 
 impl Block {
     pub fn new(group: Arc<Group>, cancellation: Arc<Cancellation>) -> Self {
-        let (session, uncommitted, transaction, doom, modes, outer_modes, notices) = Default::default();
+        let (session, uncommitted, transaction, lost_because, modes, outer_modes, notices) = Default::default();
         let (is_explicit, has_failed, was_disturbed) = (false, false, false);
         Self {
             advisory_locks: AdvisoryLocks::new(group.order.clone()),
@@ -47,7 +49,7 @@ impl Block {
             session,
             uncommitted,
             transaction,
-            doom,
+            lost_because,
             is_explicit,
             has_failed,
             was_disturbed,
@@ -57,7 +59,7 @@ impl Block {
         }
     }
 
-    /// The byte of ReadyForQuery.
+    /// The transaction status byte of ReadyForQuery.
     pub const fn status(&self) -> u8 {
         match (self.is_explicit, self.has_failed) {
             (false, _) => b'I',
@@ -72,7 +74,7 @@ impl Block {
 
     /// Whether a statement has gone to the replicas.
     pub const fn has_begun(&self) -> bool {
-        self.transaction.is_some() || self.doom.is_some()
+        self.transaction.is_some() || self.lost_because.is_some()
     }
 
     pub const fn is_idle(&self) -> bool {
@@ -91,7 +93,7 @@ impl Block {
         self.modes = modes.or(self.modes);
     }
 
-    /// Follows a RELEASE or a ROLLBACK TO. A mode ends with either.
+    /// Updates the modes after a RELEASE or a ROLLBACK TO. Either ends the modes that were set within the savepoint.
     pub fn on_savepoints(&mut self, is_rollback: bool) {
         let untouched = self.savepoints().saturating_sub(is_rollback.into());
         while let Some((_, modes)) = self.outer_modes.pop_if(|(savepoints, _)| *savepoints > untouched) {
@@ -99,7 +101,7 @@ impl Block {
         }
     }
 
-    /// The settings that its statements meet now, as far as drivers are told of them.
+    /// The settings under which the next statement runs, as far as drivers are told of them.
     pub fn settings(&self) -> Cow<'_, Settings> {
         let mut settings = Cow::Borrowed(&self.session.settings);
         self.uncommitted.iter().for_each(|(name, value)| _ = settings.to_mut().insert(name.clone(), value.clone()));
@@ -110,7 +112,7 @@ impl Block {
         self.has_failed = true;
     }
 
-    /// An error if only the end of the block or a ROLLBACK TO may follow.
+    /// Fails if the block has failed, so that only its end or a ROLLBACK TO may follow.
     pub fn check_sound(&self) -> Result<(), Report> {
         if self.has_failed {
             return Err(Report::new(
@@ -127,20 +129,21 @@ impl Block {
         }
     }
 
-    /// Sends a statement to the master, and gives the first piece of its answer.
+    /// Sends a statement to the master, and returns the first piece of its answer.
     pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
         let (sql, is_run) = (&step.statement.sql, step.statement.mode() == Mode::Run);
         let is_recovery = sql::kind(sql)? == Kind::RollbackTo;
         let verb = sql::Tokens::new(sql).next().filter(|first| is_recovery || first.is_any(&["savepoint", "release"]));
-        // Django swallows an error at the end of a savepoint, and rolls the outer block back in silence. So it ends the
-        // transaction, whatever the master calls it, and a later statement tells of that.
+        // Django swallows an error at the end of a savepoint, and silently rolls back the outer block. So any error
+        // there, whatever the master calls it, aborts the transaction, and a later statement reports that.
         let must_succeed = self.transaction.as_ref().is_some_and(|it| it.savepoints().is_ended_by(sql));
-        let tag = verb.filter(|_| must_succeed || self.doom.is_some()).map(|verb| verb.text.to_ascii_uppercase());
+        let tag =
+            verb.filter(|_| must_succeed || self.lost_because.is_some()).map(|verb| verb.text.to_ascii_uppercase());
         if !is_recovery {
             self.check_sound()?;
         }
-        let piece = match (&self.doom, &mut self.transaction) {
-            (Some(doom), _) => Err(doom.clone()),
+        let piece = match (&self.lost_because, &mut self.transaction) {
+            (Some(lost_because), _) => Err(lost_because.clone()),
             (None, Some(transaction)) => transaction.run(step).await,
             (None, None) => {
                 let Session { settings, is_read_only, is_deferrable, .. } = &mut self.session;
@@ -165,7 +168,8 @@ impl Block {
                     (error, transaction) => {
                         let what = error.map_or_else(|| "a long answer".to_owned(), |error| error.to_string());
                         let loss = Report::retry(&format!("the master has failed the end of a savepoint ({what})"));
-                        // No check follows, so only this finds a master that always does so.
+                        // Count the failure against the master. No check follows, so nothing else would expose a master
+                        // that always fails here.
                         match transaction {
                             Some(transaction) => transaction.count(loss).await,
                             None => loss,
@@ -213,28 +217,29 @@ impl Block {
 
     /// Aborts the transaction at the replicas.
     pub fn give_up(&mut self, why: Report) -> Report {
-        (self.transaction, self.doom) = (None, Some(why.clone()));
+        (self.transaction, self.lost_because) = (None, Some(why.clone()));
         why
     }
 
-    /// Has the answers so far confirmed, if that can be done before the end.
+    /// Has other replicas confirm the answers so far, if the block is explicit and read-only.
     pub async fn confirm(&mut self) -> Result<(), Report> {
         let Some(transaction) = self.transaction.as_mut().filter(|_| self.is_explicit) else { return Ok(()) };
         let confirmed = transaction.confirm().await;
         confirmed.map_err(|report| self.give_up(report))
     }
 
-    /// See [`Transaction::rehearse`].
-    pub async fn rehearse_implicit_end(&mut self) -> Result<(), Report> {
+    /// See [`Transaction::check_early`].
+    pub async fn check_implicit_block_early(&mut self) -> Result<(), Report> {
         let Some(transaction) = self.transaction.as_mut().filter(|_| !self.is_explicit) else { return Ok(()) };
-        let rehearsed = transaction.rehearse().await;
-        rehearsed.map_err(|report| self.give_up(report))
+        let checked_early = transaction.check_early().await;
+        checked_early.map_err(|report| self.give_up(report))
     }
 
-    /// COMMIT. Gives false if the block had failed, and was rolled back. If the replicas have lost it, that is an error:
-    /// drivers ignore the tag, and the application may have caught the first error, which PostgreSQL would not give.
+    /// Runs COMMIT. Returns `false` if the block had failed and was rolled back. If the replicas have lost the
+    /// transaction, returns an error instead: drivers ignore the command tag, and the application may have caught the
+    /// first error, which plain PostgreSQL would not have raised.
     pub async fn commit(&mut self) -> Result<bool, Report> {
-        if self.has_failed && self.doom.is_none() {
+        if self.has_failed && self.lost_because.is_none() {
             self.roll_back().await;
             return Ok(false);
         }
@@ -245,7 +250,8 @@ impl Block {
         Ok(true)
     }
 
-    /// ROLLBACK, with its check: else a master that makes an application give up is never found out.
+    /// Runs ROLLBACK, and still has the answers checked. Otherwise a master that makes an application give up would
+    /// never be exposed.
     pub async fn roll_back(&mut self) {
         match (self.was_disturbed, self.end()) {
             (true, Ok(Some(transaction))) => transaction.abandon().await,
@@ -270,7 +276,7 @@ impl Block {
         (self.is_explicit, self.has_failed, self.was_disturbed, self.modes) = (false, false, false, Modes::default());
         self.uncommitted.clear();
         self.outer_modes.clear();
-        self.doom.take().map_or(Ok(self.transaction.take()), Err)
+        self.lost_because.take().map_or(Ok(self.transaction.take()), Err)
     }
 }
 
@@ -290,7 +296,7 @@ mod tests {
     use crate::protocol::{Reply, Request, Script, Status, unmarked};
     use crate::proxy::masters::Masters;
 
-    /// The only member of a group. It has no database, and fails each RELEASE with this code.
+    /// The only member of a test group. It has no database, and fails each RELEASE with the given code.
     struct Failing(&'static str);
 
     impl Service for Failing {
@@ -325,7 +331,7 @@ mod tests {
     async fn a_master_that_fails_the_end_of_a_savepoint_is_counted_against_once() {
         const TIMEOUT: Duration = Duration::from_secs(120);
         let step = |sql: &str| Step { statement: messages::Step::run(sql), ..Step::default() };
-        // The second is circumstantial, which is counted for any statement.
+        // The second code is circumstantial, and such an error counts against the master for any statement.
         for (code, told) in [("22012", "40001"), ("53200", "53200")] {
             let folder = tempfile::tempdir().unwrap();
             let local = LocalGroup::create(&folder, 1).unwrap();

@@ -1,7 +1,7 @@
-//! Whether the application has asked, on another connection, to cancel what a connection is doing.
+//! Tracks whether the application has asked, on another connection, to cancel what a connection is doing.
 //!
-//! A request can come at any moment, also while no replica runs a statement. So it stands until the connection's next
-//! batch of messages.
+//! A request can come at any moment, even while no replica runs a statement. So it stays in force until the
+//! connection's next batch of messages.
 
 use std::sync::Arc;
 
@@ -12,14 +12,14 @@ use crate::protocol::Report;
 
 pub struct Cancellation {
     group: Arc<Group>,
-    /// The secret with which it is requested.
+    /// The secret that a CancelRequest for this connection must carry.
     pub key: u64,
     is_requested: watch::Sender<bool>,
 }
 
 impl Cancellation {
     pub fn new(group: Arc<Group>) -> Self {
-        // Its first half is the process number, which drivers keep in an int4.
+        // Clear the top bit: the key's first half serves as the process id, which drivers keep in a signed int4.
         let (key, is_requested) = (u64::from_be_bytes(random()) >> 1, watch::Sender::new(false));
         group.cancellations().insert(key, is_requested.clone());
         Self { group, key, is_requested }
@@ -39,7 +39,7 @@ impl Cancellation {
         if *self.is_requested.borrow() { Err(cancelled()) } else { Ok(()) }
     }
 
-    /// Waits for a request, and gives the error for it.
+    /// Waits for a request to cancel, and returns the error for the cancelled statement.
     pub async fn requested(&self) -> Report {
         _ = self.is_requested.subscribe().wait_for(|is_requested| *is_requested).await;
         cancelled()

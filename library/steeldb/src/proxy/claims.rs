@@ -1,6 +1,6 @@
 //! Lets transactions at different masters wait for each other's rows, as they would at one master.
 //!
-//! It only saves work. A conflict that it misses is found when the first of the two commits.
+//! This only saves work. A conflict that it misses is found when the first of the two transactions commits.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 
-/// Nothing looks for deadlocks here, so a wait ends when PostgreSQL would look for one.
+/// The longest wait for a claim. Nothing detects deadlocks here, so a wait ends when PostgreSQL would check for one.
 const WAIT_MAX: Duration = Duration::from_secs(1);
 
 const CLAIMS_PER_TRANSACTION_MAX: usize = 1024;
@@ -32,7 +32,8 @@ impl Claims {
 }
 
 impl Claimant {
-    /// Says whether it had to wait for another transaction.
+    /// Claims `target`, waiting up to [`WAIT_MAX`] for a transaction that has claimed it. Returns whether it had to
+    /// wait.
     pub async fn claim(&mut self, target: u64) -> bool {
         let mut has_waited = false;
         let waiting = async {

@@ -16,9 +16,9 @@ pub struct Cursors(HashMap<String, Cursor>);
 struct Cursor {
     columns: Option<Bytes>,
     rows: VecDeque<Bytes>,
-    /// Whether the transaction that has declared it has committed.
+    /// Whether the transaction that declared the cursor has committed.
     is_confirmed: bool,
-    /// Until then, how many of its savepoints are older.
+    /// Until that commit: the number of the transaction's savepoints that are older than the cursor.
     savepoints: usize,
 }
 
@@ -62,7 +62,7 @@ impl Cursors {
             .sum()
     }
 
-    /// Keeps or drops those of the transaction that has ended.
+    /// At the end of a transaction, keeps its cursors if it has committed, and drops them otherwise.
     pub fn on_end(&mut self, has_committed: bool) {
         self.0.retain(|_, cursor| {
             cursor.is_confirmed |= has_committed;
@@ -70,7 +70,7 @@ impl Cursors {
         });
     }
 
-    /// Follows a RELEASE or a ROLLBACK TO that has left so many savepoints.
+    /// Updates the cursors after a RELEASE or a ROLLBACK TO that has left `left` savepoints.
     pub fn on_savepoints(&mut self, left: usize, is_rollback: bool) {
         self.0.retain(|_, cursor| cursor.is_confirmed || !is_rollback || cursor.savepoints < left);
         self.0.values_mut().for_each(|cursor| cursor.savepoints = cursor.savepoints.min(left));
@@ -80,7 +80,7 @@ impl Cursors {
         self.0.clear();
     }
 
-    /// Answers a FETCH, MOVE or CLOSE of one of them.
+    /// Answers a FETCH, MOVE or CLOSE of a cursor WITH HOLD. `None` for any other statement.
     pub fn answer(&mut self, statement: &Step) -> Option<Result<Answer, Report>> {
         let (sql, is_run) = (&statement.sql, statement.mode() == Mode::Run);
         let verb = Tokens::new(sql).next().filter(|first| first.is_any(&["fetch", "move", "close"]))?;

@@ -1,4 +1,4 @@
-//! The replicas, as all connections of a proxy share them.
+//! The proxy's view of the replica group, shared by all of its connections.
 
 use std::collections::HashMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -14,12 +14,12 @@ use super::claims::Claims;
 use super::masters::{Masters, Records};
 use super::order::Order;
 use crate::limits::PART_BYTES;
-use crate::protocol::{Reply, Request, Status, Wish, marked};
+use crate::protocol::{Reply, Request, RequestKind, Status, marked};
 
 const SIGN_OF_LIFE_PAUSE: Duration = Duration::from_secs(1);
 
-/// For so long after a value was drawn from a sequence, all transactions have one master. Several would draw the same
-/// values.
+/// For this long after a value was drawn from a sequence, all transactions use one master. Several masters would draw
+/// the same values.
 const DRAWING_PAUSE: Duration = Duration::from_secs(60);
 
 pub struct Group {
@@ -31,7 +31,7 @@ pub struct Group {
     pub claims: Claims,
     /// Rate-limits the log lines about the disks of masters.
     pub disk_pace: LogPace,
-    /// By the secret keys of connections: whether each is cancelled.
+    /// The cancellation flag of each connection, by the connection's secret key.
     cancellations: Mutex<HashMap<u64, watch::Sender<bool>>>,
 }
 
@@ -70,7 +70,8 @@ impl Group {
         lock(&self.cancellations)
     }
 
-    /// Waits this long for the reply, as long as the member shows signs of life. Silence is [`Status::Unfit`].
+    /// Sends a request, and waits up to `time_max` for the reply while the member answers pings. Silence yields
+    /// [`Status::Unfit`].
     pub async fn ask(&self, member: u32, request: Request, time_max: Duration) -> Reply {
         let ping = Request { transaction: request.transaction, ..Request::default() };
         let silence = async {
@@ -94,7 +95,7 @@ impl Group {
     async fn send_in_parts(&self, member: u32, mut request: Request) -> Reply {
         while request.script.len() > PART_BYTES {
             let script = request.script.split_to(PART_BYTES);
-            let reply = self.send(member, &Request { wish: Wish::Upload.into(), script, ..request }).await;
+            let reply = self.send(member, &Request { kind: RequestKind::Upload.into(), script, ..request }).await;
             if reply.status() != Status::Done {
                 return reply;
             }

@@ -1,11 +1,11 @@
-//! The statements that the proxy answers itself, or in part: those about transactions and about what a connection
-//! keeps.
+//! The statements that the proxy answers itself, wholly or in part: those about transactions and about a connection's
+//! state.
 
 use crate::protocol::Report;
 use crate::sql::{self, Token, Tokens};
 
 pub enum Local {
-    /// With its tag.
+    /// BEGIN or START TRANSACTION, with its command tag.
     Begin(&'static str, Modes),
     End {
         commits: bool,
@@ -13,15 +13,15 @@ pub enum Local {
     },
     SetTransaction(Modes),
     SetSession(Modes),
-    /// RESET of one setting, or of all, with its tag.
+    /// RESET of one setting, or of all, with its command tag.
     Reset(&'static str, Option<String>),
     /// DEALLOCATE of one prepared statement, or of all.
     Deallocate(Option<String>),
     DiscardAll,
     DiscardSequences,
-    /// With the ANALYZE that it includes.
+    /// VACUUM, with the ANALYZE statement that it includes, if any.
     Vacuum(Option<String>),
-    /// Nothing but this tag.
+    /// A statement that does nothing here, and is answered with this command tag.
     Nothing(&'static str),
 }
 
@@ -32,7 +32,7 @@ pub struct Modes {
     pub is_deferrable: Option<bool>,
 }
 
-/// `None` for a statement that goes to the replicas as it is.
+/// Recognises a statement that the proxy handles itself. `None` if the statement goes to the replicas unchanged.
 pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
     if Tokens::new(sql).next().is_some_and(|first| first.is_any(&["select", "insert", "update", "delete"])) {
         return Ok(None);
@@ -58,7 +58,7 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         ["set", "transaction", ref modes @ ..] => Local::SetTransaction(Modes::parse(modes)?),
         ["set", "session", "characteristics", "as", ref modes @ ..] => Local::SetSession(Modes::parse(modes)?),
         ["set", "session", "authorization", "default"] => Local::Nothing("SET"),
-        // There is only that role. Flyway sets it again after each step.
+        // Setting the role `client` changes nothing, since clients have no other. Flyway sets it again after each step.
         ["set", "role", ref role @ ..] | ["set", "session" | "local", "role", ref role @ ..] if is_own_role(role) => {
             Local::Nothing("SET")
         }
@@ -72,11 +72,11 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
         ["discard", "sequences"] => Local::DiscardSequences,
         ["discard", "plans"] => Local::Nothing("DISCARD PLANS"),
         ["discard", "temp" | "temporary"] => Local::Nothing("DISCARD TEMP"),
-        // It exists. Rails writes this into every dump of a schema.
+        // The extension always exists. Rails writes this statement into every dump of a schema.
         ["create", "extension", "if", "not", "exists", "plpgsql" | "\"plpgsql\"", ..] => {
             Local::Nothing("CREATE EXTENSION")
         }
-        // LISTEN is refused, so there is nothing to end.
+        // LISTEN is refused, so UNLISTEN has nothing to end.
         ["unlisten", _] => Local::Nothing("UNLISTEN"),
         // Each replica vacuums on its own.
         ["vacuum", ..] => Local::Vacuum(analysis(sql)),
@@ -84,7 +84,8 @@ pub fn parse(sql: &str) -> Result<Option<Local>, Report> {
     }))
 }
 
-/// The ANALYZE that a VACUUM includes. That word is the last before the tables, or is among options in parentheses.
+/// The ANALYZE statement that a VACUUM includes, if any. The word ANALYZE is the last before the tables, or is among
+/// the options in parentheses.
 fn analysis(vacuum: &str) -> Option<String> {
     let mut tokens = Tokens::new(vacuum).skip(1).peekable();
     let has_list = tokens.next_if(|token| token.is("(")).is_some();
@@ -98,7 +99,7 @@ fn analysis(vacuum: &str) -> Option<String> {
     Some(format!("ANALYZE {}", vacuum[last.end()..].trim_start()))
 }
 
-/// Whether it asks for `READ COMMITTED` or `READ UNCOMMITTED`, as a mode or as a setting.
+/// Whether the statement asks for `READ COMMITTED` or `READ UNCOMMITTED`, as a mode or as a setting.
 pub fn names_weaker_level(sql: &str) -> bool {
     let is_level =
         |token: Token| token.is_any(&["isolation", "transaction_isolation", "default_transaction_isolation"]);
@@ -115,7 +116,7 @@ fn is_own_role(words: &[&str]) -> bool {
 }
 
 impl Modes {
-    /// The weaker levels of isolation get snapshot isolation, as the standard allows.
+    /// Parses a list of transaction modes. The weaker isolation levels get snapshot isolation, as the standard allows.
     fn parse(mut words: &[&str]) -> Result<Self, Report> {
         let mut modes = Self::default();
         loop {
@@ -136,13 +137,13 @@ impl Modes {
         }
     }
 
-    /// These, and the earlier ones where these name none.
+    /// These modes, with each unset one taken from `earlier`.
     pub fn or(self, earlier: Self) -> Self {
         let is_read_only = self.is_read_only.or(earlier.is_read_only);
         Self { is_read_only, is_deferrable: self.is_deferrable.or(earlier.is_deferrable) }
     }
 
-    /// The statement that makes them the defaults of a connection.
+    /// The statement that makes these modes the defaults of a connection.
     pub fn as_defaults(self) -> Option<String> {
         let set = |(name, is_on): (&str, Option<bool>)| {
             Some(format!("pg_catalog.set_config('default_transaction_{name}', '{}', false)", is_on?))

@@ -1,4 +1,4 @@
-//! Which member runs the statements of a transaction, and what the proxy has seen of each. It does no I/O.
+//! Chooses the member that runs a transaction's statements, from the failures that the proxy has seen. Does no I/O.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 /// for longer than the timeout, with no write committed between them.
 const FAILURES_MAX: u32 = 20;
 
-/// Nor can any confirm a refusal: a timeout, a lock that is taken, a lack of memory, a limit on size. But applications
-/// bring those about all day, so they must last for this many timeouts. By default that is as long as one application
-/// takes to fail `FAILURES_MAX` times by waiting for a lock.
+/// A streak of refusals must last this many timeouts before the master is given up. A refusal is a timeout, a busy
+/// lock, a lack of memory or a size limit. No other replica can confirm one, but applications cause them all the time.
+/// By default, this is as long as one application takes to fail `FAILURES_MAX` times by waiting for a lock.
 const REFUSING_TIMEOUTS: u32 = 40;
 
-/// How long a member that has failed gets no transaction. It doubles with each time, to about 17 hours.
+/// How long a member that has failed gets no transaction. The time doubles with each offence, up to about 17 hours.
 const SHUNNED_MIN: Duration = Duration::from_secs(60);
 const DOUBLINGS_MAX: u32 = 10;
 const FORGIVEN_AFTER: Duration = Duration::from_secs(24 * 3600);
@@ -42,7 +42,7 @@ struct Record {
     refusals: Streak,
     shunned_until: Option<Instant>,
     offences: u32,
-    /// When it last left a check unanswered for long.
+    /// When the member was last late in answering a check.
     late_at: Option<Instant>,
 }
 
@@ -56,14 +56,15 @@ impl Streak {
         (*count, *last) = (count.saturating_add(1), now);
     }
 
-    /// Ends it if the failures are too many, over more than this time.
+    /// Ends the streak and returns `true` if it has [`FAILURES_MAX`] failures that span more than `time`.
     fn trips(&mut self, time: Duration) -> bool {
         self.0.take_if(|(count, first, last)| *count >= FAILURES_MAX && *last - *first > time).is_some()
     }
 }
 
 impl Records {
-    /// The least busy of these that is not shunned, or else the group's master. `leave` must follow.
+    /// Assigns a transaction to the least busy candidate that is not shunned, or else to the group's `master`. The
+    /// caller must call `leave` afterwards.
     pub fn enter(&mut self, candidates: impl Iterator<Item = u32>, master: u32, now: Instant) -> u32 {
         let rank = |member| {
             let record = self.members.entry(member).or_default();
@@ -84,8 +85,8 @@ impl Records {
         self.members.entry(member).or_default().late_at = Some(now);
     }
 
-    /// Whether checks should go to others first.
-    pub fn is_doubted(&self, member: u32, now: Instant) -> bool {
+    /// Whether checks should go to other members first, because this member is shunned or was recently late.
+    pub fn is_asked_last(&self, member: u32, now: Instant) -> bool {
         self.members.get(&member).is_some_and(|record| {
             record.shunned_until.is_some_and(|until| until > now)
                 || record.late_at.is_some_and(|at| now - at < LATE_PAUSE)
@@ -97,28 +98,31 @@ impl Records {
         (record.conflicts, record.refusals) = (Streak::default(), Streak::default());
     }
 
-    /// Counts a conflict, and says whether they are too many.
+    /// Counts a conflict at `member`, and returns whether its streak of conflicts is too long.
     pub fn is_starving(&mut self, member: u32, timeout: Duration, now: Instant) -> bool {
         let conflicts = &mut self.members.entry(member).or_default().conflicts;
         conflicts.add(now);
         conflicts.trips(timeout)
     }
 
-    /// Counts any other failure that only this member vouches for. Rare ones do not add up at a proxy that only reads.
+    /// Counts a failure other than a conflict that only this member vouches for. A long pause ends the streak, so that
+    /// rare failures do not add up at a proxy that only reads.
     pub fn on_refusal(&mut self, member: u32, timeout: Duration, now: Instant) {
         let refusals = &mut self.members.entry(member).or_default().refusals;
         refusals.0.take_if(|(_, _, last)| now - *last > timeout.saturating_mul(REFUSING_TIMEOUTS));
         refusals.add(now);
     }
 
-    /// Whether those are too many, for a transaction that has just entered. Another one may hold the lock that they
-    /// were about, and would lose it to the next master. So it gets the time that a transaction may take, `age_max`.
+    /// Whether the member's streak of refusals is too long. Called when a transaction has just entered. If another
+    /// transaction is open, it may hold the lock that caused the refusals, and would lose that lock with a change of
+    /// master. The streak must then also outlast `age_max`, the time that a transaction may take.
     pub fn is_refusing(&mut self, member: u32, timeout: Duration, age_max: Duration) -> bool {
         let (record, time) = (self.members.entry(member).or_default(), timeout.saturating_mul(REFUSING_TIMEOUTS));
         record.refusals.trips(if record.open > 1 { time.max(age_max) } else { time })
     }
 
-    /// All transactions that meet one fault count as one offence. Restarts over the years do not add up.
+    /// Gives `member` no transactions for a while. All transactions that meet one fault count as one offence. Offences
+    /// expire, so that restarts over the years do not add up.
     pub fn shun(&mut self, member: u32, now: Instant) {
         let record = self.members.entry(member).or_default();
         if record.shunned_until.is_some_and(|until| until + FORGIVEN_AFTER <= now) {

@@ -1,9 +1,9 @@
-//! The ordered operations of a proxy, and how it makes them few.
+//! Sends a proxy's ordered operations, and keeps their number low.
 //!
-//! Aborts travel with the next operation. And while BEGINs follow closely, each operation opens some spare
-//! transactions. A BEGIN takes one only if it is as good as its own would be: the operation was sent after the BEGIN
-//! came, or a linearizable query says that nothing has been written since. The rest of this file only makes that
-//! likely.
+//! Aborts travel with the next operation. While BEGINs follow each other closely, each operation also opens some spare
+//! transactions. A BEGIN takes a spare only if the spare is as good as a new transaction: either its operation was sent
+//! after the BEGIN came, or a linearizable query says that nothing has been written since. The rest of this file only
+//! makes those cases likely.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -21,14 +21,14 @@ use crate::protocol::{Action, Operation, Reply, Report, Request, Status, marked}
 /// How long spares, and aborted transactions without locks, wait for the next operation to end them.
 pub const LINGER: Duration = Duration::from_millis(250);
 
-/// The same for an aborted transaction that may hold locks.
+/// How long an aborted transaction that may hold locks waits for the next operation to end it.
 pub const ABORT_DELAY: Duration = Duration::from_millis(20);
 
 /// With this many operations in flight, a BEGIN shares a request with others, and costs less than a query.
-const CROWD: usize = 4;
+const IN_FLIGHT_FOR_SPARES_MAX: usize = 4;
 
-/// How long no spares are asked for after another client's write has spoilt one.
-const SPOILT_PAUSE: Duration = Duration::from_secs(1);
+/// How long the proxy asks for no spares after another client's write has made a spare stale.
+const STALE_SPARE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Clone)]
 pub struct Order {
@@ -44,26 +44,28 @@ pub struct Begun {
     pub transaction: u64,
     pub master: u32,
     pub term: u64,
-    /// How many transactions had written.
+    /// The number of writing transactions that had committed when this one was opened.
     pub commits: u64,
-    /// The number of the membership when it was asked for.
+    /// The number of the group's membership when the transaction was requested.
     pub membership: u64,
 }
 
-/// A spare was asked for before its BEGIN came, so another client may have committed between the two.
-pub struct Doubt {
+/// Marks a spare that was requested before its BEGIN came. Another client may have committed between the two, so the
+/// spare's freshness must be checked.
+pub struct MaybeStale {
     opened_by: u64,
 }
 
 #[derive(Default)]
 struct State {
-    /// The numbers of the newest operation, and of the newest that has ended. The spares are of the latter.
+    /// The number of the newest operation that was sent. `ended` is the newest that has ended, and `spares` come from
+    /// that one.
     sent: u64,
     ended: u64,
     in_flight: usize,
-    /// In the order of their times.
+    /// The unused spare transactions, oldest first.
     spares: VecDeque<Begun>,
-    /// The transactions that are in use, since when, and for how long they are renewed.
+    /// The transactions and lock holders in use, each with its start and the longest time for which it is renewed.
     live: BTreeMap<u64, (Instant, Duration)>,
     /// Whether the replicas are known to take this release's operations.
     is_understood: bool,
@@ -71,17 +73,20 @@ struct State {
     aborted: Vec<u64>,
     commits: u64,
     ended_at: Option<Instant>,
-    spoilt_at: Option<Instant>,
+    stale_spare_at: Option<Instant>,
     /// Whether the last BEGIN came soon enough for a spare.
     is_busy: bool,
 }
 
 impl State {
     fn has_use_for_spares(&self) -> bool {
-        self.is_busy && self.in_flight < CROWD && self.spoilt_at.is_none_or(|at| at.elapsed() > SPOILT_PAUSE)
+        self.is_busy
+            && self.in_flight < IN_FLIGHT_FOR_SPARES_MAX
+            && self.stale_spare_at.is_none_or(|at| at.elapsed() > STALE_SPARE_PAUSE)
     }
 
-    /// An open transaction keeps every replica from vacuuming, so a forgotten one would fill all disks together.
+    /// Aborts the transactions that are open for too long, and returns whether there were any. An open transaction
+    /// keeps every replica from vacuuming, so a forgotten one would fill all disks together.
     fn abort_overdue(&mut self) -> bool {
         let before = self.aborted.len();
         self.live.retain(|transaction, (since, time_max)| {
@@ -100,7 +105,7 @@ impl State {
     }
 }
 
-/// Ends an operation, also if its caller gives up.
+/// Records the end of an operation when dropped, even if the caller has given up.
 struct InFlight<'a> {
     order: &'a Order,
     number: u64,
@@ -128,12 +133,14 @@ impl Order {
         Self { client, timeout, state }
     }
 
-    /// Keeps a transaction open, or the advisory locks of a holder, until `leave` or for so long.
+    /// Keeps renewing a transaction, or the advisory locks of a holder, until `leave` is called or `time_max` has
+    /// passed.
     pub fn enter(&self, transaction: u64, time_max: Duration) {
         self.update(|state| _ = state.live.entry(transaction).or_insert_with(|| (Instant::now(), time_max)));
     }
 
-    /// The replicas hear of it within the delay, unless it has ended there.
+    /// Stops renewing a transaction, and has the replicas abort it within `abort_within`. Pass `None` if it has already
+    /// ended there.
     pub fn leave(&self, transaction: u64, abort_within: Option<Duration>) {
         self.update(|state| state.live.remove(&transaction));
         if let Some(delay) = abort_within {
@@ -142,7 +149,8 @@ impl Order {
         }
     }
 
-    /// A replica of release 23865a62 would take the first operation for a malformed one, and differ from then on.
+    /// Checks that the replicas understand this release's operations. A replica of release 23865a62 would consider the
+    /// first operation malformed, and diverge from then on.
     async fn check_release(&self) -> Result<(), String> {
         let membership = self.client.membership();
         let ping = |(replica, member): (_, u32)| async move {
@@ -209,7 +217,7 @@ impl Order {
         Ok(outcome)
     }
 
-    /// Opens a transaction by an operation of its own.
+    /// Opens a transaction with a separate operation, without using a spare.
     pub async fn begin(&self) -> Result<Begun, Report> {
         let membership = self.client.membership().number();
         let outcome = self.invoke(Action::Begin(())).await.map_err(|why| Report::new("08006", why))?;
@@ -220,32 +228,33 @@ impl Order {
         Ok(Begun { transaction, master, term, commits, membership })
     }
 
-    /// A transaction that is open already. With a doubt, it is of use only if `is_fresh` says so.
-    pub async fn spare(&self) -> Option<(Begun, Option<Doubt>)> {
+    /// Takes a spare transaction, if there is one. A spare that comes with a [`MaybeStale`] may be used only if
+    /// [`Self::is_fresh`] confirms it.
+    pub async fn spare(&self) -> Option<(Begun, Option<MaybeStale>)> {
         let came_after = self.update(|state| {
             state.is_busy = state.in_flight > 0 || state.ended_at.is_some_and(|at| at.elapsed() < LINGER);
             state.has_use_for_spares().then_some(state.sent)
         })?;
-        // An ordered BEGIN would wait for these operations too.
+        // Waiting for the operations in flight costs nothing, since an ordered BEGIN would wait for them too.
         self.state.subscribe().wait_for(|state| state.in_flight == 0 || state.ended > came_after).await.ok()?;
         let membership = self.client.membership().number();
         self.update(|state| {
             state.spares.front().filter(|spare| spare.membership == membership)?;
             let spare = state.spares.pop_front()?;
-            Some((spare, (state.ended <= came_after).then_some(Doubt { opened_by: state.ended })))
+            Some((spare, (state.ended <= came_after).then_some(MaybeStale { opened_by: state.ended })))
         })
     }
 
-    pub async fn is_fresh(&self, Begun { transaction, term, .. }: Begun, doubt: Doubt) -> bool {
+    pub async fn is_fresh(&self, Begun { transaction, term, .. }: Begun, maybe_stale: MaybeStale) -> bool {
         let answer = self.client.query(IsFresh { transaction, term }.encode_to_vec()).await;
         let is_fresh = answer.is_ok_and(|answer| bool::decode(answer) == Ok(true));
-        if !is_fresh && self.state.borrow().sent == doubt.opened_by {
-            self.update(|state| state.spoilt_at = Some(Instant::now()));
+        if !is_fresh && self.state.borrow().sent == maybe_stale.opened_by {
+            self.update(|state| state.stale_spare_at = Some(Instant::now()));
         }
         is_fresh
     }
 
-    /// Ends the spare and aborted transactions, unless another operation does so first.
+    /// Ends the spare and aborted transactions after `delay`, unless another operation does so first.
     fn clean_up_after(&self, delay: Duration) {
         let is_untidy = |state: &State| !state.aborted.is_empty() || !state.spares.is_empty();
         let Some(sent) = self.update(|state| is_untidy(state).then_some(state.sent)) else { return };
@@ -258,7 +267,7 @@ impl Order {
         });
     }
 
-    /// Wakes nobody: only the end of an operation is waited for.
+    /// Changes the state without waking its watchers, which wait only for the end of an operation.
     fn update<T: Default>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut result = T::default();
         self.state.send_if_modified(|state| {
@@ -269,7 +278,7 @@ impl Order {
     }
 }
 
-/// Replicas abort the transactions of a proxy that has gone silent.
+/// Renews the leases of the transactions in use. Replicas abort the transactions of a proxy that has gone silent.
 async fn keep_renewing(client: Client, timeout: Duration, state: Weak<watch::Sender<State>>) {
     loop {
         tokio::time::sleep(RENEWAL_PAUSE).await;

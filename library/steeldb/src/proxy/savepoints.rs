@@ -1,10 +1,10 @@
-//! Bounds the savepoints of a transaction. Each can hold a lock, and PostgreSQL has one table of them for all clients.
+//! Bounds the savepoints of a transaction. Each can hold a lock, and all clients share PostgreSQL's lock table.
 
 use crate::limits::SAVEPOINTS_MAX;
 use crate::protocol::Report;
 use crate::sql::{self, Token, Tokens};
 
-/// Their names, oldest first.
+/// The names of a transaction's savepoints, oldest first.
 #[derive(Default)]
 pub struct Savepoints(Vec<String>);
 
@@ -13,12 +13,12 @@ impl Savepoints {
         self.0.len()
     }
 
-    /// Is this a RELEASE or a ROLLBACK TO of one that exists? PostgreSQL never fails those.
+    /// Whether `sql` is a RELEASE or a ROLLBACK TO of an existing savepoint. PostgreSQL never fails those.
     pub fn is_ended_by(&self, sql: &str) -> bool {
         parse(sql).is_some_and(|(verb, name)| !verb.is("savepoint") && self.0.contains(&name))
     }
 
-    /// Follows a statement that is about to run.
+    /// Updates the list for a statement that is about to run. Fails if there would be too many savepoints.
     pub fn follow(&mut self, sql: &str) -> Result<(), Report> {
         let Some((verb, name)) = parse(sql) else { return Ok(()) };
         if verb.is("savepoint") {
@@ -37,7 +37,7 @@ impl Savepoints {
     }
 }
 
-/// The first word of a statement about a savepoint, and that one's name.
+/// The first word of a statement about a savepoint, and the savepoint's name.
 fn parse(sql: &str) -> Option<(Token<'_>, String)> {
     let verb = Tokens::new(sql).next().filter(|verb| verb.is_any(&["savepoint", "release", "rollback"]))?;
     Some((verb, sql::outer_tokens(sql).filter(|token| !token.is(";")).last()?.name()))

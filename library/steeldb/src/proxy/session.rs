@@ -27,8 +27,8 @@ use crate::wire::{self, Frame};
 /// How often statements outside a transaction block are run before the application hears of a conflict.
 const ATTEMPTS_MAX: u32 = 10;
 
-/// The bytes of a connection's prepared statements, of its portals, of its cursors, and of the answers that wait for a
-/// Sync.
+/// The limit, in bytes, on each of these in a connection: prepared statements, portals, cursors, and the answers that
+/// wait for a Sync.
 const HELD_BYTES_MAX: usize = 64 << 20;
 
 const MESSAGE_BYTES_MAX: usize = 16 << 20;
@@ -43,10 +43,11 @@ pub struct Session<S> {
     input: BytesMut,
     output: BytesMut,
     block: Block,
-    /// The settings of the first message, to which RESET goes back, and those that the application was last told of.
+    /// The settings of the startup message, to which RESET goes back. `reported` holds those that the application was
+    /// last told of.
     startup: Settings,
     reported: Settings,
-    /// Shared with the copy from which a second attempt starts.
+    /// The prepared statements by name. Shared with the copy from which a second attempt of a batch starts.
     prepared: Arc<HashMap<String, Prepared>>,
     /// The text of each PREPARE, by its name.
     preparations: HashMap<String, String>,
@@ -54,21 +55,24 @@ pub struct Session<S> {
     cursors: Cursors,
     /// After an error, the extended protocol ignores everything up to a Sync.
     is_skipping: bool,
-    /// Whether running the present messages again would do no more than running them once.
+    /// Whether the current batch of messages can be run again without doing anything twice.
     is_repeatable: bool,
-    /// Whether the replicas may choose freely among rows, since the proxy can try again if they differ.
+    /// Whether the replicas may order tied rows as they like, because the proxy can try again if they differ.
     leaves_ties: bool,
-    /// Whether the present statement shares its Query with others.
+    /// Whether the current statement shares its Query message with other statements.
     is_one_of_several: bool,
-    /// Whether only the end of its batch follows the present message, or the Execute that it announces.
+    /// Whether the current message is a Query, or the last Execute or its Describe, with nothing else left in the
+    /// batch.
     ends_batch: bool,
-    /// Whether the application has sent data for a COPY, before which a Sync does not count.
+    /// Whether the application has sent data for a COPY in this batch. A Sync that came before the data does not count.
     has_copied_in: bool,
-    /// Whether the application has been told that it gets a stronger level of isolation than it names.
+    /// Whether the application has been told that it gets a stronger isolation level than it asked for.
     knows_level: bool,
-    /// Where the output of the present transaction begins.
+    /// The offset in `output` at which the current transaction's answers begin. They are withdrawn if it fails its
+    /// check.
     unconfirmed: usize,
-    /// The advisory locks that the application has not been told of yet, each with its place in the output.
+    /// The advisory locks whose grant has not been sent to the application yet, each with the offset of that answer in
+    /// `output`.
     fresh_locks: Vec<(usize, AdvisoryLock)>,
 }
 
@@ -129,11 +133,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let (mut frames, mut bytes, mut is_at_rest) = (Vec::new(), 0, true);
         while let Some(frame) = self.next_frame().await?.filter(|frame| frame.kind != b'X') {
             let kind = frame.kind;
-            // A cancellation that has come too late for the last batch is not for this one.
+            // A cancellation that came too late for the last batch must not hit this batch.
             if is_at_rest {
                 self.cancellation.clear();
             }
-            // What is left of a COPY that has failed begins no batch.
+            // The remaining messages of a failed COPY are dropped, and do not begin a batch.
             let (is_last, is_left_over) =
                 (matches!(kind, b'Q' | b'S' | b'H' | b'F'), matches!(kind, b'd' | b'c' | b'f'));
             is_at_rest = is_last || is_at_rest && is_left_over;
@@ -153,7 +157,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(())
     }
 
-    /// Takes the settings of the first message, or refuses them as a SET would be.
+    /// Applies the settings of the startup message, or refuses them as a SET would be refused.
     async fn start(&mut self, settings: Result<Settings, Report>) -> Result<(), Report> {
         let (doubtful, plain): (Settings, Settings) =
             settings?.into_iter().partition(|(name, value)| startup::needs_check(name, value));
@@ -202,14 +206,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.stream.read_buf(&mut self.input).await
     }
 
-    /// What is sent cannot be taken back.
+    /// Sends the output. After that, the batch cannot be repeated and its answers cannot be withdrawn.
     async fn flush(&mut self) -> io::Result<()> {
         (self.is_repeatable, self.unconfirmed) = (false, 0);
         self.fresh_locks.clear();
         self.stream.write_all_buf(&mut self.output).await
     }
 
-    /// Answers the messages up to a Query, Sync or Flush into the output, which is empty before.
+    /// Answers a batch of messages, up to a Query, Sync or Flush. The answers go into `output`, which must be empty.
     async fn answer(&mut self, frames: &[Frame]) {
         let last = frames.last().map_or(0, |frame| frame.kind);
         let is_fresh =
@@ -222,14 +226,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             let mut failure = self.dispatch_all(frames).await.err();
             if failure.is_some() {
                 self.block.fail();
-                // After an error in the extended protocol only a Sync counts, and no Query.
+                // After an error in the extended protocol, only a Sync ends the skipping. A Query does not.
                 self.is_skipping = !(last == b'Q' && self.ends_batch);
             }
             is_whole = last == b'F' || (last == b'Q' && !self.is_skipping) || (last == b'S' && !self.has_copied_in);
             if is_whole && !self.block.is_explicit() {
                 match self.block.end_implicit().await {
                     Ok(()) => {}
-                    // Drivers take a second error for one of the connection.
+                    // Send a notice, because drivers treat a second error as a failure of the connection.
                     Err(refusal) if has_told_error => refusal.put_notice(&mut self.output),
                     Err(refusal) => {
                         self.withdraw(self.unconfirmed).await;
@@ -272,14 +276,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             self.ends_batch = [&b"Q"[..], b"ES", b"DES"].into_iter().any(|kinds| rest().eq(kinds));
             self.dispatch(frame.clone(), frames.get(at + 1)).await?;
         }
-        // A driver that fetches rows in parts expects no error after the last.
+        // Check a read-only transaction before its rows leave, because a driver that fetches rows in parts expects no
+        // error after the last part.
         let has_row_limit = |frame: &Frame| frame.kind == b'E' && !frame.body.ends_with(&[0; 4]);
         if frames.last().is_some_and(|frame| frame.kind == b'H') && frames.iter().any(has_row_limit) {
-            let rehearsed = self.block.rehearse_implicit_end().await;
-            if rehearsed.is_err() {
+            let checked_early = self.block.check_implicit_block_early().await;
+            if checked_early.is_err() {
                 self.withdraw(self.unconfirmed).await;
             }
-            return rehearsed;
+            return checked_early;
         }
         Ok(())
     }
@@ -308,7 +313,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 wire::put(&mut self.output, b'3', &[]);
             }
             b'S' | b'H' => {}
-            // Drivers use function calls for nothing else.
+            // Drivers send FunctionCall messages only for large objects.
             b'F' => return Err(Report::new("42501", "large objects are not supported; use bytea or text")),
             _ => return Err(Report::unsupported(format!("messages of type {:?} are not supported", kind as char))),
         }

@@ -11,7 +11,7 @@ use crate::wire;
 
 const STARTUP_BYTES_MAX: usize = 10_000;
 
-/// What PostgreSQL reports when it changes, with the values of a connection that has set nothing.
+/// The settings that PostgreSQL reports to drivers, with their values in a connection that has set nothing.
 const REPORTED: [(&str, &str); 13] = [
     ("server_version", "15.0 (steeldb)"),
     ("server_encoding", "UTF8"),
@@ -32,11 +32,12 @@ pub type Settings = BTreeMap<String, String>;
 
 pub enum Startup {
     Connect(Result<Settings, Report>),
-    /// With the secret key of another connection.
+    /// A CancelRequest, with the secret key of the connection to cancel.
     Cancel(u64),
 }
 
-/// Declines encryption, and accepts any user and database. `output` gets what must precede all else.
+/// Reads the startup message. Declines encryption, and accepts any user and database. `output` receives any message
+/// that must be sent before all others.
 pub async fn read(stream: &mut (impl AsyncRead + AsyncWrite + Unpin), output: &mut BytesMut) -> io::Result<Startup> {
     loop {
         let length = stream.read_u32().await? as usize;
@@ -95,7 +96,7 @@ fn settings(pairs: Vec<(String, String)>) -> Result<Settings, Report> {
     Ok(settings)
 }
 
-/// Blanks separate them, unless they follow a backslash.
+/// Splits the startup parameter `options` at white space that does not follow a backslash.
 fn words(text: &str) -> Vec<String> {
     let (mut words, mut word, mut characters) = (Vec::new(), String::new(), text.chars());
     while let Some(character) = characters.next() {
@@ -108,13 +109,13 @@ fn words(text: &str) -> Vec<String> {
     words.into_iter().chain([word]).filter(|word| !word.is_empty()).collect()
 }
 
-/// Whether the replicas must be asked if they take this setting.
+/// Whether the replicas must be asked to validate a setting of the startup message.
 pub fn needs_check(name: &str, value: &str) -> bool {
     name != "application_name"
         && !REPORTED.iter().any(|(known, usual)| known.eq_ignore_ascii_case(name) && *usual == value)
 }
 
-/// Appends a ParameterStatus for each that differs from what was reported before, or for all.
+/// Appends a ParameterStatus for each reported setting that differs from `before`, or for all if `before` is `None`.
 pub fn report(settings: &Settings, before: Option<&Settings>, output: &mut BytesMut) {
     for (name, usual) in REPORTED {
         let key = name.to_ascii_lowercase();

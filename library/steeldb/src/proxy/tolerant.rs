@@ -1,4 +1,4 @@
-//! The DO block with which tools for migrations change the schema unless that was done before:
+//! Parses the DO block with which migration tools change the schema unless the change was made before:
 //!
 //! ```sql
 //! DO $$ BEGIN CREATE TYPE mood AS ENUM ('glad'); EXCEPTION WHEN duplicate_object THEN NULL; END $$
@@ -11,18 +11,19 @@ use crate::sql::{self, Scope, Token, Tokens};
 #[derive(Debug, PartialEq, Eq)]
 pub struct Tolerant {
     pub statements: Vec<String>,
-    /// The SQLSTATEs that undo them all without an error.
+    /// The SQLSTATEs that roll all the statements back without failing the block.
     pub tolerated: Vec<&'static str>,
 }
 
-/// The errors of a change that was made before. OTHERS stands only for these, since any other may be steeldb's own.
+/// The errors that show that a change was made before. `WHEN OTHERS` is taken to mean only these, since any other error
+/// may be steeldb's own.
 const CONDITIONS: [(&str, &str); 10] = [
     ("duplicate_column", "42701"),
     ("duplicate_function", "42723"),
     ("duplicate_object", "42710"),
     ("duplicate_schema", "42P06"),
     ("duplicate_table", "42P07"),
-    // A second primary key.
+    // Raised when a second primary key is added.
     ("invalid_table_definition", "42P16"),
     ("undefined_column", "42703"),
     ("undefined_function", "42883"),
@@ -30,7 +31,7 @@ const CONDITIONS: [(&str, &str); 10] = [
     ("undefined_table", "42P01"),
 ];
 
-/// `None` for any other DO.
+/// Parses a DO block of the form that this module describes. `None` for any other DO.
 pub fn parse(sql: &str) -> Option<Tolerant> {
     let is_plain = |token: &Token| token.is_any(&["do", "language", "plpgsql", "'plpgsql'", ";"]);
     let [body] = Tokens::new(sql).filter(|token| !is_plain(token)).take(2).collect::<Vec<_>>()[..] else { return None };

@@ -1,7 +1,7 @@
 //! The client's part of the protocol: a BEGIN at a place in the order, and statements to a master.
 //!
-//! It keeps the statements and the fingerprints of their answers. So it can have any replica run them again: for the
-//! check at its end, and to go on where a master has lost the transaction, or has failed.
+//! The proxy keeps the statements and the fingerprints of their answers, so it can have any replica run them again: for
+//! the check at the transaction's end, and to continue when a master has lost the transaction or has failed.
 
 mod ending;
 #[cfg(test)]
@@ -25,15 +25,16 @@ use super::savepoints::Savepoints;
 use crate::limits::{PIECE_BYTES, SCRIPT_BYTES_MAX, STATEMENT_TIME_MAX, TRANSACTION_LOCKS_MAX};
 use crate::messages::Mode;
 use crate::protocol::{
-    Action, AdvisoryLock, Answer, Fingerprint, Reply, Report, Request, Script, Session, Status, Step, Wish,
+    Action, AdvisoryLock, Answer, Fingerprint, Reply, Report, Request, RequestKind, Script, Session, Status, Step,
 };
 use crate::sql;
 
-/// How often one statement is sent, and how often a transaction begins for its first.
+/// How often one statement is sent at most. `BEGINNINGS_MAX` limits how often a transaction begins for its first
+/// statement.
 const ATTEMPTS_MAX: u32 = 20;
 const BEGINNINGS_MAX: u32 = 5;
 
-/// A master cancels only a statement that it has begun, so it is asked again after this pause.
+/// The pause before a cancellation is sent again. A master cancels only a statement that it has already begun.
 const CANCEL_PAUSE: Duration = Duration::from_millis(100);
 
 /// An open transaction. Dropping it aborts it.
@@ -43,37 +44,40 @@ pub struct Transaction {
     since: Instant,
     cancellation: Arc<Cancellation>,
     session: Session,
-    /// The member that runs its statements, and how many of them it has run.
+    /// The member that runs the transaction's statements. `done` counts the steps that this member has run.
     master: u32,
     done: u64,
-    /// The members that could not go on with it.
+    /// The members that failed to continue the transaction as its master.
     tried: Vec<u32>,
     claimant: Claimant,
     /// The steps that a check runs, and the fingerprints of their answers.
     script: Vec<Step>,
     fingerprints: Vec<Bytes>,
-    /// The first of them whose answer a later commit can have made untrue, as far as the proxy can tell.
+    /// The index in `script` of the first step whose answer a later commit may have changed, as far as the proxy can
+    /// tell.
     first_unstable: Option<usize>,
-    /// The step whose answer is not whole yet.
+    /// The step whose answer has not arrived completely yet.
     answering: Option<(Step, Fingerprint)>,
     steps: u64,
     savepoints: Savepoints,
-    /// Its advisory locks, each with the `commits` of the first reply that named it.
+    /// The transaction's advisory locks, each with the `commits` of the first reply that named the lock.
     locks: BTreeMap<AdvisoryLock, u64>,
     bytes: usize,
-    /// The commits that the master has seen, and the time that it has taken.
+    /// The number of commits that the master has seen. `busy` is the time that the master has spent on the statements.
     commits: u64,
     busy: Duration,
     has_written: bool,
-    /// After how many steps it was found to only read, and what would outlast it then.
-    rehearsed: Option<(u64, Session)>,
-    /// How soon the replicas must hear of it if it is dropped, unless it has ended.
+    /// Set once an early check has found that the transaction only reads: the number of steps then, and the session
+    /// that would outlast it.
+    checked_early: Option<(u64, Session)>,
+    /// How soon the replicas must be told to abort the transaction once it is dropped. `None` if it has already ended
+    /// there.
     abort_within: Option<Duration>,
 }
 
 /// Why a transaction cannot go on.
 enum Stop {
-    /// It would do no harm to begin again, if it has had no answer yet.
+    /// The transaction has been closed. If it has had no answer yet, it can safely begin again.
     Closed(&'static str),
     Failed(Report),
 }
@@ -88,7 +92,8 @@ impl From<Stop> for Report {
 }
 
 impl Transaction {
-    /// Begins on a snapshot with all that was committed before this call, and runs the first statement as `run` does.
+    /// Begins a transaction on a snapshot that includes every commit before this call, and runs the first statement as
+    /// `run` does.
     pub async fn begin(
         group: &Arc<Group>,
         cancellation: &Arc<Cancellation>,
@@ -99,7 +104,7 @@ impl Transaction {
         loop {
             beginning += 1;
             let spare = if beginning == 1 { group.order.spare().await } else { None };
-            let (begun, doubt) = match spare {
+            let (begun, maybe_stale) = match spare {
                 Some(spare) => spare,
                 None => (group.order.begin().await?, None),
             };
@@ -109,12 +114,13 @@ impl Transaction {
                     "the master, member {}, has long failed statements and let no write commit",
                     begun.master
                 );
-                // It may well be correct, so it is not shunned.
+                // Replace the master without shunning it, since it may well be correct.
                 transaction.end_term().await;
                 continue;
             }
-            let is_fresh =
-                async { if let Some(doubt) = doubt { group.order.is_fresh(begun, doubt).await } else { true } };
+            let is_fresh = async {
+                if let Some(maybe_stale) = maybe_stale { group.order.is_fresh(begun, maybe_stale).await } else { true }
+            };
             match tokio::join!(is_fresh, transaction.answer(step.clone())) {
                 (false, _) => {}
                 (true, Err(Stop::Closed(_))) if beginning < BEGINNINGS_MAX => {}
@@ -148,24 +154,26 @@ impl Transaction {
             commits: 0,
             busy: Duration::ZERO,
             has_written: false,
-            rehearsed: None,
+            checked_early: None,
             abort_within: Some(ABORT_DELAY),
             group,
         }
     }
 
     fn meets_refusing_master(&self) -> bool {
-        let (patience, age_max) = (self.group.order.timeout, self.group.transaction_timeout);
-        self.master == self.begun.master && self.group.records().is_refusing(self.master, patience, age_max)
+        let (silence_max, age_max) = (self.group.order.timeout, self.group.transaction_timeout);
+        self.master == self.begun.master && self.group.records().is_refusing(self.master, silence_max, age_max)
     }
 
-    /// Gives the first piece of the master's answer, which is unconfirmed. After an `Err` the transaction is of no use.
+    /// Runs a statement, and returns the first piece of the master's answer, which is unconfirmed. After an `Err` the
+    /// transaction is unusable.
     pub async fn run(&mut self, step: Step) -> Result<Answer, Report> {
         self.check_age()?;
         Ok(self.answer(step).await?)
     }
 
-    /// The replicas abort it whatever it is doing, so no failure after that is the master's.
+    /// Fails if the transaction is older than its timeout. The replicas then abort it whatever it is doing, so no later
+    /// failure is the master's fault.
     fn check_age(&self) -> Result<(), Report> {
         let time_max = self.group.transaction_timeout;
         if self.since.elapsed() > time_max {
@@ -184,25 +192,27 @@ impl Transaction {
             self.savepoints.follow(&step.statement.sql).map_err(Stop::Failed)?;
         }
         let is_claiming = self.group.masters() == Masters::All && step.statement.mode() == Mode::Run;
-        // If the other transaction has committed, the master must know, or this one would take its rows.
+        // After waiting for another transaction, make the master wait for that one's commit too. Otherwise this
+        // transaction would take its rows.
         if let Some(target) = is_claiming.then(|| sql::target(&step.statement)).flatten()
             && self.claimant.claim(target).await
         {
             self.commits = self.commits.max(self.group.order.commits());
         }
         for _ in 0..ATTEMPTS_MAX {
-            // Only the statement fails, so a savepoint keeps the transaction.
+            // A cancellation fails only the statement, so that a rollback to a savepoint keeps the transaction.
             if let Err(error) = self.cancellation.check() {
                 return Ok(Answer { error: Some(error), ..Answer::default() });
             }
             let reply = match self.resume().await? {
                 Status::Done => {
-                    self.ask_master(Wish::Answer, self.script_of(self.done, std::slice::from_ref(&step))).await
+                    self.ask_master(RequestKind::Answer, self.script_of(self.done, std::slice::from_ref(&step))).await
                 }
                 status => status.into(),
             };
             match (reply.status(), reply.answer) {
-                // Another member has another disk. If the transaction commits, this one meets its fault again and stops.
+                // Try another member, which has its own disk. If the transaction commits, the failing member meets its
+                // fault again and stops.
                 (Status::Done, Some(Answer { error: Some(error), .. }))
                     if error.is_of_disk() && self.tried.is_empty() && self.group.members().len() > 1 =>
                 {
@@ -213,8 +223,10 @@ impl Transaction {
                             "the master, member {master}, reports trouble with its disk: {why:?}"
                         );
                     }
-                    // Behind a savepoint the run keeps its locks.
-                    self.group.ask(self.master, self.request(Wish::Release, Bytes::new()), RELEASE_TIME_MAX).await;
+                    // Release the run explicitly, because a run that fails after a savepoint keeps its locks.
+                    self.group
+                        .ask(self.master, self.request(RequestKind::Release, Bytes::new()), RELEASE_TIME_MAX)
+                        .await;
                     self.recover(Status::Unable).await?;
                 }
                 (Status::Done, Some(piece)) => {
@@ -236,7 +248,7 @@ impl Transaction {
     /// The next piece of the last answer.
     pub async fn more(&mut self) -> Result<Answer, Report> {
         self.check_age()?;
-        let reply = self.ask_master(Wish::More, self.script_of(self.done, &[])).await;
+        let reply = self.ask_master(RequestKind::More, self.script_of(self.done, &[])).await;
         match (reply.status(), reply.answer) {
             (Status::Done, Some(piece)) if piece.has_head() => {
                 Err(self.depose("describes an answer in its middle").await)
@@ -250,7 +262,8 @@ impl Transaction {
     }
 
     async fn note(&mut self, mut piece: Answer) -> Result<Answer, Stop> {
-        // What is not a row must come to an end too. The proxy bounds the rows, or passes them on.
+        // Charge for notices, draws, locks and short pieces, so that a faulty master cannot send them for ever. Rows
+        // are bounded or passed on elsewhere.
         let notices = piece.notices.iter().map(|notice| notice.encoded_len() + size_of::<Report>());
         let is_short = piece.has_more && piece.bytes() < PIECE_BYTES / 2;
         let listed = piece.draws.len() * size_of::<i64>() + piece.locks.len() * size_of::<(AdvisoryLock, u64)>();
@@ -270,7 +283,8 @@ impl Transaction {
         }
         match piece.error.take() {
             _ if piece.has_more => self.answering = Some((step, fingerprint)),
-            // No other replica would meet it. The step has no effect, so a check does without it.
+            // No other replica would meet this error. The step has no effect, so it is left out of the script for the
+            // check.
             Some(error) if error.is_circumstantial() => piece.error = Some(self.count(error).await),
             error => {
                 let is_unstable = error.as_ref().is_some_and(Report::sees_later_commits)
@@ -296,12 +310,12 @@ impl Transaction {
         Ok(())
     }
 
-    /// Has the master run all earlier steps, unless it has.
+    /// Has the master run all earlier steps again, unless it still has its run of them.
     async fn resume(&mut self) -> Result<Status, Stop> {
         if self.done > 0 || self.script.is_empty() {
             return Ok(Status::Done);
         }
-        let reply = self.ask_master(Wish::Resume, self.script_of(0, &self.script)).await;
+        let reply = self.ask_master(RequestKind::Resume, self.script_of(0, &self.script)).await;
         if reply.status() == Status::Done && reply.fingerprints != self.fingerprints {
             return Err(Stop::Failed(self.count(Report::retry("the answers of the transaction no longer hold")).await));
         }
@@ -309,18 +323,18 @@ impl Transaction {
         Ok(reply.status())
     }
 
-    /// Gets ready to begin again at a master, after this one has given no answer.
+    /// Prepares to run the transaction again, at the same or another master, after a reply with `status` and no answer.
     async fn recover(&mut self, status: Status) -> Result<(), Stop> {
         self.done = 0;
         self.check_age().map_err(Stop::Failed)?;
-        // The client has dropped its links, and the master may be none of the members any more.
+        // After a change of members, the client has dropped its links, and the master may have left the group.
         if self.group.order.client.membership().number() != self.begun.membership {
             return Err(Stop::Closed("the members of the group have changed"));
         }
         let failure = match status {
             Status::Lost => return Ok(()),
             Status::Closed => {
-                // It is no conflict, since one change of the schema ends all open transactions.
+                // Count a refusal and not a conflict, since one change of the schema ends all open transactions.
                 self.count_refusal();
                 return Err(Stop::Closed(
                     "a change of the schema, or a long pause of the group, has ended the transaction",
@@ -332,7 +346,7 @@ impl Transaction {
         self.tried.push(self.master);
         let mut untried = self.group.members();
         untried.retain(|member| !self.tried.contains(member));
-        // Transactions wait for each other only at one master.
+        // Prefer the group's master, because transactions wait for each other's locks only at the same master.
         if self.group.masters() == Masters::One && untried.contains(&self.begun.master) {
             untried = vec![self.begun.master];
         }
@@ -349,8 +363,8 @@ impl Transaction {
             .into()
     }
 
-    fn request(&self, wish: Wish, script: Bytes) -> Request {
-        Request { wish: wish.into(), transaction: self.begun.transaction, commits: self.commits, offset: 0, script }
+    fn request(&self, kind: RequestKind, script: Bytes) -> Request {
+        Request { kind: kind.into(), transaction: self.begun.transaction, commits: self.commits, offset: 0, script }
     }
 
     /// How long a replica may take to run all steps again.
@@ -358,11 +372,12 @@ impl Transaction {
         STATEMENT_TIME_MAX + 2 * self.group.order.timeout + 2 * self.busy
     }
 
-    async fn ask_master(&mut self, wish: Wish, script: Bytes) -> Reply {
-        let (is_live, began) = (wish != Wish::Resume, Instant::now());
+    async fn ask_master(&mut self, kind: RequestKind, script: Bytes) -> Reply {
+        let (is_live, began) = (kind != RequestKind::Resume, Instant::now());
         let time_max = if is_live { STATEMENT_TIME_MAX + 2 * self.group.order.timeout } else { self.replay_time_max() };
-        let asking = self.group.ask(self.master, self.request(wish, script), time_max);
-        // A replay that is cancelled would give other answers, and so end the transaction.
+        let asking = self.group.ask(self.master, self.request(kind, script), time_max);
+        // Pass cancellations on only for a live statement. A cancelled replay would give different answers, and so end
+        // the transaction.
         let reply = if is_live { self.cancelling(asking).await } else { asking.await };
         self.commits = self.commits.max(reply.commits);
         if is_live && reply.status() == Status::Done {
@@ -380,8 +395,9 @@ impl Transaction {
             _ = self.cancellation.requested() => {}
         }
         loop {
-            // This is awaited even after the reply, or it could hit the next statement.
-            let cancel = self.group.ask(self.master, self.request(Wish::Cancel, Bytes::new()), STATEMENT_TIME_MAX);
+            // Await the cancellation even after the reply has come, or it could hit the next statement.
+            let cancel =
+                self.group.ask(self.master, self.request(RequestKind::Cancel, Bytes::new()), STATEMENT_TIME_MAX);
             match tokio::join!(timeout(CANCEL_PAUSE, &mut asking), cancel) {
                 (Ok(reply), _) => return reply,
                 (_, silence) if silence.status() == Status::Unfit => return silence,
@@ -390,7 +406,8 @@ impl Transaction {
         }
     }
 
-    /// Holds a failure that no other replica confirms against the master, and gives the error for the application.
+    /// Counts against the master a failure that no other replica can confirm, and returns the error for the
+    /// application.
     pub async fn count(&mut self, failure: Report) -> Report {
         if let Err(overdue) = self.check_age() {
             return overdue;
@@ -403,7 +420,8 @@ impl Transaction {
         if is_starving { self.depose("lets no write commit").await } else { failure }
     }
 
-    /// Too many of them replace the master when a transaction begins, so that each keeps its own error.
+    /// Counts a failure other than a conflict against the master. Too many such failures replace the master only when
+    /// the next transaction begins, so that each failed statement keeps its own error.
     fn count_refusal(&self) {
         if self.cancellation.check().is_ok() {
             self.group.records().on_refusal(self.master, self.group.order.timeout, Instant::now());
@@ -418,7 +436,8 @@ impl Transaction {
         Report::retry(&complaint)
     }
 
-    /// Open transactions go on at their master, but their locks do not hold back those at the next.
+    /// Asks the group to replace its master. Open transactions go on at their master, but their locks do not hold back
+    /// the transactions at the next master.
     async fn end_term(&mut self) {
         // If this fails, the next transaction meets the same master and asks again.
         if self.master == self.begun.master
@@ -433,7 +452,7 @@ const RELEASE_TIME_MAX: Duration = Duration::from_secs(1);
 
 impl Drop for Transaction {
     fn drop(&mut self) {
-        // No check has seen an answer that was given up, as it is at each limit on size.
+        // Count an answer that was abandoned, as happens at each size limit, because no check has seen it.
         if self.answering.is_some() || self.bytes > SCRIPT_BYTES_MAX {
             self.count_refusal();
         }

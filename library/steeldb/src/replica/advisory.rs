@@ -1,5 +1,5 @@
-//! The advisory locks of connections. They are replicated state, because they must outlast every transaction, change of
-//! the schema and master. It does no I/O.
+//! The session-level advisory locks of connections. They are replicated state, because they must outlast every
+//! transaction, change of the schema and master. Does no I/O.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -15,14 +15,14 @@ pub struct Holders {
     by_number: BTreeMap<u64, Holder>,
 }
 
-/// A connection that has some lock.
+/// A connection that holds at least one lock.
 #[derive(Clone, PartialEq, Message)]
 struct Holder {
     #[prost(message, required, tag = "1")]
     owner: Owner,
     #[prost(message, repeated, tag = "2")]
     locks: Vec<AdvisoryLock>,
-    /// The end of its lease, or of its grace period.
+    /// The end of the holder's lease, or of its grace period once it is overdue.
     #[prost(uint64, tag = "3")]
     until_ms: u64,
     #[prost(bool, tag = "4")]
@@ -30,7 +30,7 @@ struct Holder {
 }
 
 impl Holders {
-    /// False if the owner has no such holder any more.
+    /// Renews the lease of a holder. Returns `false` if `owner` has no such holder.
     pub fn renew(&mut self, number: u64, owner: &Owner, now_ms: u64) -> bool {
         let Some(holder) = self.by_number.get_mut(&number).filter(|holder| holder.owner == *owner) else {
             return false;
@@ -45,8 +45,9 @@ impl Holders {
         }
     }
 
-    /// A long commit holds up renewals too, and may well be the holder's own migration. So the grace period begins only
-    /// when operations are executed again.
+    /// Starts the grace period of holders whose lease is over, and removes those whose grace period is over. A long
+    /// commit holds up renewals too, and may well be the holder's own migration. So the grace period begins only when
+    /// operations are executed again.
     pub fn expire(&mut self, now_ms: u64) {
         self.by_number.retain(|_, holder| now_ms <= holder.until_ms || !holder.is_overdue);
         for holder in self.by_number.values_mut().filter(|holder| now_ms > holder.until_ms) {
@@ -54,7 +55,8 @@ impl Holders {
         }
     }
 
-    /// Gives the holder exactly these locks, or leaves it as it is. The number must be new or the owner's.
+    /// Gives the holder exactly `locks`, or changes nothing and returns the refusal. `number` must be new or belong to
+    /// `owner`.
     pub fn set(&mut self, number: u64, owner: Owner, locks: Vec<AdvisoryLock>, now_ms: u64) -> Result<(), LockRefusal> {
         let others = || self.by_number.iter().filter(|(other, _)| **other != number).map(|(_, holder)| holder);
         let taken: usize = others().map(|holder| holder.locks.len()).sum();

@@ -15,7 +15,7 @@ impl Blocking {
 }
 
 impl Drop for Blocking {
-    /// A plain drop of a runtime panics inside another.
+    /// Shuts down in the background, because dropping a runtime inside another runtime panics.
     fn drop(&mut self) {
         self.0.take().into_iter().for_each(Runtime::shutdown_background);
     }

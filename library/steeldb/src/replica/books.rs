@@ -1,4 +1,4 @@
-//! The replicated state in memory, and its pages in a checkpoint. The tables are on disk. It does no I/O.
+//! The replicated state in memory, and its pages in a checkpoint. The tables are on disk. Does no I/O.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
@@ -18,19 +18,21 @@ use crate::protocol::{Holding, LockRefusal, marked, unmarked};
 #[derive(Default)]
 pub struct Books {
     pub register: Register,
-    /// The position of the last operation that the database has stored, and the [stamp](Entry::stamp) of its entry.
+    /// The position of the last operation that the database has stored. `stamp` is the [stamp](Entry::stamp) of its
+    /// entry.
     pub stored: u64,
     pub stamp: Bytes,
-    /// The stamp of the first such operation.
+    /// The stamp of the first operation that the database has stored, which names the group's history.
     pub history: Bytes,
     last_time_us: u64,
     pub certifier: Certifier,
     pub holders: Holders,
-    /// The parts of effects, by their transactions.
+    /// The parts of effects that are ordered so far, by transaction.
     staged: BTreeMap<u64, Vec<Bytes>>,
 }
 
-/// The first page. It is marked, so release 23865a62 refuses it. The staged parts follow as pages of their own.
+/// The first page of a checkpoint. It begins with a zero byte, so release 23865a62 refuses it. Each staged part follows
+/// as a separate page.
 #[derive(Message)]
 struct Header {
     #[prost(message, required, tag = "1")]
@@ -55,12 +57,12 @@ struct Header {
 }
 
 impl Books {
-    /// Those of a group that has just left release 23865a62, with this first entry.
+    /// The state of a group that has just been converted from release 23865a62. `entry` is the first entry of its log.
     pub fn after(register: Register, entry: Entry) -> Self {
         Self { register, stored: entry.position, stamp: entry.stamp.clone(), history: entry.stamp, ..Self::default() }
     }
 
-    /// `None` for a state of release 23865a62.
+    /// Decodes the state from a checkpoint. `None` for a state of release 23865a62.
     pub fn read(state: &State) -> Result<Option<Self>> {
         let Some(first) = state.pages().first().and_then(unmarked) else { return Ok(None) };
         let Header { register, stored, stamp, last_time_us, forgotten, recent, staged, history, holders } =
@@ -94,8 +96,8 @@ impl Books {
         State::from_pages([marked(&header)].into_iter().chain(self.staged.values().flatten().cloned()).collect())
     }
 
-    /// The stamp of this operation, if it is the next that the database stores. It leaves out why an
-    /// [outcome](Entry::outcome) refuses, since replicas with equal tables may find different reasons.
+    /// The stamp that the operation at `at` gets if it is the next that the database stores. The stamp leaves out the
+    /// reason in a refusing [outcome](Entry::outcome), since replicas with equal tables may find different reasons.
     pub fn next_stamp(&self, at: &At<'_>, outcome: &[u8]) -> Bytes {
         let hash = Sha256::new().chain_update(&self.stamp).chain_update(at.random());
         Bytes::copy_from_slice(&hash.chain_update([u8::from(outcome.is_empty())]).finalize()[..16])
@@ -105,12 +107,12 @@ impl Books {
         Entry { position: at.position(), stamp: self.next_stamp(at, &outcome), outcome, effects: Some(effects) }
     }
 
-    /// The database has an entry for this operation.
+    /// Records that the database has stored an entry for the operation at `at`.
     pub fn note_entry(&mut self, at: &At<'_>, outcome: &[u8]) {
         (self.stored, self.stamp) = (at.position(), self.next_stamp(at, outcome));
     }
 
-    /// What the next transaction begins with.
+    /// The snapshot, time, seed and lease for the next transaction.
     pub fn next_open(&mut self, at: &At<'_>, lease_ms: u64) -> Open {
         let (now_us, snapshot) = (micros(at), self.register.commits);
         self.last_time_us = now_us.max(self.last_time_us + 1);
@@ -143,9 +145,9 @@ impl Books {
         }
     }
 
-    /// False if it is over a bound.
+    /// Keeps a part of a transaction's effects. Returns `false` if the part would exceed a limit.
     pub fn stage(&mut self, transaction: u64, part: Bytes) -> bool {
-        // A short part counts for more, which bounds the pages.
+        // Count each part as at least 1 MiB, which bounds the number of pages in a checkpoint.
         let bytes = |parts: &Vec<Bytes>| parts.iter().map(|part| part.len().max(1 << 20)).sum::<usize>();
         let all: usize = self.staged.values().map(bytes).sum();
         let parts = self.staged.entry(transaction).or_default();
@@ -154,7 +156,7 @@ impl Books {
         fits
     }
 
-    /// The staged parts and this last one as a whole.
+    /// Removes a transaction's staged parts, and returns them joined with `last`.
     pub fn unstage(&mut self, transaction: u64, last: Bytes) -> Bytes {
         match self.staged.remove(&transaction) {
             Some(parts) => parts.into_iter().chain([last]).collect::<Vec<_>>().concat().into(),
@@ -173,11 +175,11 @@ impl Books {
 /// Lets the first of two concurrent transactions with a common key commit.
 #[derive(Default)]
 pub struct Certifier {
-    /// The keys of this commit and earlier ones are not known.
+    /// The keys of the commits up to this number have been forgotten.
     forgotten: u64,
     recent: VecDeque<Recent>,
     count: usize,
-    /// The last commit with each of those keys.
+    /// For each key in `recent`, the number of the last commit that had it.
     last: HashMap<u64, u64>,
 }
 
@@ -208,7 +210,8 @@ impl Certifier {
         }
     }
 
-    /// A transaction with an older snapshot than this then conflicts if it has any key.
+    /// Forgets the keys of the commits up to number `commits`. A transaction with an older snapshot then conflicts if
+    /// it has any key.
     pub fn forget(&mut self, commits: u64) {
         self.forgotten = self.forgotten.max(commits);
         while self.recent.front().is_some_and(|oldest| oldest.commits <= commits)

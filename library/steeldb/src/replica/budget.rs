@@ -9,7 +9,7 @@ use crate::limits::HELD_BYTES_MAX;
 #[derive(Clone)]
 pub struct Budget(Arc<Semaphore>);
 
-/// A part of the budget, which returns when this is dropped.
+/// A part of the budget, which is returned when this value is dropped.
 pub struct Charge {
     budget: Budget,
     held: Option<OwnedSemaphorePermit>,
@@ -32,7 +32,7 @@ impl Charge {
         self.held.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
     }
 
-    /// False if the budget is spent.
+    /// Takes `bytes` more from the budget. Returns `false` if the budget is spent.
     pub fn add(&mut self, bytes: usize) -> bool {
         let more =
             u32::try_from(bytes).ok().and_then(|bytes| Arc::clone(&self.budget.0).try_acquire_many_owned(bytes).ok());

@@ -10,21 +10,21 @@ use crate::limits::EFFECTS_BYTES_MAX;
 use crate::protocol::{AdvisoryLock, Report, Session};
 use crate::wire;
 
-/// What a change takes besides its texts, in the effects.
+/// The bytes that a change takes in the effects besides its texts.
 const OVERHEAD_BYTES: usize = 24;
 
 pub struct Capture {
     pub changes: Vec<Change>,
-    /// For each change of the schema, its place among them and the hash of what it has computed.
+    /// For each change of the schema, its index in `changes` and the hash of the values that it has computed.
     computed: Vec<(usize, String)>,
     pub charge: Charge,
-    /// Once it is set, changes are missing.
+    /// The error once a size limit is exceeded. From then on `changes` is incomplete.
     pub overflow: Option<Report>,
     /// How many answers were read to their end.
     pub steps: u64,
 }
 
-/// What a notice was.
+/// What a notice from PostgreSQL has reported.
 pub enum Noticed {
     Change,
     Draw(i64),
@@ -37,7 +37,8 @@ impl Capture {
         Self { changes: Vec::new(), computed: Vec::new(), charge, overflow: None, steps: 0 }
     }
 
-    /// `statement` is the change of the schema that runs, if one does.
+    /// Reads a notice, and records the change that it reports, if any. `statement` is the change of the schema that is
+    /// running, if one is.
     pub fn on_notice(&mut self, body: &[u8], statement: Option<&Statement>) -> Noticed {
         let bytes = |letter| wire::field(body, letter).filter(|value| !value.is_empty());
         let text = |letter| std::str::from_utf8(bytes(letter)?).ok();
@@ -91,7 +92,7 @@ impl Capture {
         }
     }
 
-    /// Voids all changes after this many.
+    /// Discards all changes after the first `count`.
     pub fn keep(&mut self, count: usize) {
         self.changes.truncate(count);
         self.computed.truncate(self.computed.partition_point(|(place, _)| *place < count));
@@ -106,7 +107,7 @@ impl Capture {
         self.changes.iter().filter_map(table).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Notes the last values of sequences.
+    /// Updates the session's `currvals` and `lastval` from the changes of sequences.
     pub fn note_currvals(&self, session: &mut Session) {
         for change in &self.changes {
             if let Change::Sequence { state: Sequence { name, value, is_called: true, .. }, is_drawn } = change {
@@ -117,7 +118,7 @@ impl Capture {
     }
 }
 
-/// From a key or its two halves, and a mode unless it is exclusive.
+/// Parses an advisory lock from its key, or the key's two halves. `mode` is present only for a shared lock.
 fn lock(key: &str, mode: Option<&[u8]>) -> Option<AdvisoryLock> {
     let (key, is_pair) = match key.split_once(' ') {
         Some((high, low)) => ((high.parse::<i64>().ok()? << 32) | (low.parse::<i64>().ok()? & 0xffff_ffff), true),
@@ -126,7 +127,7 @@ fn lock(key: &str, mode: Option<&[u8]>) -> Option<AdvisoryLock> {
     Some(AdvisoryLock { key, is_pair, is_shared: mode.is_some() })
 }
 
-/// From a text such as `{7,t,f}`.
+/// Parses a sequence's state from a text such as `{7,t,f}`: the value, `is_called` and `is_set`.
 fn sequence(name: &str, state: &str) -> Option<Sequence> {
     let mut parts = state.trim_matches(['{', '}']).split(',');
     let (value, is_called, is_set) = (parts.next()?.parse().ok()?, parts.next()? == "t", parts.next()? == "t");

@@ -12,14 +12,16 @@ use crate::wire;
 /// Object identifiers from here on are given out by each cluster in its own way.
 const FIRST_LOCAL: u32 = 16384;
 
-/// Clients see this plus the rank. Such numbers are rare in statements, and fit a signed `int`.
+/// Clients see an object's identifier as this number plus the object's rank. Such numbers are rare in statements, and
+/// fit a signed `int`.
 const FIRST_SHOWN: u32 = 2_140_000_000;
 
-/// The types `oid`, `oidvector` and `oid[]`; and those that are names as text, and identifiers in the binary format.
+/// The types `oid`, `oidvector` and `oid[]`. `NAMED_OIDS` lists the types such as `regclass`, which are names as text
+/// and identifiers in the binary format.
 const OIDS: [u32; 3] = [26, 30, 1028];
 const NAMED_OIDS: [u32; 7] = [24, 2202, 2203, 2204, 2205, 2206, 4089];
 
-/// The types `int8` and `int4`, and `text` and `varchar`.
+/// The types `int8` and `int4`. `TEXTS` lists `text` and `varchar`.
 const INTEGERS: [u32; 2] = [20, 23];
 const TEXTS: [u32; 2] = [25, 1043];
 
@@ -28,7 +30,8 @@ const XID: u32 = 28;
 /// The types `refcursor` and `refcursor[]`.
 const CURSORS: [u32; 2] = [1790, 2201];
 
-/// PostgreSQL goes on with a number that counts all such cursors since its process has started.
+/// The prefix of an unnamed cursor's name. PostgreSQL appends a number that counts all such cursors since its process
+/// started.
 const UNNAMED_CURSOR: &[u8] = b"<unnamed portal ";
 
 /// The number of the column `tableoid`.
@@ -40,13 +43,14 @@ const STORAGE_COLUMNS: (u32, [u16; 4]) = (1259, [8, 10, 11, 12]);
 #[derive(Default)]
 pub struct Catalog {
     pub names: Names,
-    /// Those in the functions of clients.
+    /// The SET and RESET commands in the functions that clients have defined.
     set_commands: SetCommands,
     /// PostgreSQL's own settings that clients may change.
     settings: HashSet<String>,
     shown: Numbers,
     local: Numbers,
-    /// The types whose values name other types in the binary format, as far as those can be a client's.
+    /// The record types, and in `arrays` the array types, whose binary values contain identifiers of types that a
+    /// client may have defined.
     records: HashSet<u32>,
     arrays: HashSet<u32>,
     /// The names of the catalogs' columns of type `oid`, without those that a client's table has too.
@@ -59,12 +63,12 @@ pub struct Columns {
     translations: Vec<Option<Translation>>,
     /// See [`Answer::local_columns`](crate::protocol::Answer::local_columns).
     pub local: Vec<u32>,
-    /// The places of those that name cursors.
+    /// The indices of the columns that hold the names of cursors.
     cursors: Vec<usize>,
 }
 
 impl Columns {
-    /// Of the body of DataRow.
+    /// Whether the body of a DataRow holds the name of an unnamed cursor.
     pub fn has_unnamed_cursor(&self, body: &Bytes) -> bool {
         if self.cursors.is_empty() {
             return false;
@@ -84,7 +88,7 @@ enum Translation {
 }
 
 impl Catalog {
-    /// From the result of `steeldb.catalog()`.
+    /// Parses the result of `steeldb.catalog()`.
     pub fn parse(json: &str) -> Result<Self> {
         #[derive(serde::Deserialize)]
         struct Written {
@@ -113,8 +117,8 @@ impl Catalog {
         })
     }
 
-    /// The settings that a statement may change for the session by a SET in a function or DO, each with whether that is
-    /// [doubtful](SetCommands::is_doubtful).
+    /// The settings that a statement may change for the session by a SET in a function or DO, each with whether the
+    /// change is [doubtful](SetCommands::is_doubtful).
     pub fn settings_to_watch(&self, sql: &str) -> Vec<(String, bool)> {
         let mut commands = Cow::Borrowed(&self.set_commands);
         if Tokens::new(sql).next().is_some_and(|first| first.is("do")) {
@@ -124,18 +128,19 @@ impl Catalog {
         names.map(|name| (name.clone(), commands.is_doubtful(name))).collect()
     }
 
-    /// The text of a statement that reads the catalogs.
+    /// Translates the shown object identifiers in a catalog query to local ones. `None` if there are none.
     pub fn local_text(&self, sql: &str) -> Option<String> {
         String::from_utf8(self.local.in_text(sql.as_bytes())?).ok()
     }
 
-    /// The types of a message Parse.
+    /// Translates the parameter types of a Parse message to local object identifiers.
     pub fn local_types(&self, types: &[u8]) -> Option<Vec<u8>> {
         let (count, oids) = types.split_at_checked(2)?;
         Some([count, &self.local.in_words(oids)?].concat())
     }
 
-    /// The formats and values of a message Bind for such a statement. PostgreSQL ignores a client's type within a value.
+    /// Translates the shown object identifiers in the Bind values of a catalog query to local ones. A type identifier
+    /// within a value needs no translation, because PostgreSQL ignores a client's type there.
     pub fn local_binding(&self, binding: &[u8]) -> Option<Vec<u8>> {
         let count = usize::from((&binding[..]).try_get_u16().ok()?);
         let (formats, values) = binding.split_at_checked(2 + 2 * count)?;
@@ -145,15 +150,16 @@ impl Catalog {
         Some([formats, &wire::map_values(&Bytes::copy_from_slice(values), local)?].concat())
     }
 
-    /// The body of ParameterDescription.
+    /// Translates the types in the body of a ParameterDescription to the identifiers that clients see.
     pub fn shown_parameters(&self, body: &[u8]) -> Bytes {
         let mut body = body.to_vec();
         body.rchunks_exact_mut(4).for_each(|oid| self.show(oid));
         body.into()
     }
 
-    /// The body of RowDescription. Each column has a name, then table (4 bytes), number (2), type (4), size (2),
-    /// modifier (4) and format (2). `catalog_query` is the statement if it reads the catalogs.
+    /// Translates the body of a RowDescription to the identifiers that clients see, and says how to translate the rows.
+    /// Each column has a name, then table (4 bytes), number (2), type (4), size (2), modifier (4) and format (2).
+    /// `catalog_query` is the statement if it reads the catalogs.
     pub fn shown_columns(&self, body: &[u8], catalog_query: Option<&str>) -> Option<(Bytes, Columns)> {
         let (reads_catalogs, casts) = (catalog_query.is_some(), catalog_query.map(sql::cast_columns));
         let mut casts = casts.into_iter().flatten();
@@ -178,7 +184,7 @@ impl Catalog {
                 true if self.is_nested(kind) => Some(Translation::Nested(kind)),
                 _ => None,
             });
-            // Release 23865a62, which has no catalog, names no table.
+            // Release 23865a62, for which the catalog is empty, reports no table for any column.
             if self.shown.0.is_empty() {
                 column[..6].fill(0);
             }
@@ -189,7 +195,7 @@ impl Catalog {
         Some((body.into(), columns))
     }
 
-    /// The body of DataRow.
+    /// Translates the body of a DataRow to the identifiers that clients see.
     pub fn shown_row(&self, columns: &Columns, body: Bytes) -> Bytes {
         if columns.translations.iter().all(Option::is_none) {
             return body;
@@ -206,8 +212,9 @@ impl Catalog {
         self.records.contains(&kind) || self.arrays.contains(&kind)
     }
 
-    /// A record has a count, and the type, length and value of each field. An array has its dimensions, a flag, the type
-    /// of its elements, 8 bytes for each dimension, and the length and value of each element.
+    /// Translates the type identifiers within a binary record or array. A record has a count, and the type, length and
+    /// value of each field. An array has its dimensions, a flag, the type of its elements, 8 bytes for each dimension,
+    /// and the length and value of each element.
     fn shown_nested(&self, kind: u32, mut value: Vec<u8>) -> Option<Vec<u8>> {
         let mut open = vec![(kind, &mut value[..])];
         while let Some((kind, mut rest)) = open.pop() {
@@ -242,7 +249,7 @@ impl Catalog {
     }
 }
 
-/// Replaces some numbers by others. Each method gives `None` if there is nothing to replace.
+/// A map that replaces numbers in texts or binary values. Each method returns `None` if there is nothing to replace.
 #[derive(Default)]
 struct Numbers(HashMap<u32, u32>);
 

@@ -1,9 +1,9 @@
-//! The database as bytes for another member: all of one version, or the entries between two. Equal versions give equal
-//! bytes.
+//! Serialises the database for another member: a full copy of one version, or the log entries between two versions.
+//! Equal versions give equal bytes.
 //!
-//! Both are records, each after its length. A copy has the changes of the schema, the rows of each table in the order
-//! of their values, the sequences, and the last entries without their effects. The entries of both begin with the one
-//! on which the others build, by which the receiver knows its own line of history.
+//! Both forms are sequences of length-prefixed records. A copy has the changes of the schema, the rows of each table in
+//! the order of their values, the sequences, and the last entries without their effects. In both forms the first entry
+//! is the one on which the later entries build, so that the receiver can recognise its own history.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -21,8 +21,8 @@ use crate::sql::Scope;
 
 const ROWS_BYTES: usize = 1 << 20;
 
-/// Where a copy is loaded, which `steeldb.swap_database_names` knows too, and where the database that it replaces is for
-/// a moment.
+/// The database into which a copy is loaded. `steeldb.swap_database_names` knows this name too. The replaced database
+/// briefly has the name `OLD`.
 const NEW: &str = "steeldb_new";
 const OLD: &str = "steeldb_old";
 
@@ -40,7 +40,7 @@ pub enum Record {
     Segment(Segment),
     #[prost(message, tag = "3")]
     Entry(Entry),
-    /// With the position after which no entry is left out.
+    /// The last record. It holds the position after which no entry is left out.
     #[prost(uint64, tag = "4")]
     End(u64),
 }
@@ -53,7 +53,7 @@ pub fn read_record(reader: &mut dyn Read) -> Result<Record> {
     Envelope::decode(Bytes::from(bytes))?.record.context("a record is of a later release")
 }
 
-/// Reads from one snapshot, as fast as it is asked to.
+/// The bytes of a copy or of changes, read from one snapshot as fast as the caller consumes them.
 pub struct Export {
     source: Source,
     unread: Bytes,
@@ -62,7 +62,7 @@ pub struct Export {
 
 struct Source {
     connection: Connection,
-    /// What is still to be read, and whether the first of them runs.
+    /// The queries that are still to be read. `is_running` says whether the first has been sent.
     parts: VecDeque<(Part, String)>,
     is_running: bool,
     end: Option<u64>,
@@ -76,7 +76,7 @@ enum Part {
 }
 
 impl Export {
-    /// All of the present version, with the entries from `since` on.
+    /// Exports the whole current version, with the log entries from `since` on.
     pub fn copy(socket: &Path, since: u64) -> Result<Self> {
         Self::open(socket, since, async |connection| {
             let mut parts =
@@ -172,7 +172,7 @@ impl Source {
                 _ => bail!("a row has other columns than its query"),
             };
             if row.is_none() {
-                // That frees the table for a client's LOCK, and keeps the snapshot.
+                // Rolling back to the savepoint frees the table for a client's LOCK, and keeps the snapshot.
                 self.connection.run("ROLLBACK TO part").await?;
                 self.parts.pop_front();
                 self.is_running = false;
@@ -185,7 +185,7 @@ impl Source {
     }
 }
 
-/// A database that is filled beside the present one, which it replaces only when it is whole.
+/// A database that is filled beside the present one, and replaces it only when complete.
 pub struct Import {
     pub database: Database,
     owner: Connection,
@@ -199,7 +199,7 @@ impl Import {
         Ok(Self { database: Database::open(socket, NEW).await?, owner, has_rows: false })
     }
 
-    /// False after the last record.
+    /// Adds a record of a copy. Returns `false` after the last record.
     pub async fn add(&mut self, record: Record) -> Result<bool> {
         match record {
             Record::Statement(statement) => {
@@ -223,7 +223,7 @@ impl Import {
         Ok(true)
     }
 
-    /// It ends all connections to the present database.
+    /// Replaces the present database with the imported one, and ends all connections to the present one.
     pub async fn finish(self, socket: &Path) -> Result<Database> {
         let Self { mut database, mut owner, .. } = self;
         database.connection.run("SELECT steeldb.enforce_checks(true); ANALYZE").await?;
@@ -241,7 +241,7 @@ impl Import {
     }
 }
 
-/// Drops what an import that has ended in the middle has left.
+/// Drops the databases that an interrupted import has left.
 pub async fn drop_remains(socket: &Path) -> Result<()> {
     let mut owner = Connection::open(socket, Role::Owner, "postgres").await?;
     drop_database(&mut owner, NEW).await?;

@@ -1,4 +1,4 @@
-//! The only way in which a replica's tables change: it applies effects, and logs them in the same transaction.
+//! Applies effects to a replica's tables, and logs them in the same transaction. The tables change in no other way.
 //!
 //! Whether effects apply depends on the rows that the tables hold, never on where they are stored.
 
@@ -16,16 +16,16 @@ use crate::postgres::{Connection, Role};
 use crate::protocol::Report;
 use crate::sql::{self, Scope};
 
-/// The rows of one statement.
+/// The most bytes of rows that one statement applies.
 const BATCH_BYTES: usize = 16 << 20;
 
-/// Up to so many old rows are sought one by one. For more, one scan of the candidates is never much slower.
+/// Up to this many old rows are looked up one by one. For more rows, one scan of the candidates is never much slower.
 const FEW_ROWS: usize = 4;
 
-/// What an entry of the log takes besides its effects.
+/// The bytes that an entry of the log takes besides its effects.
 const ENTRY_BYTES: u64 = 128;
 
-/// The two parameters of a table's statements are of the type `text[]`.
+/// The parameter types of a table's prepared statements, as the end of a Parse message: twice `text[]`.
 const ARRAY_TYPES: &[u8] = &[0, 2, 0, 0, 3, 241, 0, 0, 3, 241];
 const TEXT: u32 = 25;
 
@@ -39,7 +39,7 @@ pub struct Database {
     pub connection: Connection,
     /// For each table, the names of its prepared statements.
     plans: HashMap<String, Plan>,
-    /// The position of the last entry, and the one after which the log has all.
+    /// The position of the last log entry. The log has every entry after position `pruned`.
     pub version: u64,
     pub pruned: u64,
     logged_bytes: u64,
@@ -52,29 +52,30 @@ pub struct Database {
 pub struct Entry {
     #[prost(uint64, tag = "1")]
     pub position: u64,
-    /// A hash of the stamp before it, the agreed random bytes of the operation, and whether it has committed. So two
-    /// logs with one stamp have had the same commits up to it.
+    /// A hash of the previous stamp, the operation's agreed random bytes, and whether the operation committed. So two
+    /// logs with the same stamp have the same commits up to that entry.
     #[prost(bytes = "bytes", tag = "2")]
     pub stamp: Bytes,
-    /// Empty for a commit. Otherwise the outcome of a refusal that could not be worked out again.
+    /// Empty for a commit. Otherwise the encoded outcome of a refusal that could not be recomputed at a replay.
     #[prost(bytes = "bytes", tag = "3")]
     pub outcome: Bytes,
-    /// `None` if they came as a part of a copy.
+    /// The encoded effects. `None` if the entry came as part of a copy.
     #[prost(bytes = "bytes", optional, tag = "4")]
     pub effects: Option<Bytes>,
 }
 
-/// Whether others have committed since the snapshot. If not, PostgreSQL has checked the foreign keys already.
+/// Whether other transactions have committed since the snapshot. If not, PostgreSQL has checked the foreign keys
+/// already.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Rivals {
     None,
     Some,
 }
 
-/// See `steeldb.plan`.
+/// The names of the prepared statements that apply effects to one table. See `steeldb.plan`.
 struct Plan {
     deletion: String,
-    /// It stops at the first match, and may read all rows with an equal key for each.
+    /// A deletion for a few rows. It stops at the first match, but may read all rows with an equal key for each.
     deletion_of_few: Option<String>,
     updating: Option<String>,
     insertion: String,
@@ -85,10 +86,11 @@ struct Plan {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Updates {
-    /// As the effects advise. A table without a unique key gets its rows in the order of writing instead.
+    /// Updates rows in place, as the effects advise. A table without a unique key gets its rows in the order of writing
+    /// instead.
     InPlace,
-    /// Deletions, and then insertions. No key is ever there twice, so this fails only if the result breaks a
-    /// constraint.
+    /// Deletes the old rows and then inserts the new ones. No key ever exists twice in between, so this fails only if
+    /// the result breaks a constraint.
     Split,
 }
 
@@ -117,10 +119,11 @@ impl Database {
         })
     }
 
-    /// Gives the reason if the effects do not apply, and then changes nothing.
+    /// Applies the effects and logs the entry. If the effects do not apply, changes nothing and returns the reason.
     pub async fn commit(&mut self, entry: &Entry, effects: &Effects, rivals: Rivals) -> Result<Option<Report>> {
         let has_advice = effects.segments.iter().flat_map(|segment| &segment.tables).any(Table::has_advice);
-        // Whether a new index covers the old version of an updated row depends on the free space in its page.
+        // Never update in place together with a change of the schema. Whether a new index covers the old version of an
+        // updated row depends on the free space in its page.
         let is_in_place = has_advice && effects.statements().next().is_none();
         if is_in_place && self.try_commit(entry, effects, rivals, Updates::InPlace).await?.is_none() {
             return Ok(None);
@@ -149,14 +152,15 @@ impl Database {
         };
         match applying.await.map_err(anyhow::Error::downcast::<Report>) {
             Ok(()) => Ok(None),
-            // A full disk or memory is this replica's own. It must stop, because its verdict would differ.
+            // A full disk or memory is this replica's own fault. The replica must stop, because its verdict would
+            // differ from the others'.
             Err(Ok(report)) if report.is_own_trouble() || report.is_deadlock() => Err(report.into()),
             Err(Ok(report)) => self.roll_back().await.map(|()| Some(report)),
             Err(Err(error)) => Err(error),
         }
     }
 
-    /// Follows a failure.
+    /// Rolls back after a failure, and forgets the prepared statements.
     pub async fn roll_back(&mut self) -> Result<()> {
         self.connection.run("ROLLBACK").await?;
         self.forget_plans().await
@@ -169,7 +173,7 @@ impl Database {
         self.connection.tags().await.map(drop)
     }
 
-    /// Gives the bytes of the log with it.
+    /// Queues the insertion of a log entry, and returns the log's total bytes including that entry.
     fn queue_entry(&mut self, entry: &Entry) -> u64 {
         let effects = entry.effects.as_deref();
         let bytes = self.logged_bytes + ENTRY_BYTES + effects.map_or(0, <[u8]>::len) as u64;
@@ -216,7 +220,8 @@ impl Database {
         self.run_statement(statement, scope).await
     }
 
-    /// Updates rows to their own values. A table without a unique key is left out, since that would take a scan.
+    /// Updates the `touched` rows to their own values. A table without a unique key is left out, since finding its rows
+    /// would take a scan.
     async fn touch(&mut self, segment: &Segment) -> Result<()> {
         let mut has_any = false;
         for table in &segment.tables {
@@ -307,13 +312,14 @@ impl Database {
         self.connection.run("DEALLOCATE ALL").await.map(drop)
     }
 
-    /// Makes all durable for a checkpoint at this version, and prunes the log.
+    /// Makes all commits durable for a checkpoint at `version`, and prunes the log.
     pub async fn sync(&mut self, version: u64) -> Result<()> {
         if self.checkpoints.back() == Some(&version) {
             return Ok(());
         }
         let needed = self.checkpoints.front().copied().filter(|_| self.checkpoints.len() + 1 >= CHECKPOINTS_KEPT);
-        // An estimate, because the functions that measure files are refused to this role or wait for clients' locks.
+        // Estimate the size, because the functions that measure files are refused to this role or wait for clients'
+        // locks.
         let size = "SELECT sum(relpages) * current_setting('block_size')::int8 FROM pg_class";
         let kept = LOG_BYTES_MIN.max(self.connection.text(size).await?.parse::<u64>()? / 4);
         let (first, oldest) = (needed.unwrap_or(0), self.logged_bytes.saturating_sub(kept));
@@ -327,7 +333,8 @@ impl Database {
         Ok(())
     }
 
-    /// Deletes the entries before a position, and notes that those up to `pruned` are missing. It waits for the disk.
+    /// Deletes the entries before `position`, which is an SQL expression, and records that those up to `pruned` are
+    /// missing. Waits for the disk.
     pub async fn prune(&mut self, position: &str, pruned: u64) -> Result<()> {
         let sql = format!(
             "BEGIN; SET LOCAL synchronous_commit = on; \
@@ -346,7 +353,7 @@ pub fn sequence(row: &[Option<Bytes>]) -> Result<Sequence> {
     Ok(Sequence { name, value, is_called: is_called[..] == [1], is_set: true })
 }
 
-/// Queues the statements for a table, and notes the tags that they must give.
+/// Queues the statements that change a table's rows, and appends the command tags that they must return to `expected`.
 fn queue_rows(connection: &mut Connection, plan: &Plan, table: &Table, updates: Updates, expected: &mut Vec<String>) {
     let written = if updates == Updates::InPlace && plan.updating.is_none() { table.as_written() } else { None };
     let table = written.as_ref().unwrap_or(table);

@@ -1,7 +1,8 @@
-//! What the ordered operations do: open transactions, commit their effects, grant advisory locks, and replace the master.
+//! What the ordered operations do: open transactions, commit their effects, grant advisory locks, and replace the
+//! master.
 //!
-//! After a start the database may be ahead of the operations. It then tells what became of each, and nothing is judged
-//! twice.
+//! After a start, the database may be ahead of the replayed operations. Its log then tells the outcome of each, so no
+//! commit is decided twice.
 
 use anyhow::{Context, Result, ensure};
 use bytes::Bytes;
@@ -28,21 +29,21 @@ use crate::sql::Scope;
 pub struct Engine {
     pub books: Books,
     transactions: Transactions,
-    /// For the statements of proxies of release 23865a62.
+    /// The connection on which the statements of proxies of release 23865a62 run in the order.
     ordered: Option<Connection>,
 }
 
-/// An operation of either kind of proxy.
+/// An operation of a current proxy, or of a proxy of release 23865a62.
 pub enum Ordered {
     Current(Operation),
     Former(messages::Operation),
 }
 
 impl Engine {
-    /// The database must have all that the books name.
+    /// Continues from a checkpoint's state. The database must have every commit that the state records.
     pub async fn restore(books: Books, mut transactions: Transactions, database: &mut Database) -> Result<Self> {
         ensure!(database.version >= books.stored, Unfit::Behind);
-        // If the entry is pruned, the next checkpoint or entry that the replica meets decides.
+        // If the entry is pruned, the next checkpoint or entry that the replica meets shows whether the tables fit.
         let last = database.recall(books.stored).await?;
         ensure!(last.map_or(books.stored <= database.pruned, |entry| entry.stamp == books.stamp), Unfit::OtherCommits);
         for (transaction, open) in &books.register.open {
@@ -87,7 +88,7 @@ impl Engine {
             }
             Ordered::Current(Operation { action: Some(Action::Depose(term)), .. })
             | Ordered::Former(messages::Operation { action: Some(messages::Action::Depose(term)), .. }) => {
-                Outcome::of(self.books.register.judge_deposal(term, at))
+                Outcome::of(self.books.register.decide_deposal(term, at))
             }
             Ordered::Current(Operation { action: Some(Action::Stage(Part { transaction, bytes, .. })), .. }) => {
                 match owned(transaction) {
@@ -122,7 +123,10 @@ impl Engine {
 
     /// Makes the database durable for a checkpoint.
     pub async fn sync(&self, database: &mut Database) -> Result<()> {
-        self.transactions.precedence.insist(database, async |database| database.sync(self.books.stored).await).await
+        self.transactions
+            .precedence
+            .run_ordered(database, async |database| database.sync(self.books.stored).await)
+            .await
     }
 
     async fn begin(
@@ -166,7 +170,7 @@ impl Engine {
             refusal.is_none()
         };
         if !is_committed {
-            // They may have lost their snapshots.
+            // The failed attempt to change the schema may have ended the snapshots of the open transactions.
             if shows_through_snapshots(&effects) {
                 self.transactions.close_all(&mut self.books.register).await?;
             }
@@ -184,10 +188,10 @@ impl Engine {
         if ends_all { self.transactions.close_all(&mut self.books.register).await } else { Ok(()) }
     }
 
-    /// Ends a transaction of a proxy of release 23865a62, on this replica's own verdict.
+    /// Ends a transaction of a proxy of release 23865a62, by this replica's own verdict.
     ///
-    /// A replica that has started since lacks its snapshot. So one that writes runs on the present, as if it began
-    /// here.
+    /// A replica that has restarted since the BEGIN lacks the transaction's snapshot. So a transaction that writes runs
+    /// on the current state, as if it began here.
     async fn finish(&mut self, database: &mut Database, open: &Open, finish: &Finish, at: &At<'_>) -> Result<Outcome> {
         self.transactions.runs.close(finish.transaction).await;
         let outcome = match Script::of(finish) {
@@ -195,12 +199,13 @@ impl Engine {
             Ok(script) if !script.is_kept => {
                 self.books.register.checks += 1;
                 if let Some(snapshot) = self.transactions.snapshot(open.snapshot).map(str::to_owned) {
-                    let verdict = match self.judge(open, Some(&snapshot), &script).await {
+                    let verdict = match self.run_and_compare(open, Some(&snapshot), &script).await {
                         Ok((run, verdict)) => {
                             self.ordered = run.roll_back().await;
                             verdict
                         }
-                        // The replica's own queries in the run meet the timeout or the full table of locks too.
+                        // Do not stop the replica: a timeout that the transaction sets, or a full lock table, hits the
+                        // replica's own queries in the run too.
                         Err(trouble) => former::unchecked(&trouble),
                     };
                     self.transactions.master.remember(self.books.register.checks, verdict);
@@ -211,12 +216,13 @@ impl Engine {
                 let refusal = if at.position() <= database.version {
                     recall(database, &self.books, at).await?.context(Unfit::OtherCommits)?.outcome
                 } else {
-                    self.judge_and_store(database, open, &script, at).await?
+                    self.run_and_store(database, open, &script, at).await?
                 };
                 self.books.note_entry(at, &refusal);
                 if refusal.is_empty() {
                     self.count_commit(script.ends_all()).await?;
-                    // Its keys cannot be recalled.
+                    // A replay could not recover this commit's keys, so every older transaction with a key must
+                    // conflict.
                     self.books.certifier.forget(self.books.register.commits);
                 }
                 if refusal.is_empty() { Outcome::of(Verdict::Done) } else { Outcome::decode(refusal)? }
@@ -225,15 +231,16 @@ impl Engine {
         self.close(finish.transaction).await.map(|()| outcome)
     }
 
-    /// Gives what it has stored as the outcome.
-    async fn judge_and_store(
+    /// Runs a writing transaction of release 23865a62 and logs its outcome. Returns the encoded refusal, or nothing for
+    /// a commit.
+    async fn run_and_store(
         &mut self,
         database: &mut Database,
         open: &Open,
         script: &Script<'_>,
         at: &At<'_>,
     ) -> Result<Bytes> {
-        let (mut run, verdict) = self.judge(open, None, script).await?;
+        let (mut run, verdict) = self.run_and_compare(open, None, script).await?;
         let process = run.connection.process;
         let endorsed = match verdict {
             Verdict::Done => Ok(self.transactions.precedence.enforce(process, Rank::Ordered, run.endorse()).await?),
@@ -258,21 +265,26 @@ impl Engine {
         Ok(entry.outcome)
     }
 
-    async fn judge(&mut self, open: &Open, snapshot: Option<&str>, script: &Script<'_>) -> Result<(Run, Verdict)> {
+    async fn run_and_compare(
+        &mut self,
+        open: &Open,
+        snapshot: Option<&str>,
+        script: &Script<'_>,
+    ) -> Result<(Run, Verdict)> {
         let runs = &self.transactions.runs;
         let connection = match self.ordered.take() {
             Some(connection) => connection,
             None => Connection::open(runs.socket(), Role::Ordered, DATABASE).await?,
         };
-        // A budget of its own, since the verdict must not depend on what else this replica runs.
+        // Use a separate memory budget, since the verdict must not depend on what else this replica runs.
         let (dialect, session, charge) = (Dialect::WithoutHints, &Session::default(), Budget::default().charge());
         let mut run = Run::begin(connection, Beginning { dialect, snapshot, open, session, catalog: None, charge });
-        let verdict = script.judge(&mut run, dialect, &self.transactions.precedence).await?;
+        let verdict = script.run_and_compare(&mut run, dialect, &self.transactions.precedence).await?;
         Ok((run, verdict))
     }
 }
 
-/// Gives the reason if the effects do not apply.
+/// Applies effects with precedence over all runs. Returns the reason if the effects do not apply.
 pub async fn apply(
     transactions: &mut Transactions,
     database: &mut Database,
@@ -283,25 +295,29 @@ pub async fn apply(
     let process = database.connection.process;
     if shows_through_snapshots(effects) {
         transactions.runs.preempt(Applying::Schema).await;
-        // A run could still move the counter of a sequence, and a copy would see the change.
+        // Terminate the clients' busy sessions. A run could still move the counter of a sequence, and an export would
+        // see the change of the schema.
         transactions.precedence.terminate("usename = 'client' AND state <> 'idle'").await?;
     }
     let commit = async |database: &mut Database| database.commit(entry, effects, rivals).await;
-    let refusal = transactions.precedence.insist(database, commit).await?;
+    let refusal = transactions.precedence.run_ordered(database, commit).await?;
     if !shows_through_snapshots(effects) || refusal.as_ref().is_none_or(|why| why.code == "40001") {
         return Ok(refusal);
     }
-    // An index is also computed for the deleted rows that some snapshot sees, and those differ between replicas.
+    // End all snapshots and try again. A new index also covers the deleted rows that some snapshot still sees, and
+    // those differ between replicas.
     transactions.end_all_snapshots(process).await?;
-    transactions.precedence.insist(database, commit).await
+    transactions.precedence.run_ordered(database, commit).await
 }
 
-/// The catalogs and the files of tables have no snapshots.
+/// Whether older snapshots would see the effects. That holds for changes of the schema and TRUNCATE, because the
+/// catalogs and the files of tables have no snapshots.
 fn shows_through_snapshots(effects: &Effects) -> bool {
     effects.statements().any(|statement| Scope::of(&statement.step.sql) != Some(Scope::Analyze))
 }
 
-/// What the database, which is ahead, has stored for this operation.
+/// The entry that the database has already stored for the operation at `at`, when it is ahead of the replay. `None` if
+/// the operation stored nothing.
 async fn recall(database: &mut Database, books: &Books, at: &At<'_>) -> Result<Option<Entry>> {
     ensure!(at.position() > database.pruned, Unfit::Ahead);
     let entry = database.recall(at.position()).await?;

@@ -1,8 +1,8 @@
-//! What is kept of release 23865a62, whose proxies order statements, and whose replicas run them again.
+//! Support for release 23865a62, whose proxies order statements, and whose replicas run those statements again.
 //!
-//! A group begins as one of that release, and leaves it with the first operation of today's proxy. Until then its
-//! results and checkpoints are those of that release, so its replicas can be upgraded one by one, and its journals are
-//! read as they were.
+//! Every group begins in that release's mode, and leaves it with the first operation of a current proxy. Until then its
+//! results and checkpoints are those of release 23865a62, so replicas can be upgraded one by one, and old journals
+//! replay unchanged.
 
 pub mod engine;
 mod history;
@@ -20,11 +20,11 @@ use crate::limits::former::{ANSWER_BYTES_MAX, SCRIPT_BYTES_MAX};
 use crate::messages::{self, Failure, Finish, Mode, Transcript, Verdict};
 use crate::protocol::{Answer, Report, Step};
 
-/// The statements of a transaction, and the hash of the answers that its proxy names.
+/// The statements of a transaction, and the hash of the answers that its proxy claims.
 pub struct Script<'a> {
     pub steps: Vec<(&'a messages::Step, Statement<'a>)>,
     claimed: Bytes,
-    /// Whether it is to commit, and may write.
+    /// Whether the transaction is to commit and may write.
     pub is_kept: bool,
 }
 
@@ -47,18 +47,18 @@ impl<'a> Script<'a> {
         self.steps.iter().filter(|(step, _)| step.mode() == Mode::Run).map(|(_, statement)| statement.kind)
     }
 
-    /// Whether its commit aborts all open transactions.
+    /// Whether committing the script aborts all open transactions.
     pub fn ends_all(&self) -> bool {
         self.kinds().any(|kind| matches!(kind, Kind::Schema | Kind::Maintenance))
     }
 
-    /// Runs it, before all other work.
-    pub async fn judge(&self, run: &mut Run, dialect: Dialect, precedence: &Precedence) -> Result<Verdict> {
+    /// Runs the script with precedence over all other work, and compares its answers with the claimed ones.
+    pub async fn run_and_compare(&self, run: &mut Run, dialect: Dialect, precedence: &Precedence) -> Result<Verdict> {
         let steps: Vec<_> = self.steps.iter().map(|(written, statement)| step(written, statement, dialect)).collect();
         if let Some(first) = self.steps.iter().position(|(written, statement)| writes(written, statement)) {
             run.allow_writes_from(first as u64);
         }
-        let (mut transcript, mut whole, mut errors) = (Transcript::default(), Whole::default(), Vec::new());
+        let (mut transcript, mut whole, mut errors) = (Transcript::default(), AnswerBuffer::default(), Vec::new());
         let on_piece = |at: usize, piece| {
             if whole.add(piece) {
                 errors.extend(whole.error().cloned());
@@ -74,13 +74,13 @@ impl<'a> Script<'a> {
             _ if errors.iter().any(Report::is_conflict) => Verdict::Conflict,
             true => Verdict::Done,
             false if is_stable => Verdict::Refuted,
-            // A correct master may have given these answers at the time.
+            // A correct master may have given these answers at the time, so the difference proves no fault.
             false => Verdict::Conflict,
         })
     }
 }
 
-/// Whether its words have the transaction kept at a COMMIT.
+/// Whether the statement's text shows that it writes, which makes a COMMIT keep the transaction.
 pub fn writes(written: &messages::Step, statement: &Statement) -> bool {
     written.mode() == Mode::Run && statement.kind.writes()
 }
@@ -93,13 +93,14 @@ pub fn step(written: &messages::Step, statement: &Statement, dialect: Dialect) -
     step
 }
 
-/// A full disk or memory is this replica's own trouble. It must stop, because its verdict would differ.
+/// Fails if the error is this replica's own fault, such as a full disk or memory. The replica must then stop, because
+/// its verdict would differ from the others'.
 pub fn check_health(error: &Report) -> Result<()> {
     if error.is_own_trouble() { Err(error.clone().into()) } else { Ok(()) }
 }
 
-/// The verdict on a script that keeps nothing and has met trouble. It is no part of the ordered result, so it may differ
-/// from the others'.
+/// The verdict on a script that commits nothing and whose check has failed at this replica. The verdict is not part of
+/// the ordered result, so it may differ from the other replicas'.
 pub fn unchecked(trouble: &anyhow::Error) -> Verdict {
     tracing::warn!("cannot check the answers to a proxy of release 23865a62: {trouble:#}");
     Verdict::Conflict
@@ -107,13 +108,13 @@ pub fn unchecked(trouble: &anyhow::Error) -> Verdict {
 
 /// Gathers the pieces of an answer.
 #[derive(Default)]
-pub struct Whole {
+pub struct AnswerBuffer {
     answer: Answer,
     bytes: usize,
 }
 
-impl Whole {
-    /// True after the last piece.
+impl AnswerBuffer {
+    /// Adds a piece, and returns `true` if it was the last.
     pub fn add(&mut self, mut piece: Answer) -> bool {
         self.bytes += piece.rows.iter().map(|row| row.len() + 8).sum::<usize>();
         if self.bytes > ANSWER_BYTES_MAX {
@@ -128,8 +129,8 @@ impl Whole {
     }
 }
 
-impl From<Whole> for messages::Answer {
-    fn from(Whole { answer, bytes }: Whole) -> Self {
+impl From<AnswerBuffer> for messages::Answer {
+    fn from(AnswerBuffer { answer, bytes }: AnswerBuffer) -> Self {
         let Answer { parameters, columns, rows, tag, error, .. } = answer;
         match error {
             Some(error) => Failure::from(error).into(),

@@ -22,26 +22,28 @@ use crate::limits::former::CHECKS_MAX;
 use crate::limits::{LOCK_WAIT_MAX, PART_BYTES, PIECE_BYTES, STATEMENT_TIME_MAX};
 use crate::messages::{self, Failure, Outcome, Question, Verdict};
 use crate::postgres::EXPORT;
-use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, Script, Status, Step, Wish, unmarked};
+use crate::protocol::{Answer, Fingerprint, Reply, Report, Request, RequestKind, Script, Status, Step, unmarked};
 use crate::sql::Tokens;
 
-/// How long a request waits for commits that its proxy has heard of, maybe from a Byzantine member.
+/// How long a request waits for this replica to reach the commits that its proxy has heard of. The wait is bounded,
+/// because that number may come from a Byzantine member.
 const COMMITS_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// How long an answer waits for a commit that may end its run, and a new run for a change of the schema.
+/// How long an answer waits for a commit that may end its run. Also how long a new run waits for a change of the
+/// schema.
 const HOLD_MAX: Duration = Duration::from_secs(1);
 
-/// Answers the statements of the transactions that take this replica for their master. Give it to `NodeConfig::direct`.
+/// Answers the statements of the transactions that use this replica as their master. Pass it to `NodeConfig::direct`.
 #[derive(Clone)]
 pub struct Master(Arc<Shared>);
 
 struct Shared {
     runs: Arc<Runs>,
     precedence: Precedence,
-    /// Whether its PostgreSQL does not answer.
+    /// Whether this replica's PostgreSQL has stopped answering.
     is_silent: Arc<AtomicBool>,
-    /// When a change of the schema began to wait for its locks. Each commit takes them from it, so it would starve if
-    /// new transactions kept coming.
+    /// When a change of the schema began to wait for its locks. Each commit takes those locks away again, so the change
+    /// would starve if new transactions kept coming.
     schema_waits_since: Mutex<Option<Instant>>,
     /// This replica's verdicts of the last checks for proxies of release 23865a62, by their numbers.
     verdicts: Mutex<BTreeMap<u64, Verdict>>,
@@ -94,8 +96,9 @@ impl Master {
 
 impl Shared {
     async fn reply(&self, request: Request, owner: &Owner) -> Result<Reply, Status> {
-        let (wish, Request { transaction, commits, offset, script, .. }) = (request.wish(), request);
-        // The client may have heard of its operation from faster replicas. One that lags gives no sign of life either.
+        let (kind, Request { transaction, commits, offset, script, .. }) = (request.kind(), request);
+        // Wait until this replica has opened the transaction, since the client may have heard of it from faster
+        // replicas. A replica that lags answers no pings either.
         if !self.sees(STATEMENT_TIME_MAX, |seen| seen.begun >= transaction).await {
             return Err(Status::Unfit);
         }
@@ -103,12 +106,12 @@ impl Shared {
             return Err(Status::Waiting);
         }
         let mut reply = Reply::from(Status::Done);
-        match wish {
-            Wish::Ping => self.await_postgresql().await?,
-            Wish::Upload => self.runs.upload(transaction, owner, offset, &script)?,
-            Wish::Download => reply.effects = part(&self.runs.effects(transaction, owner)?, offset),
-            Wish::Release => self.runs.release(transaction, owner).await?,
-            Wish::Cancel => {
+        match kind {
+            RequestKind::Ping => self.await_postgresql().await?,
+            RequestKind::Upload => self.runs.upload(transaction, owner, offset, &script)?,
+            RequestKind::Download => reply.effects = part(&self.runs.effects(transaction, owner)?, offset),
+            RequestKind::Release => self.runs.release(transaction, owner).await?,
+            RequestKind::Cancel => {
                 if let Some(process) = self.runs.busy_process(transaction, owner) {
                     self.precedence.cancel(process).await.map_err(|_| Status::Unable)?;
                 }
@@ -123,13 +126,13 @@ impl Shared {
                 let script = Script::decode(script).map_err(|_| Status::Unfit)?;
                 self.sees(COMMITS_WAIT_MAX, |seen| seen.commits >= commits).await;
                 self.sees(STATEMENT_TIME_MAX, |seen| seen.applying != Some(Applying::Schema)).await;
-                reply = self.run(transaction, owner, wish, &script).await?;
+                reply = self.run(transaction, owner, kind, &script).await?;
             }
         }
         Ok(reply)
     }
 
-    /// Holds a sign of life back while PostgreSQL gives none, so that a proxy leaves this master after its patience.
+    /// Delays the answer to a ping while PostgreSQL is silent, so that a proxy leaves this master after its timeout.
     async fn await_postgresql(&self) -> Result<(), Status> {
         let answering = async {
             while self.is_silent.load(Ordering::Relaxed) {
@@ -143,28 +146,31 @@ impl Shared {
         timeout(time_limit, self.runs.seen.subscribe().wait_for(holds)).await.is_ok()
     }
 
-    async fn run(&self, transaction: u64, owner: &Owner, wish: Wish, script: &Script) -> Result<Reply, Status> {
-        let is_live = matches!(wish, Wish::Answer | Wish::More);
-        let takes_tables = wish == Wish::Answer && script.steps.iter().any(takes_tables);
+    async fn run(&self, transaction: u64, owner: &Owner, kind: RequestKind, script: &Script) -> Result<Reply, Status> {
+        let is_live = matches!(kind, RequestKind::Answer | RequestKind::More);
+        let takes_tables = kind == RequestKind::Answer && script.steps.iter().any(takes_tables);
         if takes_tables {
             *lock(&self.schema_waits_since) = Some(Instant::now());
-        } else if wish == Wish::Answer && script.done == 0 {
+        } else if kind == RequestKind::Answer && script.done == 0 {
             while lock(&self.schema_waits_since).is_some_and(|since| since.elapsed() < HOLD_MAX)
                 && self.runs.is_open(transaction)
             {
                 sleep(Duration::from_millis(10)).await;
             }
         }
-        // A copy for another member would keep its locks for as long as that one likes, and end at the commit anyway.
+        // End any export to another member. It would keep its locks for as long as that member likes, and would end at
+        // the commit anyway.
         if script.steps.iter().any(changes_tables) {
             self.precedence.terminate(&format!("application_name = '{EXPORT}'")).await.map_err(|_| Status::Unable)?;
         }
-        let rank = if is_live || wish == Wish::Resume { Rank::Speculation } else { Rank::Check };
+        let rank = if is_live || kind == RequestKind::Resume { Rank::Speculation } else { Rank::Check };
         let (turn, kept) = self.runs.take(transaction, owner, rank)?;
         let working = async {
             let mut run = match kept {
                 Some(run)
-                    if script.done > 0 && run.steps == script.done && run.is_reading() == (wish == Wish::More) =>
+                    if script.done > 0
+                        && run.steps == script.done
+                        && run.is_reading() == (kind == RequestKind::More) =>
                 {
                     run
                 }
@@ -174,7 +180,7 @@ impl Shared {
                     self.runs.begin(transaction, &turn, Dialect::Current, session).await?
                 }
             };
-            let (reply, effects) = self.perform(&mut run, wish, rank, &script.steps).await.map_err(|error| {
+            let (reply, effects) = self.perform(&mut run, kind, rank, &script.steps).await.map_err(|error| {
                 tracing::debug!(transaction, "a run has ended: {error:#}");
                 Status::Lost
             })?;
@@ -189,8 +195,9 @@ impl Shared {
         };
         let relies_on_locks = is_live || !effects.is_empty();
         let is_kept = self.runs.give_back(transaction, &turn, run, effects).await;
-        // The statement may have got a lock that the effects of its holder are about to take back.
-        // With an advisory lock the reply must count the commit of its last holder, or the two would conflict.
+        // Delay the reply while a commit is being applied. The statement may have got a lock that the committing
+        // transaction's effects are about to take back. And with an advisory lock, the reply must count the commit of
+        // the lock's last holder, or the two transactions would conflict.
         let has_locks = reply.answer.as_ref().is_some_and(|piece| !piece.locks.is_empty());
         let Seen { commits, applying, .. } = *self.runs.seen.borrow();
         let awaits_holder = has_locks && applying == Some(Applying::RowsOfHolder);
@@ -211,7 +218,8 @@ impl Shared {
         Ok(reply)
     }
 
-    /// Gives the work up soon after it has lost its turn. Its connection then closes, which ends its statement.
+    /// Runs `work`, and abandons it soon after the request has lost its turn. The run's connection then closes, which
+    /// ends its statement.
     async fn during<T>(
         &self,
         transaction: u64,
@@ -233,11 +241,11 @@ impl Shared {
         result
     }
 
-    /// Gives the reply, and the effects that the replica endorses.
-    async fn perform(&self, run: &mut Run, wish: Wish, rank: Rank, steps: &[Step]) -> Result<(Reply, Bytes)> {
+    /// Runs the steps as `kind` demands. Returns the reply, and the effects that the replica endorses.
+    async fn perform(&self, run: &mut Run, kind: RequestKind, rank: Rank, steps: &[Step]) -> Result<(Reply, Bytes)> {
         let (mut reply, process) = (Reply::from(Status::Done), run.connection.process);
-        if let Wish::Answer | Wish::More = wish {
-            if let (Wish::Answer, [step]) = (wish, steps) {
+        if let RequestKind::Answer | RequestKind::More = kind {
+            if let (RequestKind::Answer, [step]) = (kind, steps) {
                 run.queue(step).await?;
             }
             reply.answer = Some(self.next_piece(run).await?);
@@ -253,12 +261,12 @@ impl Shared {
                 }
             };
             run.replay(steps, on_piece).await?;
-            if !matches!(wish, Wish::Endorse | Wish::EndorseAndSend) {
+            if !matches!(kind, RequestKind::Endorse | RequestKind::EndorseAndSend) {
                 return Ok(Bytes::new());
             }
             let (endorsement, effects) = run.endorse().await?;
             reply.endorsement = Some(endorsement);
-            reply.effects = if wish == Wish::EndorseAndSend { part(&effects, 0) } else { Bytes::new() };
+            reply.effects = if kind == RequestKind::EndorseAndSend { part(&effects, 0) } else { Bytes::new() };
             Ok(effects)
         };
         let effects =
@@ -287,7 +295,7 @@ impl Shared {
         Ok(piece)
     }
 
-    /// Serves a proxy of release 23865a62. No reply to a statement says that this replica is unfit.
+    /// Answers a proxy of release 23865a62. An empty reply to a statement tells that proxy that this replica is unfit.
     async fn answer_former(&self, question: Bytes, owner: &Owner) -> Option<Bytes> {
         let Question { transaction, step, commits, check } = Question::decode(question).ok()?;
         let has_caught_up = |seen: &Seen| seen.begun >= transaction && seen.commits >= commits && seen.checks >= check;
@@ -320,12 +328,13 @@ impl Shared {
                 run.allow_writes_from(run.steps);
             }
             run.queue(&step).await.map_err(|_| Status::Lost)?;
-            let mut whole = former::Whole::default();
+            let mut whole = former::AnswerBuffer::default();
             while !whole.add(self.next_piece(&mut run).await.map_err(|_| Status::Lost)?) {}
             Ok((run, whole))
         };
         let (run, whole) = self.during(transaction, &turn, working).await.map_err(gone)?;
-        // The proxy gives it up after such an error, and counts on its locks being free.
+        // Roll back after a circumstantial error, because the proxy gives the transaction up and counts on its locks
+        // being free.
         let run = if whole.error().is_some_and(Report::is_circumstantial) {
             self.runs.roll_back(Some(run)).await;
             None
@@ -340,7 +349,7 @@ impl Shared {
     }
 }
 
-/// Whether it may need a table to itself.
+/// Whether the step may need an exclusive lock on a table.
 fn takes_tables(step: &Step) -> bool {
     changes_tables(step) || begins_with(step, &["lock"])
 }

@@ -1,4 +1,4 @@
-//! Lets ordered work go before checks, and those before speculation, when one waits for a lock of the other.
+//! Resolves lock conflicts by rank: ordered work goes before checks, and checks go before a master's speculative runs.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -11,17 +11,20 @@ use super::database::Database;
 use super::runs::{Rank, Runs};
 use crate::postgres::{Connection, Role, process_state};
 
-/// How soon work is suspected of waiting for a lock, if there are runs that may have it, and otherwise.
+/// How soon work is suspected of waiting for a lock, if there are runs of a lower rank. Otherwise `PAUSE_MAX` applies.
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(200);
 
-/// How long what is in the way may take to give way. Terminating it costs a new process, with cold caches.
+/// How long a blocking session gets to give way before it is terminated. Terminating it costs a new process, with cold
+/// caches.
 pub const GRACE: Duration = Duration::from_millis(50);
 
-/// Two checks may wait for each other at different replicas, where no PostgreSQL sees the deadlock.
+/// How long a check waits for a lock. Two checks may wait for each other at different replicas, where no PostgreSQL
+/// sees the deadlock.
 const CHECK_WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// Each runtime has its own, since a connection works only while the runtime that has opened it runs.
+/// Ends the sessions that block work of a higher rank. Each runtime has its own instance, since a connection works only
+/// while the runtime that opened it runs.
 pub struct Precedence {
     runs: Arc<Runs>,
     owner: Mutex<Option<Connection>>,
@@ -32,7 +35,8 @@ impl Precedence {
         Self { runs, owner: Mutex::default() }
     }
 
-    /// Waits for the work of this process, and ends what blocks it and has a lower rank.
+    /// Waits for `work`, which runs in the PostgreSQL process `process`, and ends the runs of a lower rank that block
+    /// it.
     pub async fn enforce<T>(&self, process: u32, rank: Rank, work: impl Future<Output = Result<T>>) -> Result<T> {
         let mut work = std::pin::pin!(work);
         let mut pause = if self.runs.has_runs_below(rank) { PAUSE_MIN } else { PAUSE_MAX };
@@ -47,13 +51,14 @@ impl Precedence {
                 blocked = (blockers, Instant::now());
             }
             for blocker in &blocked.0 {
-                // It may be waiting for a lock itself. Once it is out of the way, its process may serve another run.
+                // Cancel a busy blocker, which may be waiting for a lock itself. Check again that it blocks, because
+                // its process may already serve another run.
                 if self.runs.evict(*blocker, rank).await {
                     let cancel = format!("SELECT pg_cancel_backend({blocker}) WHERE {blocker} IN ({blocking})");
                     self.run(&cancel).await?;
                 }
             }
-            // Autovacuum is ended too, but no operator's session.
+            // This ends autovacuum too, but never an operator's session.
             if rank == Rank::Ordered && blocked.1.elapsed() > GRACE {
                 self.terminate(&format!(
                     "pid = ANY (pg_blocking_pids({process})) AND usename IS DISTINCT FROM 'owner'"
@@ -65,15 +70,16 @@ impl Precedence {
         }
     }
 
-    /// Does ordered work on the database before all runs, whether they hold its locks or the room for them.
-    pub async fn insist<T>(
+    /// Does ordered work on the database ahead of all runs, whether they hold the locks that it needs or fill the lock
+    /// table.
+    pub async fn run_ordered<T>(
         &self,
         database: &mut Database,
         work: impl AsyncFn(&mut Database) -> Result<T>,
     ) -> Result<T> {
         let (process, mut since) = (database.connection.process, None);
         loop {
-            // An error of `enforce` itself leaves the work half done.
+            // Do not retry after an error of `enforce` itself, which leaves the work half done.
             match self.enforce(process, Rank::Ordered, async { Ok(work(database).await) }).await? {
                 Err(error) => self.runs.make_room(error, &mut since).await?,
                 done => return done,
@@ -95,7 +101,7 @@ impl Precedence {
         Ok(())
     }
 
-    /// Cancels the statement that this process runs.
+    /// Cancels the statement that the PostgreSQL process `process` is running.
     pub async fn cancel(&self, process: u32) -> Result<()> {
         self.run(&format!("SELECT pg_cancel_backend({process})")).await.map(drop)
     }
@@ -110,7 +116,7 @@ impl Precedence {
         }
     }
 
-    /// A caller that gives up takes the connection with it.
+    /// Runs `sql` as the superuser. If the future is dropped, the connection is dropped with it and not reused.
     async fn try_run(&self, sql: &str) -> Result<Vec<Bytes>> {
         let mut kept = self.owner.lock().await;
         let mut owner = match kept.take() {
@@ -127,7 +133,8 @@ fn processes(values: Vec<Bytes>) -> Result<Vec<u32>> {
     values.iter().map(|value| Ok(std::str::from_utf8(value)?.parse()?)).collect()
 }
 
-/// Whether the kernel says that it waits for nothing but a processor. That is far cheaper to ask than PostgreSQL.
+/// Whether the kernel shows the process as runnable, and so not waiting for a lock. That is far cheaper than asking
+/// PostgreSQL.
 fn is_running(process: u32) -> bool {
     process_state(process) == Some('R')
 }

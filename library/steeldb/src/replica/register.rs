@@ -1,4 +1,4 @@
-//! The replicated state beside the tables: who is master, and which transactions are open. It does no I/O.
+//! The replicated state beside the tables: who is master, and which transactions are open. Does no I/O.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::messages::{IsFresh, Outcome, Verdict};
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Register {
-    /// How many transactions have written. It names the current snapshot.
+    /// The number of committed transactions that have written. It also names the current snapshot.
     #[prost(uint64, tag = "1")]
     pub commits: u64,
     /// The number of the newest transaction or holder of advisory locks.
@@ -22,10 +22,10 @@ pub struct Register {
     pub term: u64,
     #[prost(btree_map = "uint64, message", tag = "4")]
     pub open: BTreeMap<u64, Open>,
-    /// For each client's key that replaced a master lately, when that is forgotten.
+    /// For each client key that recently replaced a master, the time in ms at which its allowance is full again.
     #[prost(btree_map = "string, uint64", tag = "5")]
     deposers: BTreeMap<String, u64>,
-    /// How many transactions were checked that keep nothing.
+    /// The number of checked transactions of release 23865a62 that committed nothing.
     #[prost(uint64, tag = "6")]
     pub checks: u64,
 }
@@ -38,21 +38,22 @@ pub struct Open {
     pub snapshot: u64,
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
-    /// Release 23865a62 has none of the following, and zeros take no bytes. No two transactions have the same time.
+    /// The transaction's time, which is unique among all transactions. Release 23865a62 lacks this and the following
+    /// fields, which then are zero and take no bytes.
     #[prost(uint64, tag = "5")]
     pub time_us: u64,
-    /// For its random numbers.
+    /// The seed of the transaction's random numbers.
     #[prost(bytes = "vec", tag = "6")]
     pub seed: Vec<u8>,
-    /// When it is aborted, unless it is renewed.
+    /// When the transaction is aborted, unless its lease is renewed.
     #[prost(uint64, tag = "7")]
     pub until_ms: u64,
 }
 
-/// The only one who may use or end a transaction.
+/// The client connection that alone may use or end a transaction.
 #[derive(Clone, PartialEq, Message)]
 pub struct Owner {
-    /// The key that it counts against.
+    /// The client's key, against whose limit the transaction counts.
     #[prost(bytes = "vec", tag = "1")]
     client: Vec<u8>,
     #[prost(bytes = "vec", tag = "2")]
@@ -69,12 +70,13 @@ pub fn micros(at: &At<'_>) -> u64 {
 }
 
 impl Register {
-    /// Gives the number of the transaction, unless too many are open.
+    /// Opens a transaction and returns its number. `None` if too many are open.
     pub fn begin(&mut self, open: Open) -> Option<u64> {
         self.begin_within(open, OPEN_MAX, OPEN_PER_CLIENT_MAX)
     }
 
-    /// Spare transactions leave half of the places to those that are needed.
+    /// Opens a spare transaction. Spares may use only half of each limit, which leaves room for the transactions that
+    /// are needed.
     pub fn begin_spare(&mut self, open: Open) -> Option<u64> {
         self.begin_within(open, OPEN_MAX / 2, OPEN_PER_CLIENT_MAX / 2)
     }
@@ -108,8 +110,8 @@ impl Register {
         members[(self.term % members.len() as u64) as usize].id
     }
 
-    /// The verdict on a client's wish to end this term.
-    pub fn judge_deposal(&mut self, term: u64, at: &At<'_>) -> Verdict {
+    /// Handles a client's request to replace the master of `term`, and returns the verdict.
+    pub fn decide_deposal(&mut self, term: u64, at: &At<'_>) -> Verdict {
         if !self.depose(term, at.client().to_string(), micros(at) / 1000) {
             return Verdict::Conflict;
         }
@@ -117,12 +119,12 @@ impl Register {
         Verdict::Done
     }
 
-    /// Adds what every outcome tells.
+    /// Adds the current master, term and number of commits to an outcome.
     pub fn complete(&self, outcome: Outcome, at: &At<'_>) -> Outcome {
         Outcome { master: self.master(at), term: self.term, commits: self.commits, ..outcome }
     }
 
-    /// Ends this term, if it is the current one and the client has not used up its allowance.
+    /// Ends `term`, if it is the current term and the client has not used up its allowance.
     fn depose(&mut self, term: u64, client: String, now_ms: u64) -> bool {
         self.deposers.retain(|_, until_ms| *until_ms > now_ms);
         let until_ms = self.deposers.get(&client).unwrap_or(&now_ms) + DEPOSAL_PAUSE_MS;

@@ -1,4 +1,4 @@
-//! One replica's run of a transaction, on a connection of its own. It gives answers and effects, and is then rolled
+//! One replica's run of a transaction, on a separate connection. A run yields answers and effects, and is then rolled
 //! back.
 
 use std::borrow::Cow;
@@ -24,28 +24,31 @@ use crate::wire::{self, Frame};
 
 const NOTICES_MAX: usize = 1000;
 
-/// Fails a step that has written. A proxy of release 23865a62 shows no hint, so the message has the remedy.
+/// SQL that fails a step that has written. A proxy of release 23865a62 shows no hints, so the message includes the
+/// remedy.
 const REFUSE_WRITES: &str = "; SELECT steeldb.refuse('this query writes, and a proxy of release 23865a62 commits that \
     only after an INSERT, UPDATE or DELETE of the same transaction; send one first, or upgrade the proxy', '') \
     FROM steeldb.finish() WHERE changes <> '0'";
 
-/// The database that a run meets, and the messages that it serves.
+/// Which database a run uses, and which release's proxy it serves.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Dialect {
-    /// That of release 23865a62. The caller has checked and rewritten the statements by its rules.
+    /// The database and proxy of release 23865a62. The caller has checked and rewritten the statements by that
+    /// release's rules.
     Former,
-    /// Today's database, for a proxy of that release, which passes no draws on.
+    /// The current database, for a proxy of release 23865a62, which does not pass the master's draws on to other
+    /// replicas.
     WithoutHints,
     Current,
 }
 
 pub struct Beginning<'a> {
     pub dialect: Dialect,
-    /// The name of an exported snapshot. Without one it sees the present.
+    /// The name of an exported snapshot. Without one, the run sees the current state.
     pub snapshot: Option<&'a str>,
     pub open: &'a Open,
     pub session: &'a Session,
-    /// That of the snapshot, if it is known.
+    /// The catalog of the snapshot, if it is already known.
     pub catalog: Option<Arc<Catalog>>,
     pub charge: Charge,
 }
@@ -54,27 +57,28 @@ pub struct Run {
     pub connection: Connection,
     dialect: Dialect,
     time_us: u64,
-    /// `None` while it must be read again.
+    /// `None` while the catalog must be read again.
     catalog: Option<Arc<Catalog>>,
     has_changed_schema: bool,
     has_locked: bool,
     capture: Capture,
-    /// The queries of the beginning, and the steps, whose answers are still to be read.
+    /// The number of queries that began the transaction and whose answers are still to be read. `unread` holds such
+    /// steps.
     unread_queries: usize,
     unread: VecDeque<Unread>,
     has_failed: bool,
     /// See [`Answer::settings`].
     settings: BTreeMap<String, String>,
-    /// How many steps it has run.
+    /// The number of steps queued so far.
     pub steps: u64,
     /// The number of the first step that may write, from 0.
     first_write: u64,
 }
 
-/// A step that is queued, between queries of the replica's own.
+/// A queued step whose answer is not read yet, with the replica's own queries around it.
 #[derive(Default)]
 struct Unread {
-    /// How many of them all are left, and how many come after the step.
+    /// How many of these queries, including the step, are still unanswered. `after` counts those that follow the step.
     queries: usize,
     after: usize,
     is_described: bool,
@@ -97,7 +101,8 @@ impl Run {
             _ = write!(sql, "SET LOCAL steeldb.now_ms = '{}'", open.time_ms);
             catalog = Some(Arc::default());
         } else {
-            // These two outlast the rollback of the connection's last run, which may have been another client's.
+            // Discard sequence caches and prepared statements. Both outlast the rollback of the connection's last run,
+            // which may have been another client's.
             _ = write!(
                 sql,
                 "DISCARD SEQUENCES; DEALLOCATE ALL; SELECT steeldb.set_all({})",
@@ -126,13 +131,15 @@ impl Run {
         }
     }
 
-    /// Lets the steps from this number on write. A transaction of a proxy of release 23865a62 is kept only if the words
-    /// of a statement say that it writes. Whether one will follow is unknown, so a query that writes before it fails.
+    /// Lets the steps from number `step` on write. A transaction of a proxy of release 23865a62 is committed only if
+    /// the text of one of its statements shows a write. It is unknown whether such a statement will follow, so a query
+    /// that writes before the first one fails.
     pub fn allow_writes_from(&mut self, step: u64) {
         self.first_write = self.first_write.min(step);
     }
 
-    /// The catalog of its snapshot, if it has that.
+    /// The catalog of the run's snapshot, which other runs can share. `None` if it is not loaded or this run has
+    /// changed the schema.
     pub fn shared_catalog(&self) -> Option<Arc<Catalog>> {
         self.catalog.clone().filter(|_| !self.has_changed_schema)
     }
@@ -146,7 +153,7 @@ impl Run {
         !self.unread.is_empty()
     }
 
-    /// Runs steps in one pipeline, as far as none needs the catalog after an earlier one.
+    /// Runs steps in one pipeline, pausing only where a step needs the catalog as an earlier step leaves it.
     pub async fn replay(&mut self, steps: &[Step], mut on_piece: impl FnMut(usize, Answer)) -> Result<()> {
         let mut read = 0;
         for step in steps.iter().map(Some).chain([None]) {
@@ -164,7 +171,7 @@ impl Run {
     }
 
     pub async fn queue(&mut self, step: &Step) -> Result<()> {
-        // Even a BEGIN can be cancelled, and a step behind it would commit.
+        // Wait for the BEGIN's answer first. Even a BEGIN can be cancelled, and a step after it would then commit.
         self.read_beginning().await?;
         self.steps += 1;
         let is_described = step.statement.mode() != Mode::Run;
@@ -192,7 +199,7 @@ impl Run {
         let statement = local_statement(step, &step.statement, kind, &unread.catalog);
         unread.is_rewritten = statement.sql != step.statement.sql;
         let (before, mut after) =
-            if unread.is_described { Default::default() } else { surroundings(step, kind, &unread.catalog) };
+            if unread.is_described { Default::default() } else { queries_around(step, kind, &unread.catalog) };
         if self.steps <= self.first_write && !unread.is_described {
             after.push_str(REFUSE_WRITES);
         }
@@ -250,7 +257,7 @@ impl Run {
         let mut unread = self.unread.pop_front().context("no step waits for its answer")?;
         let (mut piece, mut bytes) = (Answer::default(), 0);
         while unread.queries > 0 {
-            // A full piece that ends here has its tag, which must go with the last one.
+            // Do not split once the piece has its command tag, which must go with the last piece.
             if bytes >= PIECE_BYTES && piece.tag.is_empty() {
                 self.unread.push_front(unread);
                 return Ok(Answer { has_more: true, ..piece });
@@ -271,7 +278,7 @@ impl Run {
         })
     }
 
-    /// Gives the bytes by which the piece has grown.
+    /// Adds a message from PostgreSQL to the piece, and returns the bytes by which the piece has grown.
     fn on_frame(&mut self, Frame { kind, mut body }: Frame, unread: &mut Unread, piece: &mut Answer) -> Result<usize> {
         let bytes = body.len() + 8;
         match kind {
@@ -286,7 +293,8 @@ impl Run {
                     piece.draws.push(value);
                     return Ok(size_of_val(&value));
                 }
-                // Only the proxy counts across steps, since a check lacks those that failed by circumstance.
+                // Apply the limit to each step alone. Only the proxy counts across steps, since a check lacks the steps
+                // that failed by circumstance.
                 Noticed::Lock(lock) if self.dialect == Dialect::Current && !unread.locks.contains(&lock) => {
                     if unread.locks.len() == TRANSACTION_LOCKS_MAX {
                         unread.error.get_or_insert_with(Report::too_many_locks);
@@ -331,9 +339,9 @@ impl Run {
         Ok(0)
     }
 
-    /// Checks the deferred constraints, and gives the encoded effects.
+    /// Checks the deferred constraints, and returns the endorsement and the encoded effects.
     pub async fn endorse(&mut self) -> Result<(Endorsement, Bytes)> {
-        // All replicas do this at once, so the draws of deferred triggers can have no hints.
+        // All replicas run the deferred triggers at the same time, so there are no master's draws for them to follow.
         let deferred = "SET LOCAL steeldb.hints = 'none'; SELECT steeldb.run_deferred();";
         let locked =
             if self.has_locked || self.has_changed_schema { "SELECT steeldb.report_locked_and_renamed();" } else { "" };
@@ -357,13 +365,13 @@ impl Run {
             let effects = Effects::of(changes);
             if effects.is_empty() { Default::default() } else { (effects.digest(), effects.encode_to_vec().into()) }
         };
-        // This thread also carries the replica's votes.
+        // Hash large effects on another thread, because this thread also carries the replica's votes.
         let ((effects, bytes), encoded) =
             if self.capture.charge.bytes() < PIECE_BYTES { seal() } else { tokio::task::spawn_blocking(seal).await? };
         Ok((Endorsement { error: None, effects, computed, session, bytes, unchanged }, encoded))
     }
 
-    /// Gives the connection back, unless it is in the middle of something.
+    /// Rolls back, and returns the connection for reuse. `None` if an answer is still unread or the rollback fails.
     pub async fn roll_back(mut self) -> Option<Connection> {
         if self.is_reading() {
             return None;
@@ -426,7 +434,7 @@ fn local_statement<'a>(
 }
 
 /// The replica's own queries before and after a step.
-fn surroundings(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String) {
+fn queries_around(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String) {
     let (mut before, mut after, number) = (String::new(), String::new(), step.number);
     if !step.draws.is_empty() {
         let draws = step.draws.iter().map(i64::to_string).collect::<Vec<_>>().join(",");
@@ -464,7 +472,8 @@ fn surroundings(step: &Step, kind: &Kind, catalog: &Catalog) -> (String, String)
         }
         Kind::Lock => after.push_str("SELECT steeldb.note_locked()"),
         Kind::Set { name, is_local } => _ = write!(after, "SELECT steeldb.keep({}, {is_local})", literal(name)),
-        // Only the master may have run the step that failed, and drawn random numbers or values of an identity column.
+        // Reset the seed and the sequence caches. Perhaps only the master has run the step that failed, and so drawn
+        // random numbers or values of an identity column.
         Kind::RollbackTo => {
             _ = write!(after, "SET LOCAL seed = {}e-12; DISCARD SEQUENCES;", number + 1);
             after.push_str("SET LOCAL steeldb.has_rolled_back = on");

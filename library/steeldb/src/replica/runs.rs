@@ -1,6 +1,6 @@
-//! The open transactions as this replica has them: their runs, and who gives way to whom.
+//! This replica's runs of the open transactions, and the rules by which a run gives way to other work.
 //!
-//! A run can be ended at any time, since the proxy has all that is needed to begin it again.
+//! A run can be ended at any time, since the proxy has everything that is needed to begin it again.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use crate::limits::SCRIPT_BYTES_MAX;
 use crate::postgres::{Connection, DATABASE, Ended, FORMER_DATABASE, Role};
 use crate::protocol::{Report, Session, Status};
 
-/// How long ended runs may take to give up what they hold, and how often that is tried.
+/// How long failed work waits for ended runs to free their resources. It is retried every `ROOM_PAUSE`.
 const ROOM_WAIT_MAX: Duration = Duration::from_secs(30);
 const ROOM_PAUSE: Duration = Duration::from_millis(20);
 const CHECKS_SPARED_FOR: Duration = Duration::from_secs(2);
@@ -31,7 +31,7 @@ pub struct Runs {
     state: Mutex<State>,
 }
 
-/// How far this replica has come, by the counts of the register.
+/// How far this replica has executed, by the counters of the register.
 #[derive(Default)]
 pub struct Seen {
     pub begun: u64,
@@ -47,11 +47,11 @@ pub enum Applying {
     Rows,
     /// The rows of a transaction that had advisory locks.
     RowsOfHolder,
-    /// No run may exist meanwhile.
+    /// A change of the schema. No run may exist meanwhile.
     Schema,
 }
 
-/// Work ends that of a lower rank if that holds a lock that it needs.
+/// The priority of work on the database. Work ends a run of a lower rank that holds a lock that it needs.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rank {
     Speculation,
@@ -64,20 +64,20 @@ struct State {
     slots: BTreeMap<u64, Slot>,
     /// Connections outside any transaction.
     idle: Vec<Connection>,
-    /// That of all open transactions, since a change of the schema ends them.
+    /// The catalog that all open transactions share. One is enough, since a change of the schema ends them all.
     catalog: Option<Arc<Catalog>>,
 }
 
 struct Slot {
     open: Open,
-    /// `None` if this replica has started after the snapshot.
+    /// The name of the exported snapshot. `None` if this replica has started after the snapshot was taken.
     snapshot: Option<String>,
     rank: Rank,
     process: Option<u32>,
-    /// A request has the run while it has the turn.
+    /// The run between requests. A request takes it out while it has the turn.
     run: Option<Box<Run>>,
     turn: Option<Arc<Turn>>,
-    /// A script that comes in parts, and the effects that the replica has endorsed.
+    /// A script that is being uploaded in parts. `effects` holds the effects that the replica has endorsed.
     inbox: Option<(Vec<u8>, Charge)>,
     effects: Bytes,
     was_asked: bool,
@@ -87,12 +87,13 @@ struct Slot {
 #[derive(Default)]
 pub struct Turn {
     pub is_evicted: watch::Sender<bool>,
-    /// Whether a transaction has committed meanwhile, whose locks it may have waited for.
+    /// Whether a commit was applied during the turn. The run may have waited for that transaction's locks.
     pub overlaps_commit: AtomicBool,
 }
 
 impl Slot {
-    /// Takes the run if no request has it. Otherwise that request ends it.
+    /// Takes the run out of the slot for a rollback. If a request is using the run, tells that request to end it
+    /// instead.
     fn evict(&mut self) -> Option<Box<Run>> {
         self.turn.take().iter().for_each(|turn| _ = turn.is_evicted.send_replace(true));
         self.process = None;
@@ -130,7 +131,7 @@ impl Runs {
         self.state().slots.insert(transaction, slot);
     }
 
-    /// Ends what it has of a transaction that is no longer open.
+    /// Ends the run of a transaction that has been closed, and forgets the transaction.
     pub async fn close(&self, transaction: u64) {
         let run = self.state().slots.remove(&transaction).and_then(|mut slot| slot.evict());
         self.roll_back(run).await;
@@ -142,14 +143,14 @@ impl Runs {
         std::mem::take(&mut *self.state()).slots.values_mut().for_each(|slot| drop(slot.evict()));
     }
 
-    /// An operation has ended.
+    /// Publishes the register's counters after an operation has been executed.
     pub fn announce(&self, register: &Register) {
         let Register { begun, commits, checks, .. } = *register;
         self.seen
             .send_modify(|seen| *seen = Seen { begun, commits, checks, is_current: seen.is_current, applying: None });
     }
 
-    /// Effects are about to be applied.
+    /// Announces that effects are about to be applied. Before a change of the schema, also ends all runs.
     pub async fn preempt(&self, applying: Applying) {
         self.seen.send_modify(|seen| seen.applying = Some(applying));
         let mut evicted = Vec::new();
@@ -167,15 +168,15 @@ impl Runs {
         }
     }
 
-    /// Ends runs if the replica's own work has failed for want of locks, memory or disk, which they may have taken.
-    /// That work must then be tried again. Any other error is given back, and so is one that lasts.
+    /// Ends runs if the replica's own work has failed for lack of locks, memory or disk, which the runs may have taken.
+    /// On `Ok` the caller must try the work again. Any other error is returned, and so is a lack that lasts.
     pub async fn make_room(&self, error: anyhow::Error, since: &mut Option<Instant>) -> anyhow::Result<()> {
         let report = error.downcast_ref::<Report>().or(error.downcast_ref::<Ended>().map(|ended| &ended.0));
         let waited = since.get_or_insert_with(Instant::now).elapsed();
         if !report.is_some_and(Report::is_lack_of_room) || waited > ROOM_WAIT_MAX {
             return Err(error);
         }
-        // An endorsement relies on its locks, so checks go last.
+        // End speculative runs first and checks last, because an endorsement relies on its locks.
         let must_go = |slot: &&mut Slot| slot.rank == Rank::Speculation || waited > CHECKS_SPARED_FOR;
         let evicted: Vec<_> = self.state().slots.values_mut().filter(must_go).filter_map(Slot::evict).collect();
         for run in evicted {
@@ -190,7 +191,8 @@ impl Runs {
         self.state().slots.values().any(|slot| slot.process.is_some() && slot.rank < rank)
     }
 
-    /// Ends the run of this process, if it has a lower rank. True if it is in a statement, which must end first.
+    /// Ends the run in the PostgreSQL process `process`, if its rank is below `by`. Returns `true` if the run is in a
+    /// statement, which must end first.
     pub async fn evict(&self, process: u32, by: Rank) -> bool {
         let is_meant = |slot: &&mut Slot| slot.process == Some(process) && slot.rank < by;
         let Some(run) = self.state().slots.values_mut().find(is_meant).map(Slot::evict) else { return false };
@@ -226,12 +228,12 @@ impl Runs {
         self.state().slots.contains_key(&transaction)
     }
 
-    /// Whether this is the first question about the transaction. A proxy of release 23865a62 does not say.
+    /// Whether this is the first question about the transaction. A proxy of release 23865a62 does not say so itself.
     pub fn begins(&self, transaction: u64, owner: &Owner) -> Result<bool, Status> {
         Ok(!std::mem::replace(&mut self.state().slot(transaction, owner)?.was_asked, true))
     }
 
-    /// Whether the run waits for the next request.
+    /// Whether the transaction has a run that is waiting for the next request.
     pub fn is_kept(&self, transaction: u64) -> bool {
         self.state().slots.get(&transaction).is_some_and(|slot| slot.run.is_some())
     }
@@ -261,7 +263,7 @@ impl Runs {
         Ok(self.state().slot(transaction, owner)?.effects.clone())
     }
 
-    /// Gives a request the turn, and the run if there is one. An earlier request loses both.
+    /// Gives a request the transaction's turn, and its run if there is one. An earlier request loses both.
     pub fn take(&self, transaction: u64, owner: &Owner, rank: Rank) -> Result<(Arc<Turn>, Option<Box<Run>>), Status> {
         let mut state = self.state();
         let slot = state.slot(transaction, owner)?;
@@ -303,7 +305,7 @@ impl Runs {
         Ok(Box::new(Run::begin(connection, beginning)))
     }
 
-    /// Ends a turn, and keeps the run with its effects. False if the run had to give way meanwhile.
+    /// Ends a turn, and keeps the run with its effects. Returns `false` if the run had to give way meanwhile.
     pub async fn give_back(&self, transaction: u64, turn: &Arc<Turn>, run: Option<Box<Run>>, effects: Bytes) -> bool {
         {
             let mut state = self.state();
@@ -322,7 +324,8 @@ impl Runs {
 
     pub async fn roll_back(&self, run: Option<Box<Run>>) {
         let Some(run) = run else { return };
-        // The database of release 23865a62 is about to go, and so are its connections.
+        // Reuse the connection only if it is to the database in use. That of release 23865a62 is dropped at the
+        // conversion.
         let is_former = run.is_former();
         if let Some(connection) = run.roll_back().await.filter(|_| self.seen.borrow().is_current != is_former) {
             self.state().idle.push(connection);

@@ -16,16 +16,16 @@ pub struct Transactions {
     pub runs: Arc<Runs>,
     pub precedence: Precedence,
     database: &'static str,
-    /// By the count of commits: the name of the exported snapshot, and the connection that keeps it alive.
+    /// For each number of commits: the name of the exported snapshot, and the connection that keeps the snapshot alive.
     snapshots: BTreeMap<u64, (String, Connection)>,
-    /// Connections that held a snapshot. The answer to their ROLLBACK is still to be read.
+    /// Idle connections that have held a snapshot. The answer to their ROLLBACK is still to be read.
     holders: Vec<Connection>,
-    /// One whose snapshot is released. Its ROLLBACK waits for `settle`, or travels with a `hold` before that.
+    /// A connection whose snapshot is released. Its ROLLBACK is sent by `settle`, or together with an earlier `hold`.
     released: Option<Connection>,
 }
 
 impl Transactions {
-    /// Begins with none, and ends all runs.
+    /// Starts without any transactions, and ends all existing runs.
     pub fn new(master: &Master, database: &'static str) -> Self {
         let runs = Arc::clone(master.runs());
         runs.clear(database == crate::postgres::DATABASE);
@@ -33,7 +33,8 @@ impl Transactions {
         Self { master: master.clone(), runs, precedence, database, snapshots, holders, released }
     }
 
-    /// Gets ready to run the statements of a transaction. `is_present` says that the database is at its snapshot.
+    /// Prepares to run the statements of a transaction. `is_present` says that the database is at the transaction's
+    /// snapshot.
     pub async fn admit(&mut self, transaction: u64, open: Open, is_present: bool) -> Result<()> {
         if is_present {
             self.hold(open.snapshot).await?;
@@ -60,7 +61,7 @@ impl Transactions {
         Ok(())
     }
 
-    /// Ends every snapshot in the database but that of this process, also an operator's.
+    /// Ends every snapshot in the database except that of the PostgreSQL process `process`, even an operator's.
     pub async fn end_all_snapshots(&mut self, process: u32) -> Result<()> {
         (self.snapshots, self.holders, self.released) = Default::default();
         let has_snapshot = "coalesce(backend_xmin, backend_xid) IS NOT NULL";
@@ -74,7 +75,7 @@ impl Transactions {
         self.snapshots.get(&snapshot).map(|(name, _)| &name[..])
     }
 
-    /// Keeps the present state as the snapshot of this number, unless there is one.
+    /// Exports the current state as the snapshot with this number, unless that snapshot is held already.
     pub async fn hold(&mut self, snapshot: u64) -> Result<()> {
         let mut since = None;
         while !self.snapshots.contains_key(&snapshot) {
@@ -100,20 +101,20 @@ impl Transactions {
 
     pub async fn release(&mut self, snapshot: u64) -> Result<()> {
         if let Some((_, holder)) = self.snapshots.remove(&snapshot) {
-            self.let_go().await?;
+            self.end_released_snapshot().await?;
             self.released = Some(holder);
         }
         Ok(())
     }
 
-    /// Ends an operation.
+    /// Finishes an operation: publishes the register's counters, and ends a released snapshot.
     pub async fn settle(&mut self, register: &Register) -> Result<()> {
         self.runs.announce(register);
-        self.let_go().await
+        self.end_released_snapshot().await
     }
 
-    /// A snapshot keeps old rows from being vacuumed.
-    async fn let_go(&mut self) -> Result<()> {
+    /// Ends the released snapshot, if any, because a snapshot keeps old rows from being vacuumed.
+    async fn end_released_snapshot(&mut self) -> Result<()> {
         if let Some(mut holder) = self.released.take() {
             holder.queue_query("ROLLBACK");
             holder.flush().await?;

@@ -1,5 +1,5 @@
-//! Tables that do not fit their group's history. The library passes on just the text of an error, so they are noted
-//! beside it.
+//! Diagnoses tables that do not fit their group's history. The library passes on only the text of an error, so the
+//! diagnosis is recorded separately.
 
 use std::fmt;
 use std::sync::Arc;
@@ -19,16 +19,16 @@ pub enum Unfit {
     Ahead,
     Foreign,
     OtherCommits,
-    /// An earlier start has noted other commits, and this one has not compared.
+    /// An earlier start found commits that the group lacks, and this start has not compared the tables.
     Noted,
-    /// The order has passed their last entry without producing it.
+    /// The order has passed the position of the tables' last entry without producing that entry.
     Unordered,
-    /// With the reason why a commit of the others does not apply.
+    /// A commit of the other members does not apply to these tables, for the given reason.
     OtherRows(String),
 }
 
 impl Unfit {
-    /// Whether they may be the last with some commits.
+    /// Whether these tables may hold the only copy of some commits.
     pub const fn has_other_commits(&self) -> bool {
         matches!(self, Self::Foreign | Self::OtherCommits | Self::Unordered)
     }
@@ -55,7 +55,7 @@ impl fmt::Display for Unfit {
 
 impl std::error::Error for Unfit {}
 
-/// What a replica has found out about its tables. Clones are the same.
+/// What a replica has found out about its tables. Clones share the findings.
 #[derive(Clone, Default)]
 pub struct Diagnosis {
     needs_copy: Arc<AtomicBool>,
@@ -69,18 +69,18 @@ impl Diagnosis {
         self.needs_copy.fetch_or(is_unfit || is_damaged, Ordering::SeqCst);
     }
 
-    /// Notes the last entry of the tables, and the last that the order has produced.
+    /// Records the position of the tables' last entry, and that of the last entry that the order has produced.
     pub fn note_positions(&self, version: u64, stored: u64) {
         self.is_ahead.store(version > stored, Ordering::Relaxed);
     }
 
-    /// Tables that are ahead give no snapshots. That passes after a start or a fill, but an idle group executes nothing
-    /// that would show whether it does.
+    /// The health problem while the tables are ahead of the order, and so give no snapshots. That normally passes after
+    /// a start or a state transfer, but an idle group executes nothing that would show whether it does.
     pub fn trouble(&self) -> Option<&'static str> {
         self.is_ahead.load(Ordering::Relaxed).then_some(UNORDERED)
     }
 
-    /// Whether it has failed for a cause that new tables mend.
+    /// Whether the replica has failed for a cause that new tables would repair.
     pub fn is_unfit(&self) -> bool {
         self.needs_copy.load(Ordering::SeqCst)
     }

@@ -1,4 +1,4 @@
-//! Tells the queries of the catalogs from those of an application, whose own names may begin with `pg_` too.
+//! Tells queries of the catalogs from those of an application, whose own names may begin with `pg_` too.
 
 use super::{Class, Token, Tokens, outer_tokens};
 
@@ -16,7 +16,7 @@ const RELATIONS: &str = "\
     tablespace timezone_abbrevs timezone_names transform trigger ts_config ts_config_map ts_dict ts_parser \
     ts_template type user user_mapping user_mappings views";
 
-/// How the functions begin that take or give object identifiers.
+/// The name prefixes of the functions that take or return object identifiers.
 const CATALOG_FUNCTIONS: [&str; 9] = [
     "pg_get_",
     "pg_table_is",
@@ -29,7 +29,8 @@ const CATALOG_FUNCTIONS: [&str; 9] = [
     "col_desc",
 ];
 
-/// Whether it only reads, and names the catalogs or their functions. Its numbers may then be object identifiers.
+/// Whether the statement only reads, and names the catalogs or their functions. Its numbers may then be object
+/// identifiers.
 pub fn reads_catalogs(sql: &str) -> bool {
     let (mut tokens, mut names_catalog, mut casts) = (Tokens::new(sql).peekable(), false, [false; 2]);
     if !tokens.peek().is_some_and(|first| first.is_any(&["select", "with", "table", "values", "(", "prepare", "copy"]))
@@ -55,7 +56,8 @@ pub fn reads_catalogs(sql: &str) -> bool {
     names_catalog || casts == [true; 2]
 }
 
-/// For the first columns of its result: the name of another column, if it is only a cast of that, as `t.oid::int AS a` is.
+/// For each result column before the first `*`: the name of the column that it merely casts, if any. For `t.oid::int AS
+/// a`, that is `oid`.
 pub fn cast_columns(sql: &str) -> Vec<Option<String>> {
     let list = outer_tokens(sql).skip_while(|token| !token.is("select")).skip(1).take_while(|token| !token.is("from"));
     let mut brackets = 0_i64;

@@ -1,10 +1,12 @@
-//! Finds NOWAIT and SKIP LOCKED. They would see the locks of unordered transactions, which only the master has.
+//! Finds NOWAIT and SKIP LOCKED. Those clauses would see the locks of unordered transactions, which only the master
+//! has.
 
 use super::{Class, Token, Tokens, first_words, object};
 
-/// Whether it is a DO, or makes a function, whose text shows that it does not wait for a lock.
+/// Whether the statement is a DO, or creates a function, whose body has NOWAIT or SKIP LOCKED.
 ///
-/// This is no part of [`kind`](super::kind), which also judges what was committed before, in a copy or an upgrade.
+/// This check is not part of [`kind`](super::kind), which is also applied to statements that were committed earlier, in
+/// a copy or an upgrade.
 pub fn body_skips_locks(sql: &str) -> bool {
     let words = first_words(sql, 4);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -18,9 +20,11 @@ pub fn body_skips_locks(sql: &str) -> bool {
     bodies.any(|body| skips_locks(&body) || skips_locks(&executed(&body)))
 }
 
-/// Whether these statements have such a clause. `%` stands for a part that is known only at run time.
+/// Whether the statements in `text` have a NOWAIT or SKIP LOCKED clause. `%` stands for a part that is known only at
+/// run time.
 ///
-/// The words are not reserved. A column `nowait` must pass, since a dump names it. `skip locked` is never needed as names.
+/// These words are not reserved. A column named `nowait` must be allowed, since a dump names it. The pair `skip locked`
+/// is never needed as names.
 pub(super) fn skips_locks(text: &str) -> bool {
     let start = Token { class: Class::Sign, text: ";", start: 0 };
     // LOCK, also within PL/pgSQL, and a move to another tablespace can end with NOWAIT.
@@ -34,7 +38,7 @@ pub(super) fn skips_locks(text: &str) -> bool {
         if before.is_any(&["for", "key"]) && token.is_any(&["update", "share"]) {
             return has_nowait(rest);
         }
-        // `THEN lock` was a column if its CASE ends.
+        // In `THEN lock`, the word was a column and not a LOCK statement if an END follows, which closes its CASE.
         takes_nowait &= !token.is_any(&[";", "end"]);
         let begins_lock = token.is("lock") && before.is_any(&[";", "begin", "then", "else", "loop"]);
         takes_nowait |= begins_lock || (token.is("tablespace") && before.is("in"));
@@ -44,7 +48,7 @@ pub(super) fn skips_locks(text: &str) -> bool {
     })
 }
 
-/// Reads what follows FOR UPDATE or the like, up to where that clause has surely ended.
+/// Whether the locking clause after FOR UPDATE or the like has NOWAIT. Reads up to where that clause has surely ended.
 fn has_nowait(rest: Tokens) -> bool {
     const ENDS: &[&str] = &[";", "(", ")", "into", "loop", "on", "returning", "set", "share", "update", "using"];
     let mut is_name = false;
@@ -57,7 +61,7 @@ fn has_nowait(rest: Tokens) -> bool {
     false
 }
 
-/// The statement of each EXECUTE, as far as its strings show it.
+/// The statements that the body's EXECUTE commands run, as far as their string literals show them.
 fn executed(body: &str) -> String {
     let (mut text, mut is_executed) = (String::new(), false);
     for token in Tokens::new(body) {
@@ -72,7 +76,7 @@ fn executed(body: &str) -> String {
     text
 }
 
-/// The text of a string, with the escapes that separate words.
+/// The content of a string literal, with the escapes for white space resolved so that they separate words.
 fn unescaped(token: Token) -> Option<String> {
     let text = token.string()?;
     let has_escapes = token.text.starts_with(['e', 'E']);

@@ -1,5 +1,5 @@
-//! Replaces what PostgreSQL evaluates without a function that could be replaced: the keywords of the clock, and the row
-//! of a sequence.
+//! Rewrites the constructs that PostgreSQL evaluates without calling a replaceable function: the clock keywords, and
+//! the row of a sequence.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};
@@ -8,13 +8,15 @@ use super::edits::{Edits, edited};
 use super::shapes::Shapes;
 use super::{Class, Kind, Scope, Token, Tokens, kind, literal};
 
-/// What the names in a statement stand for. Only a table whose namesakes have other keys is also listed with its schema.
+/// The tables, sequences and aggregates that names in a statement may mean. A table is also listed with its schema only
+/// if other tables of the same name have different keys.
 #[derive(Default, serde::Deserialize)]
 pub struct Names {
     pub tables: HashMap<String, SortColumns>,
     pub sequences: HashSet<String>,
     pub aggregates: HashSet<String>,
-    /// How ties are broken, which depends on the others.
+    /// Caches how ties are broken in each shape of statement. It is kept here because the result depends on the other
+    /// fields.
     #[serde(skip)]
     pub(super) ties: Shapes,
 }
@@ -23,7 +25,7 @@ pub struct Names {
 #[derive(serde::Deserialize)]
 pub struct SortColumns {
     pub columns: Vec<String>,
-    /// Whether they break all.
+    /// Whether the columns break all ties, because they form a key.
     pub is_key: bool,
 }
 
@@ -64,7 +66,7 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
         return in_schema_change(sql);
     }
     let (mut edits, mut tokens, mut previous) = (Edits::new(), Tokens::new(sql).peekable(), None);
-    // For each open parenthesis, whether a FROM would begin a clause, as that of `extract` does not.
+    // For each open parenthesis, whether a FROM inside it begins a clause. The FROM of `extract` does not.
     let mut selects = vec![false];
     while let Some(token) = tokens.next() {
         match (token.text, selects.last_mut()) {
@@ -97,7 +99,7 @@ pub fn in_query<'a>(sql: &'a str, names: &Names) -> Cow<'a, str> {
     edited(sql, edits)
 }
 
-/// Whether it may have a WITH query of this name, which would hide a sequence.
+/// Whether the statement may have a WITH query called `name`, which would hide a sequence of that name.
 fn defines(sql: &str, name: &str) -> bool {
     let tokens: Vec<Token> = Tokens::new(sql).collect();
     tokens
@@ -105,13 +107,15 @@ fn defines(sql: &str, name: &str) -> bool {
         .any(|it| it[0].is_any(&["with", "recursive", ","]) && it[1].name() == name && it[2].is_any(&["as", "("]))
 }
 
-/// What is stored must not name the schema `steeldb`, which a dump leaves out. The bodies of functions are included.
+/// Rewrites the clock keywords in a change of the schema, including the bodies of functions, as casts of `now()`.
+/// Stored definitions must not name the schema `steeldb`, which a dump leaves out.
 pub fn in_schema_change(sql: &str) -> Cow<'_, str> {
     let has_body = Tokens::new(sql).take(4).any(|token| token.is_any(&["do", "function", "procedure"]));
     edited(sql, clocks_as_casts(sql, 0, has_body && !Tokens::new(sql).next().is_some_and(|first| first.is("comment"))))
 }
 
-/// Release 23865a62 has taken two things that tables can no longer have: no log, and no triggers of their own.
+/// Rewrites two changes that release 23865a62 accepted and current tables cannot have: SET UNLOGGED, and enabling or
+/// disabling all triggers, which would include steeldb's own.
 pub fn in_former_schema_change(sql: &str) -> Cow<'_, str> {
     let tokens: Vec<Token> = Tokens::new(sql).collect();
     let edit = |words: &[Token]| match words {
@@ -167,20 +171,20 @@ fn clocks_as_casts(sql: &str, offset: usize, has_body: bool) -> Edits {
     edits
 }
 
-/// PostgreSQL once wrote the keywords of the clock as `('now'::text)::date` and the like, and some tools still do. Gives
-/// the end of `text` if the token is such a `'now'`.
+/// If the token is the `'now'` of `('now'::text)::date` or the like, returns the end of the word `text`. PostgreSQL
+/// once wrote the clock keywords in that form, and some tools still do.
 pub(super) fn end_of_old_clock(sql: &str, token: Token) -> Option<usize> {
     let next: Vec<Token> = token.is("'now'").then(|| Tokens::new(&sql[token.end()..]).take(7).collect())?;
     let (kind, casts) = next.split_last()?;
     let is_cast = casts.iter().map(|it| it.text.to_ascii_lowercase()).eq([":", ":", "text", ")", ":", ":"]);
-    // Not an operand, or the argument of a function.
+    // Rule out a parenthesis that follows a word, as that of an operand or of a function's argument does.
     let before = sql[..token.start].trim_end().strip_suffix('(')?.trim_end();
     let word = before.rsplit(|it: char| !(it.is_alphanumeric() || "_$\"".contains(it))).next()?;
     let is_whole = word.is_empty() || word.eq_ignore_ascii_case("default");
     (is_whole && is_cast && CLOCKS.iter().any(|(_, clock)| kind.is(clock))).then(|| token.end() + casts[2].end())
 }
 
-/// The type, if the token reads the clock.
+/// The keyword's type, if the token is a clock keyword.
 fn clock(token: Token, previous: Option<Token>) -> Option<&'static str> {
     let is_keyword = token.class == Class::Word && !previous.is_some_and(|it| it.is_any(&[".", "as"]));
     CLOCKS.iter().find(|(keyword, _)| is_keyword && token.is(keyword)).map(|(_, kind)| *kind)
@@ -201,7 +205,7 @@ impl Scope {
         format!("{} WITH NO DATA", &sql[..kept.last().map_or(0, Token::end)])
     }
 
-    /// `None` if the statement is not one that is committed as such.
+    /// The scope of a statement that is committed as its text. `None` for any other statement.
     pub fn of(sql: &str) -> Option<Self> {
         if let Ok(Kind::Replicated(scope)) = kind(sql) { Some(scope) } else { None }
     }

@@ -1,7 +1,7 @@
 //! Finds the SET and RESET commands in functions and DO blocks.
 //!
-//! PostgreSQL tells a SET from a SET LOCAL only at a commit, which no run has. So the text must tell it. In doubt a value
-//! ends with its transaction, since the next one on that connection may be another tenant's.
+//! PostgreSQL tells a SET from a SET LOCAL only at a commit, and no run commits. So the text must show the difference.
+//! In doubt a value ends with its transaction, since the next transaction on that connection may be another tenant's.
 
 use std::collections::BTreeSet;
 
@@ -11,13 +11,15 @@ use super::{Class, Token, Tokens, setting};
 pub struct SetCommands {
     /// The settings that some command changes for the session.
     lasting: BTreeSet<String>,
-    /// Those that one changes with LOCAL, or resets: a replica does not know the connection's first value.
+    /// The settings that some command changes with LOCAL, or resets. A reset counts because a replica does not know the
+    /// connection's initial value.
     doubtful: BTreeSet<String>,
-    /// Whether a command is put together at run time, and may be of any setting.
+    /// Whether some command is assembled at run time, and so may change any setting.
     has_computed: bool,
 }
 
-/// A DO has a body, which may have a string for EXECUTE, which may be another DO.
+/// How deeply nested strings are searched. A DO has a body, which may have a string for EXECUTE, which may be another
+/// DO.
 const DEPTH_MAX: usize = 3;
 
 impl SetCommands {
@@ -56,13 +58,13 @@ impl SetCommands {
         while last.is_some() && tokens.next_if(|token| token.is(".")).is_some() {
             last = tokens.next().filter(is_name);
         }
-        // A name that ends the string, or has a placeholder in it, may go on.
+        // A name that ends the string, or has a placeholder in it, may be completed at run time.
         let goes_on = |name: Token| {
             let rest = &command[name.end()..];
             name.text.contains('%') || rest.starts_with('%') || (is_local && rest.is_empty())
         };
         self.has_computed |= last.is_none_or(goes_on);
-        // Other words make it a message, or a command that sets nothing.
+        // Any other word after the name means that the text is a message, or a command that changes no setting.
         let is_setting = last.is_some_and(|last| last.is_any(&["time", "schema", "names", "xml"]))
             || (last.is_some() && tokens.next().is_none_or(|next| next.is_any(&["=", "to"])));
         let Some((name, _)) = setting(command).filter(|_| is_setting) else { return };

@@ -1,6 +1,7 @@
-//! Remembers what is added to statements that differ only in their constants, since parsing one takes milliseconds.
+//! Caches the text that is added to statements of one shape, which differ only in their constants. Parsing a statement
+//! takes milliseconds.
 //!
-//! It is the shape that gets parsed. So a replica adds the same text whether it has met the shape before or not.
+//! The shape is what gets parsed, so a replica adds the same text whether it has met the shape before or not.
 
 use std::sync::{Arc, OnceLock};
 
@@ -15,14 +16,14 @@ const BYTES_MAX: u64 = 16 << 20;
 /// What stands for each number and each string in a shape.
 const BLANKS: [&str; 2] = ["0", "''"];
 
-/// Texts to insert, by their places in rising order. `None` if the statement cannot be parsed.
+/// Texts to insert, by their byte offsets in rising order. `None` if the statement cannot be parsed.
 pub type Additions = Option<Arc<[(usize, String)]>>;
 
 #[derive(Default)]
 pub struct Shapes(OnceLock<Cache<String, Additions, Size>>);
 
 impl Shapes {
-    /// `find` must be the same function in every call.
+    /// The insertions for `sql`, from the cache or else from `find`, which must be the same function in every call.
     pub fn edits(&self, sql: &str, find: impl Fn(&str) -> Additions) -> Edits {
         let cache = self.0.get_or_init(|| Cache::with_weighter(1024, BYTES_MAX, Size));
         let recall = |sql: &str| {
@@ -50,7 +51,7 @@ impl Shapes {
     }
 }
 
-/// It is never longer than the token.
+/// The placeholder for a number or string token. It is never longer than the token.
 fn blank(token: Token) -> Option<&'static str> {
     match token.text.as_bytes() {
         [b'0'..=b'9', ..] => Some(BLANKS[0]),

@@ -1,7 +1,7 @@
-//! Gives rows a total order where a statement leaves a choice, so that all replicas make the same one.
+//! Gives rows a total order where a statement leaves a choice, so that all replicas choose the same order.
 //!
-//! It only adds sort keys after those that the statement has, so every result is one that the statement allows. What it
-//! leaves alone is still safe: replicas that choose differently do not confirm each other.
+//! Sort keys are only added after those that the statement has, so every result is one that the statement allows. A
+//! statement that is left alone is still safe: replicas that choose differently do not confirm each other.
 
 use std::borrow::Cow;
 
@@ -21,7 +21,7 @@ const AGGREGATES: [&str; 7] =
     ["string_agg", "array_agg", "json_agg", "jsonb_agg", "json_object_agg", "jsonb_object_agg", "xmlagg"];
 const WINDOWS: [&str; 5] = ["row_number", "lag", "lead", "ntile", "first_value"];
 
-/// Whether [`break_ties`] could change it, by its words alone.
+/// Whether [`break_ties`] could change the statement, judging by its words alone.
 pub fn may_have_ties(sql: &str) -> bool {
     let is_telling = |token: Token| {
         token.is_any(&["order", "limit", "offset", "fetch", "distinct", "over", "insert", "declare", "array"])
@@ -55,12 +55,13 @@ struct Ties<'a> {
 #[derive(Default)]
 struct Keys {
     list: Vec<String>,
-    /// A view, a subquery or a function may have an order that the statement relies on, or no end.
+    /// Whether a source is a view, a subquery or a function. Such a source may have an order that the statement relies
+    /// on, or be endless.
     has_other_than_tables: bool,
 }
 
 impl Ties<'_> {
-    /// Where to add which text for this node.
+    /// The text to insert for this node, if any, and its byte offset.
     fn addition(&self, node: &Node) -> Option<(usize, String)> {
         match node.kind() {
             Syntax::simple_select
@@ -95,7 +96,8 @@ impl Ties<'_> {
         let has_columns = has(targets, Syntax::columnref) || has(targets, Syntax::Star);
         let has_choice =
             sort.is_some() || distinct_on.is_some() || (has_columns && (limit.is_some() || is_consumed_in_order));
-        // An index gives the nearest neighbours only if the distance is the only key.
+        // Leave nearest-neighbour searches alone, because an index serves them only if the distance is the only sort
+        // key.
         let seeks_nearest = sort.is_some_and(|sort| text(sort).contains("<->"));
         if !has_choice || seeks_nearest || limit.is_some_and(|limit| has(limit, Syntax::TIES)) {
             return None;
@@ -225,7 +227,8 @@ impl Ties<'_> {
     }
 }
 
-/// The columns of these views, subqueries or functions that the targets may use. To name another would compute it.
+/// The columns of `sources` (views, subqueries or functions) that the select's targets may use. Sorting by any other
+/// column would make PostgreSQL compute it.
 fn used_columns(select: &Node, sources: &[String]) -> Vec<String> {
     let Some(targets) = part(select, &[Syntax::target_list, Syntax::opt_target_list]) else { return Vec::new() };
     if elements(targets, Syntax::target_el).iter().any(|target| text(target) == "*") {
@@ -248,8 +251,8 @@ fn used_columns(select: &Node, sources: &[String]) -> Vec<String> {
     columns
 }
 
-/// Whether it has one source, and a target that takes the rows in the order of that. A sorted source of a join could not
-/// be searched by an index.
+/// Whether the select has a single source, and a target that aggregates the rows in that source's order. Joins are
+/// excluded, because a sorted source of a join could not be searched by an index.
 fn collects_rows(select: &Node) -> bool {
     let mut calls =
         part(select, &[Syntax::target_list, Syntax::opt_target_list]).into_iter().flat_map(|it| it.descendants());
@@ -261,7 +264,8 @@ fn collects_rows(select: &Node) -> bool {
     matches!(sources[..], [only] if child(only, Syntax::joined_table).is_none()) && calls.any(collects)
 }
 
-/// Whether an ORDER BY would take this expression for a target that is computed from a column of the same name.
+/// Whether an ORDER BY would resolve `expression` to a target that is computed from a column of the same name, instead
+/// of to that column.
 fn is_hidden(expression: &str, targets: &Node) -> bool {
     let Some(name) = Tokens::new(expression).next().filter(|only| only.text == expression).map(|only| only.name())
     else {
@@ -274,7 +278,8 @@ fn is_hidden(expression: &str, targets: &Node) -> bool {
     })
 }
 
-/// A call in HAVING, DISTINCT ON or ORDER BY must give the same value as its twin among the targets.
+/// Whether HAVING, DISTINCT ON or ORDER BY has a call that depends on the order of rows. Such a call must give the same
+/// value as its twin among the targets.
 fn has_ordered_call_outside_targets(select: &Node) -> bool {
     let whole = select.ancestors().skip(1).find(|node| node.kind() != Syntax::select_clause);
     let sort = whole.and_then(|whole| part(whole, &[Syntax::sort_clause, Syntax::opt_sort_clause]));
@@ -287,7 +292,8 @@ fn has_ordered_call_outside_targets(select: &Node) -> bool {
     calls.any(is_ordered)
 }
 
-/// Whether the name has one of PostgreSQL's own schemas. A client's table may be called like a relation there.
+/// Whether the name is qualified with one of PostgreSQL's own schemas. A client's table may have the same name as a
+/// relation there.
 fn is_built_in(name: &Node) -> bool {
     Tokens::new(&text(name)).any(|token| matches!(&token.name()[..], "information_schema" | "pg_catalog"))
 }

@@ -17,7 +17,7 @@ pub enum Class {
 }
 
 impl<'a> Token<'a> {
-    /// Whether it is this keyword or sign.
+    /// Whether the token is the keyword or sign `text`, ignoring case.
     pub fn is(&self, text: &str) -> bool {
         self.text.eq_ignore_ascii_case(text)
     }
@@ -30,7 +30,7 @@ impl<'a> Token<'a> {
         self.text.trim_matches(['"', '\''])
     }
 
-    /// The name that it stands for.
+    /// The identifier that the token stands for: unquoted, or else folded to lower case.
     pub fn name(&self) -> String {
         match self.text.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
             Some(quoted) => quoted.replace("\"\"", "\""),
@@ -44,7 +44,7 @@ impl<'a> Token<'a> {
         Some((self.start + tag.len(), self.text[tag.len()..].strip_suffix(tag)?))
     }
 
-    /// The text of a string. The backslashes of an `E'..'` stay.
+    /// The content of a string literal. The backslash escapes of an `E'..'` are not resolved.
     pub fn string(&self) -> Option<String> {
         let quoted =
             self.text.trim_start_matches(['e', 'E']).strip_prefix('\'').and_then(|rest| rest.strip_suffix('\''));
@@ -59,7 +59,8 @@ impl<'a> Token<'a> {
 pub struct Tokens<'a> {
     sql: &'a str,
     at: usize,
-    /// A string that follows an `E'..'` continues it, with its escapes.
+    /// Whether the current string has backslash escapes. A string that follows an `E'..'` continues it, and has them
+    /// too.
     has_escapes: bool,
 }
 
@@ -107,7 +108,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// A parameter such as `$1`, or a string between two `$tag$`.
+    /// Skips a parameter such as `$1`, or a string between two `$tag$`.
     fn skip_dollar(&mut self) {
         let start = self.at;
         self.at += 1;

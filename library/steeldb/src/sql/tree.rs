@@ -43,14 +43,15 @@ pub fn end(node: &Node) -> usize {
     node.text_range().end().into()
 }
 
-/// The innermost select of which this node is a part, also if it stands in its ORDER BY.
+/// The innermost select that contains `node`, even if the node is in that select's ORDER BY.
 pub fn select_of(node: &Node) -> Option<&Node> {
     let found = node.ancestors().find(|it| matches!(it.kind(), Syntax::simple_select | Syntax::select_no_parens))?;
     let operand = child(found, Syntax::select_clause).filter(|_| found.kind() == Syntax::select_no_parens);
     Some(operand.and_then(|it| child(it, Syntax::simple_select)).unwrap_or(found))
 }
 
-/// An aggregate whose arguments name only outer tables belongs to the outer query, and so does one in FROM or WHERE.
+/// Whether the aggregate `call` belongs to `select`. An aggregate whose arguments name only outer tables belongs to the
+/// outer query, and so does one in FROM or WHERE.
 pub fn is_own_aggregate(call: &Node, select: &Node) -> bool {
     let columns = elements(call, Syntax::columnref);
     let is_own = |column: &&Node| qualifier(column).is_none_or(|name| has_source(select, &name));
@@ -59,7 +60,7 @@ pub fn is_own_aggregate(call: &Node, select: &Node) -> bool {
         && (columns.is_empty() || (child(select, Syntax::from_clause).is_some() && columns.iter().any(is_own)))
 }
 
-/// Whether its FROM clause may give a source this name.
+/// Whether the select's FROM clause may have a source called `name`.
 pub fn has_source(select: &Node, name: &str) -> bool {
     let sources = child(select, Syntax::from_clause).into_iter().flat_map(|from| from.descendants());
     let mut names = sources.filter(|it| {

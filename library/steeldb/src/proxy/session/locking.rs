@@ -15,15 +15,15 @@ use crate::proxy::advisory::{Call, Function, LockRequest};
 use crate::proxy::block::Block;
 use crate::wire;
 
-/// The identifier and the size of a type.
+/// PostgreSQL's types, each as its object identifier and its size.
 const BOOL: (u32, i16) = (16, 1);
 const VOID: (u32, i16) = (2278, 4);
 
-/// Between two requests for a lock that another has.
+/// The first pause between two requests for a lock that another connection holds. It doubles up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
-/// A waiting connection reads so far ahead to notice that its application has left.
+/// How far a connection that waits for a lock reads ahead, to notice that its application has disconnected.
 const READ_AHEAD_BYTES: usize = 64 << 10;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
@@ -34,14 +34,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let mut answer = self.ask_for_key(key_query).await.map_err(Report::without_position)?;
         let columns = answer.columns.take().ok_or_else(malformed)?;
         let is_binary = wire::columns(&columns).any(|column| column.is_binary);
-        answer.columns = wire::retype(&columns, if call.function == Function::Lock { VOID } else { BOOL });
+        let (type_id, size) = if call.function == Function::Lock { VOID } else { BOOL };
+        answer.columns = wire::retype(&columns, type_id, size);
         if !is_run || answer.rows.is_empty() {
             return Ok(answer);
         }
         let [row] = &mut answer.rows[..] else {
             return Err(Report::unsupported("one statement takes or releases one advisory lock"));
         };
-        // A null gives a null.
+        // A null key gives a null result.
         let Some(key) = wire::take_values(&mut row.clone()).and_then(|mut values| values.pop()?) else {
             return Ok(answer);
         };
@@ -59,10 +60,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let (is_run, has_relied_on_them) = (statement.mode() == Mode::Run, self.block.has_begun());
         let answer = self.send(statement).await.map_err(Report::without_position)?;
         let unlocked = if is_run && !answer.rows.is_empty() { self.unlock_all().await } else { Ok(()) };
-        if has_relied_on_them { unlocked.map(|()| answer).map_err(|loss| self.doom(loss)) } else { Ok(answer) }
+        if has_relied_on_them {
+            unlocked.map(|()| answer).map_err(|loss| self.abort_for_lost_locks(loss))
+        } else {
+            Ok(answer)
+        }
     }
 
-    /// If the transaction has no snapshot yet, it gets one only after the lock, and so sees what the last holder has done.
+    /// Runs the query that computes a lock's key. If the connection's transaction has not begun, the query runs in a
+    /// separate one. The connection's snapshot is then taken after the lock, and shows what the last holder has done.
     async fn ask_for_key(&mut self, query: Step) -> Result<Answer, Report> {
         if self.block.has_begun() {
             return self.send(query).await;
@@ -81,7 +87,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             if let Some(at) = self.fresh_locks.iter().rposition(|(_, lock)| *lock == request.lock) {
                 self.fresh_locks.remove(at);
             }
-            let had_it = self.block.advisory_locks.release(request.lock).await.map_err(|loss| self.doom(loss))?;
+            let had_it = self
+                .block
+                .advisory_locks
+                .release(request.lock)
+                .await
+                .map_err(|loss| self.abort_for_lost_locks(loss))?;
             let mode = if request.lock.is_shared { "ShareLock" } else { "ExclusiveLock" };
             self.block
                 .notices
@@ -93,23 +104,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         taken
     }
 
-    /// The connection may have no lock left that its commit could fail for, and a savepoint would get past a mere error.
-    pub(super) fn doom(&mut self, loss: Report) -> Report {
+    /// Aborts the open transaction because advisory locks were lost. An error alone would not do: a rollback to a
+    /// savepoint would get past it, and the connection may have no lock left for which its commit could fail.
+    pub(super) fn abort_for_lost_locks(&mut self, loss: Report) -> Report {
         if self.block.has_begun() { self.block.give_up(loss) } else { loss }
     }
 
-    /// The error says that the locks had expired.
+    /// Releases all advisory locks of the connection. An error means that the locks had expired.
     pub(super) async fn unlock_all(&mut self) -> Result<(), Report> {
         self.is_repeatable &= self.block.advisory_locks.holder().is_none();
         self.fresh_locks.clear();
         self.block.advisory_locks.release_all().await
     }
 
-    /// Takes back the output from this place on, and the locks of which it tells.
+    /// Discards the output from offset `from` on, and releases the advisory locks whose grants it reports.
     pub(super) async fn withdraw(&mut self, from: usize) {
         self.output.truncate(from);
         while let Some((_, lock)) = self.fresh_locks.pop_if(|(at, _)| *at >= from) {
-            // The next commit tells of a loss.
+            // Ignore an error here: the next commit reports any loss of locks.
             _ = self.block.advisory_locks.release(lock).await;
         }
     }
@@ -130,7 +142,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                     return Err(Report::new("08006", "the application has left"));
                 }
             }
-            // One that only tries waits for a verdict, not for the lock.
+            // A try-lock gets here only while the holder is expiring. It waits for that to be settled, so no timeout
+            // applies.
             if waits {
                 self.check_wait(request, began.elapsed())?;
             }
@@ -141,7 +154,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     fn check_wait(&self, request: &LockRequest, waited: Duration) -> Result<(), Report> {
         self.cancellation.check()?;
         let is_over = |limit: Option<Duration>| limit.is_some_and(|most| waited >= most);
-        // Nothing looks for deadlocks. In one, some connection waits for a row, which has this default too, or has a lock.
+        // Nothing detects deadlocks here, so a connection that already holds a lock gets a default timeout. In any
+        // deadlock, some connection either holds a lock, or waits for a row under the same default.
         let default = self.block.advisory_locks.holder().map(|_| LOCK_WAIT_MAX);
         let (code, cause) = if is_over(request.lock_timeout.or(default)) {
             ("55P03", "lock timeout")

@@ -1,7 +1,7 @@
-//! What a portal has read.
+//! The portals of a connection, with the rows that the application has not fetched yet.
 //!
 //! PostgreSQL fixes the rows of a query at its Bind. Here a portal runs at its first Execute, which usually follows at
-//! once. It cannot run earlier, because a function in it may write, and the Execute may never come.
+//! once. The portal cannot run earlier, because a function in its query may write, and the Execute may never come.
 
 use std::collections::VecDeque;
 
@@ -14,14 +14,14 @@ use crate::messages::Step;
 use crate::protocol::{Answer, Report};
 
 pub(super) struct Portal {
-    /// The name of its statement.
+    /// The name of the prepared statement that the portal was bound from.
     pub statement: String,
     pub step: Step,
-    /// Those of its statement, unless it is described itself.
+    /// The columns that the application was told of for the statement. `None` once the portal itself is described.
     pub told: Option<Bytes>,
-    /// How many savepoints are older.
+    /// The number of savepoints that are older than the portal.
     pub savepoints: usize,
-    /// None until it has run.
+    /// The unfetched part of the answer. `None` until the portal has run.
     pub rest: Option<Unfetched>,
 }
 
@@ -30,7 +30,8 @@ pub(super) struct Unfetched {
     pub columns: Option<Bytes>,
     pub tag: String,
     rows: VecDeque<Bytes>,
-    /// Those of the rows. It is asked for at each Execute, which may fetch only one of millions.
+    /// The total size of `rows`. Cached, because it is needed at each Execute, which may fetch only one of millions of
+    /// rows.
     bytes: usize,
     is_executed: bool,
 }
@@ -42,7 +43,8 @@ impl From<Answer> for Unfetched {
 }
 
 impl Unfetched {
-    /// Notes an Execute. A statement without rows takes only one, since its tag would claim that it has run again.
+    /// Records an Execute, and returns whether it is allowed. A statement without rows allows only one, since a second
+    /// command tag would claim that the statement has run again.
     pub fn may_execute(&mut self) -> bool {
         !std::mem::replace(&mut self.is_executed, true) || self.columns.is_some() || self.tag.is_empty()
     }
@@ -66,7 +68,7 @@ impl Portal {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
-    /// Follows a RELEASE or a ROLLBACK TO.
+    /// Updates the modes, cursors and portals after a RELEASE or a ROLLBACK TO.
     pub(super) fn on_savepoints(&mut self, is_rollback: bool) {
         let left = self.block.savepoints();
         self.block.on_savepoints(is_rollback);

@@ -1,7 +1,7 @@
 //! The prepared statements of a connection, and the messages that bind, describe and execute them.
 //!
-//! Replicas parse a statement anew for each run, while a driver goes by what it was told once. So its parameters keep
-//! the types that were described, and a result with other columns is refused.
+//! Replicas parse a statement anew for each run, while a driver relies on the description that it got once. So a
+//! statement's parameters keep the types that were described, and a result with different columns is refused.
 
 use std::sync::Arc;
 
@@ -26,7 +26,8 @@ pub(super) struct Prepared {
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
-    /// Its errors come later. A driver that takes one for a failed Parse sends that again, so the same text may come twice.
+    /// Handles a Parse message. Errors in the statement show only when it is described or run. A driver that blames
+    /// such an error on the Parse sends the Parse again, so a name may be prepared twice with the same text.
     pub(super) fn parse(&mut self, name: String, step: Step) -> Result<(), Report> {
         if self.prepared.get(&name).is_none_or(|earlier| name.is_empty() || earlier.step.sql != step.sql) {
             self.check_new_statement(&name)?;
@@ -50,13 +51,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let answer = self.run(Step { mode: Mode::DescribeStatement.into(), ..step.clone() }).await?;
         wire::put(&mut self.output, b't', &[answer.parameters.as_deref().unwrap_or(&[0; 2])]);
         put_columns(&mut self.output, answer.columns.clone());
-        // Both messages have a count and the types. A statement without any stays plain.
+        // ParameterDescription and Parse both hold a count and the types. A statement without parameters keeps its own
+        // `types`, so that it can still go as a simple query.
         step.types = answer.parameters.filter(|types| types.len() > 2).map_or(step.types, Into::into);
         Arc::make_mut(&mut self.prepared).insert(name.to_owned(), Prepared { step, told: answer.columns });
         Ok(())
     }
 
-    /// Drivers describe a portal and execute it at once. Then one step serves both.
+    /// Handles a Describe of a portal. Drivers usually execute the portal next, and then one step serves both messages.
     pub(super) async fn describe_portal(&mut self, name: &str, next: Option<&Frame>) -> Result<(), Report> {
         self.check_output()?;
         let is_executed =
@@ -103,7 +105,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(())
     }
 
-    /// Runs the portal, unless it has run.
+    /// Returns the portal's answer, running the portal first if it has not run yet.
     async fn answer_of(&mut self, name: &str) -> Result<&mut Unfetched, Report> {
         self.check_portals()?;
         let mut portal = self.portals.remove(name).ok_or_else(|| no_portal(name))?;
@@ -117,13 +119,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(self.portals.entry(name.to_owned()).or_insert(portal).rest.insert(answer))
     }
 
-    /// A Bind with a format for each column fails before anything runs if their number has changed.
+    /// Runs a bound statement. A Bind with one format for each column fails if the number of columns has changed, and
+    /// that error is reported as a changed result type.
     async fn run_bound(&mut self, step: Step) -> Result<Answer, Report> {
         let is_miscounted = |error: &Report| error.routine() == Some("PortalSetResultFormat");
         self.run(step).await.map_err(|error| if is_miscounted(&error) { self.changed_result() } else { error })
     }
 
-    /// Drivers know these words as the answer to a Bind, and prepare the statement again.
+    /// The error for a changed result type. Drivers expect exactly this text as the answer to a Bind, and then prepare
+    /// the statement again.
     fn changed_result(&mut self) -> Report {
         let kept = self.output.strip_suffix(BIND_COMPLETE).map_or(self.output.len(), <[u8]>::len);
         self.output.truncate(kept);

@@ -16,7 +16,7 @@ use crate::proxy::tolerant::{self, Tolerant};
 use crate::sql::{self, Kind, Tokens, literal};
 use crate::wire::{self, Frame};
 
-/// PostgreSQL's bound for a table.
+/// PostgreSQL's limit on the columns of a table.
 const COLUMNS_MAX: usize = 1600;
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
@@ -28,14 +28,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         let is_news = !self.knows_level && statement.mode() == Mode::Run && local::names_weaker_level(&statement.sql);
         let result = self.route(statement).await;
         if is_news && result.is_ok() {
-            self.tell_level();
+            self.notify_of_isolation_level();
         }
         self.block.notices.drain(..).for_each(|notice| notice.put_notice(&mut self.output));
         result
     }
 
-    /// Once for a connection, since drivers name their level in every BEGIN, and some print every notice.
-    fn tell_level(&mut self) {
+    /// Tells the application that its isolation level was raised. Only once for a connection, since drivers name their
+    /// level in every BEGIN, and some print every notice.
+    fn notify_of_isolation_level(&mut self) {
         let is_quiet = |least: &String| ["warning", "error"].contains(&least.as_str());
         self.knows_level = !self.block.settings().get("client_min_messages").is_some_and(is_quiet);
         if self.knows_level {
@@ -106,7 +107,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
                 self.on_savepoints(verb == "rollback");
                 return Ok(answer);
             }
-            // In a block PostgreSQL refuses it.
+            // Drop CONCURRENTLY only outside a transaction block. Inside one, PostgreSQL refuses it.
             ["create" | "drop", "index" | "unique"] if !self.block.is_explicit() && !self.is_one_of_several => {
                 if let Some(word) = Tokens::new(&statement.sql).take(4).find(|word| word.is("concurrently")) {
                     let (range, message) =
@@ -137,12 +138,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         self.send(messages::Step::run("RELEASE steeldb_block")).await.map(drop)
     }
 
-    /// PostgreSQL takes the statements of one Query for a block, also those after a COMMIT among them.
+    /// Whether the statement runs in a transaction block. PostgreSQL treats the statements of one Query as a block,
+    /// even those after a COMMIT among them.
     const fn is_in_block(&self) -> bool {
         !self.block.is_idle() || self.is_one_of_several
     }
 
-    /// Gives the tag.
+    /// Runs a statement that the proxy handles itself, and returns its command tag.
     async fn run_local(&mut self, local: Local) -> Result<&'static str, Report> {
         if !matches!(local, Local::End { .. }) {
             self.block.check_sound()?;
@@ -156,7 +158,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             Local::SetTransaction(modes) => (self.set_modes(modes), "SET"),
             Local::SetSession(modes) => (modes.as_defaults(), "SET"),
-            // No rollback would undo this, so nothing that can fail may follow.
+            // Reset in the proxy alone only if nothing that can fail follows, because no rollback would undo the reset.
             Local::Reset(tag, None) if !self.is_in_block() && self.ends_batch => {
                 self.block.session.settings.clone_from(&self.startup);
                 (None, tag)
@@ -189,10 +191,10 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         Ok(tag)
     }
 
-    /// Gives the statement that sets them, if the transaction has begun.
+    /// Sets the transaction's modes. If it has already begun, returns the statement that sets them at the replicas.
     fn set_modes(&mut self, modes: Modes) -> Option<String> {
         let has_begun = self.block.has_begun();
-        // No error, since PostgreSQL takes it after a SET or a LOCK.
+        // Only warn, since PostgreSQL accepts this mode after a SET or a LOCK.
         if has_begun && modes.is_deferrable.is_some_and(|it| it != self.block.session.is_deferrable) {
             self.block.notices.push(Report::new("25001", "[NOT] DEFERRABLE is ignored after other statements"));
         }
@@ -209,7 +211,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if !was_explicit {
             self.block.notices.push(Report::new("25P01", "there is no transaction in progress"));
         }
-        // Their rows must not pass for answers of the next transaction, whose COMMIT would not check them.
+        // Drop the portals. Their rows must not pass for answers of the next transaction, whose COMMIT would not check
+        // them.
         self.portals.clear();
         self.is_repeatable = false;
         let has_committed = if commits {
@@ -242,7 +245,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
         if was_there { Ok("DEALLOCATE") } else { Err(no_statement(&name)) }
     }
 
-    /// Has the replicas run it, and gives its whole answer.
+    /// Has the master run a statement, and returns the whole answer.
     pub(super) async fn send(&mut self, statement: messages::Step) -> Result<Answer, Report> {
         let first = self.block.run(self.step(statement)?).await?;
         self.gather(first).await
@@ -282,7 +285,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             &prepare
         };
         let (rows, reads_catalogs) = (sql::rows(meaning).into(), sql::reads_catalogs(meaning));
-        // A replica has a statement only while it runs it.
+        // The view would mislead, because a replica keeps a prepared statement only while it runs it.
         if reads_catalogs && Tokens::new(meaning).any(|token| token.name() == "pg_prepared_statements") {
             let refusal = Report::unsupported("pg_prepared_statements is not supported");
             return Err(refusal.with_hint("Let the application remember what it has prepared."));
@@ -299,7 +302,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
 
     async fn copy(&mut self, statement: messages::Step) -> Result<Answer, Report> {
         let broken = |error: std::io::Error| Report::new("08006", error.to_string());
-        // Rows may leave before the check.
+        // Always break ties in a COPY: its rows may be sent before the check, and then it cannot be repeated.
         self.leaves_ties = false;
         let mut step = self.step(statement)?;
         let sql = &step.statement.sql;
@@ -325,14 +328,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
             }
             piece = self.block.more().await?;
         }
-        // pg_dump never ends its transaction, and would not learn of a lie.
+        // Confirm the rows now, because pg_dump never ends its transaction and would not learn that the master has
+        // lied.
         self.block.confirm().await?;
         wire::put(&mut self.output, b'c', &[]);
         Ok(piece)
     }
 
-    /// Only a driver that writes the binary format goes by this number. Asking for it begins the transaction before the
-    /// upload, so for a text it is left at 0.
+    /// The number of columns that a COPY FROM expects. Only a driver that writes the binary format relies on this
+    /// number. Looking it up begins the transaction before the upload, so for text without a column list the result is
+    /// 0.
     async fn count_copied_columns(&mut self, sql: &str, is_binary: bool) -> Result<usize, Report> {
         let head = || Tokens::new(sql).skip(1).take_while(|token| !token.is("from"));
         let listed = head().filter(|token| token.is_any(&["(", ","])).count();
@@ -375,8 +380,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Session<S> {
     }
 }
 
-/// Whether a line of a plan tells of a trigger that steeldb has added. Their names begin with a blank, and the text of
-/// a row follows its count of columns and its length.
+/// Whether a row of an EXPLAIN describes a trigger that steeldb has added. The names of those triggers begin with a
+/// space. The row's text starts at byte 6, after its column count and length.
 fn is_of_own_trigger(row: &[u8]) -> bool {
     row.get(6..).is_some_and(|line| line.starts_with(b"Trigger  steeldb "))
 }

@@ -1,4 +1,4 @@
-//! The end of a transaction: other replicas confirm its answers and compute its effects, and those are ordered.
+//! The end of a transaction: other replicas confirm its answers and compute its effects, and the effects are ordered.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,22 +13,27 @@ use super::Transaction;
 use crate::effects::{Effects, HeldLock};
 use crate::limits::PART_BYTES;
 use crate::messages::{Outcome, Verdict};
-use crate::protocol::{Action, Endorsement, LockRefusal, Part, Reply, Report, Request, Session, Status, Step, Wish};
+use crate::protocol::{
+    Action, Endorsement, LockRefusal, Part, Reply, Report, Request, RequestKind, Session, Status, Step,
+};
 use crate::proxy::ballot::{Ballot, Finding};
 use crate::proxy::order::LINGER;
 use crate::sql::{self, Scope};
 
-/// A check goes to as few replicas as it needs, and to the others when those take this much longer than the master has.
+/// A check first goes to as few replicas as it needs. It goes to all when those take this much longer than twice the
+/// master's time.
 const LATE_AFTER: Duration = Duration::from_millis(250);
 
-/// What enough replicas agree on, and those members, with the first part of the effects if they have sent it.
+/// The endorsement on which enough replicas agree, and those members, each with the first part of the effects if it has
+/// sent one.
 type Agreed = (Option<Endorsement>, Vec<(u32, Bytes)>);
 
 impl Transaction {
-    /// Gives what outlasts it. It writes only while the advisory locks of this holder last.
+    /// Commits, and returns the session state that outlasts the transaction. Effects are committed only if the advisory
+    /// locks of `holder` have not expired.
     pub async fn commit(mut self, holder: Option<u64>) -> Result<Session, Report> {
         self.check_age()?;
-        if let Some((_, session)) = self.rehearsed.take().filter(|(steps, _)| *steps == self.steps) {
+        if let Some((_, session)) = self.checked_early.take().filter(|(steps, _)| *steps == self.steps) {
             self.abort_within = Some(LINGER);
             return Ok(session);
         }
@@ -36,7 +41,7 @@ impl Transaction {
         let (endorsement, sources) = tokio::select! {
             biased;
             error = cancellation.requested() => return Err(error),
-            agreed = self.check(Wish::Endorse) => agreed?,
+            agreed = self.check(RequestKind::Endorse) => agreed?,
         };
         let Endorsement { error, effects, session, bytes, unchanged, .. } = endorsement.unwrap_or_default();
         if error.is_some() || effects.is_empty() {
@@ -85,38 +90,40 @@ impl Transaction {
         Ok(session)
     }
 
-    /// Does the check of a commit now if it only reads, so that the commit cannot fail unless more statements come. That
-    /// frees its locks, and a further statement runs all again, so it is done once.
-    pub async fn rehearse(&mut self) -> Result<(), Report> {
-        if self.has_written || self.rehearsed.is_some() {
+    /// Runs the commit's check early if the transaction has only read, so that the commit cannot fail unless more
+    /// statements come. The check frees the transaction's locks, and a further statement must run all steps again, so
+    /// it is done only once.
+    pub async fn check_early(&mut self) -> Result<(), Report> {
+        if self.has_written || self.checked_early.is_some() {
             return Ok(());
         }
-        let Endorsement { error, effects, session, .. } = self.check(Wish::Endorse).await?.0.unwrap_or_default();
-        (self.done, self.rehearsed) = (0, effects.is_empty().then_some((self.steps, session)));
+        let Endorsement { error, effects, session, .. } = self.check(RequestKind::Endorse).await?.0.unwrap_or_default();
+        (self.done, self.checked_early) = (0, effects.is_empty().then_some((self.steps, session)));
         error.map_or(Ok(()), Err)
     }
 
-    /// Rolls back, and gives an error if the answers are not confirmed.
+    /// Rolls back, and returns an error if the answers so far are not confirmed.
     pub async fn roll_back(mut self) -> Result<(), Report> {
-        let confirmed = if self.script.is_empty() { Ok(()) } else { self.check(Wish::Confirm).await.map(drop) };
+        let confirmed = if self.script.is_empty() { Ok(()) } else { self.check(RequestKind::Confirm).await.map(drop) };
         self.abandon().await;
         confirmed
     }
 
     /// Rolls back unchecked.
     pub async fn abandon(mut self) {
-        let release = self.request(Wish::Release, Bytes::new());
+        let release = self.request(RequestKind::Release, Bytes::new());
         if self.group.ask(self.master, release, Duration::from_secs(1)).await.status() == Status::Done {
             self.abort_within = Some(LINGER);
         }
     }
 
-    /// Has the answers so far confirmed if it cannot write, and forgets the statements that no later one needs.
+    /// In a read-only transaction, has the answers so far confirmed, and forgets the statements that no later statement
+    /// needs.
     pub async fn confirm(&mut self) -> Result<(), Report> {
         if !self.session.is_read_only {
             return Ok(());
         }
-        self.check(Wish::Confirm).await?;
+        self.check(RequestKind::Confirm).await?;
         let steps = std::mem::take(&mut self.script).into_iter().zip(std::mem::take(&mut self.fingerprints));
         (self.script, self.fingerprints) =
             steps.filter(|(step, _)| !sql::is_self_contained(&step.statement.sql, step.reads_catalogs)).unzip();
@@ -124,8 +131,8 @@ impl Transaction {
         Ok(())
     }
 
-    async fn check(&mut self, wish: Wish) -> Result<Agreed, Report> {
-        let finding = match self.vote(wish).await {
+    async fn check(&mut self, kind: RequestKind) -> Result<Agreed, Report> {
+        let finding = match self.vote(kind).await {
             Ok(agreed) => return Ok(agreed),
             Err(finding) => finding,
         };
@@ -148,7 +155,7 @@ impl Transaction {
         })
     }
 
-    async fn vote(&self, wish: Wish) -> Result<Agreed, Finding> {
+    async fn vote(&self, kind: RequestKind) -> Result<Agreed, Finding> {
         let (membership, began, script) =
             (self.group.order.client.membership(), Instant::now(), self.script_of(0, &self.script));
         let (view, id) = (membership.view(), |replica: ReplicaId| membership.members()[replica.index()].id);
@@ -157,9 +164,9 @@ impl Transaction {
         let mut unasked: Vec<ReplicaId> = view.replicas().collect();
         unasked.rotate_left(self.begun.transaction as usize % membership.members().len());
         unasked.sort_by_key(|replica| {
-            (id(*replica) == self.master, !self.group.records().is_doubted(id(*replica), began.into_std()))
+            (id(*replica) == self.master, !self.group.records().is_asked_last(id(*replica), began.into_std()))
         });
-        let needs_quorum = self.has_written && wish == Wish::Endorse;
+        let needs_quorum = self.has_written && kind == RequestKind::Endorse;
         let is_enough = |asked| if needs_quorum { view.is_quorum(asked) } else { view.is_believable(asked) };
         let (mut asked, mut awaited, mut replies, mut asks_all) =
             (Voters::NONE, Vec::new(), FuturesUnordered::new(), false);
@@ -170,7 +177,7 @@ impl Transaction {
             {
                 asked.insert(replica);
                 awaited.push(replica);
-                let reply = self.vote_of(id(replica), wish, script.clone());
+                let reply = self.vote_of(id(replica), kind, script.clone());
                 replies.push(async move { (replica, reply.await) });
             }
             tokio::select! {
@@ -190,39 +197,41 @@ impl Transaction {
                 let sources = votes.iter().map(|(replica, reply)| (id(*replica), reply.effects.clone())).collect();
                 return Ok((ballot.endorsement(&votes), sources));
             }
-            // The others may never answer. A refusal comes at once, so they get the time to run the statements.
+            // Enough replicas have replied that the rest may be faulty and never answer. A refusal comes at once, so
+            // still give the rest the time to run the statements.
             if view.is_all_correct(ballot.heard()) {
                 deadline = deadline.min(Instant::now() + began.elapsed().max(self.group.order.timeout + self.busy));
             }
         }
         Err(ballot.finding(|step, commits| {
-            // A new index is also computed for deleted rows, which each replica keeps for a time of its own.
+            // A change of the schema may rightly differ: a new index also covers deleted rows, which each replica
+            // vacuums at its own time.
             let changes_schema = |step: &Step| Scope::of(&step.statement.sql) == Some(Scope::Schema);
             self.script.get(step).is_some_and(changes_schema)
                 || (commits > self.begun.commits && self.first_unstable.is_some_and(|first| first <= step))
         }))
     }
 
-    async fn vote_of(&self, member: u32, wish: Wish, script: Bytes) -> Reply {
-        let ask = |wish, script| self.group.ask(member, self.request(wish, script), self.replay_time_max());
+    async fn vote_of(&self, member: u32, kind: RequestKind, script: Bytes) -> Reply {
+        let ask = |kind, script| self.group.ask(member, self.request(kind, script), self.replay_time_max());
         let as_answered = |reply| Reply { fingerprints: self.fingerprints.clone(), ..reply };
-        if member == self.master && wish == Wish::Confirm {
+        if member == self.master && kind == RequestKind::Confirm {
             return as_answered(Status::Done.into());
         }
-        let wish = if member == self.master { Wish::EndorseAndSend } else { wish };
+        let kind = if member == self.master { RequestKind::EndorseAndSend } else { kind };
         if member == self.master && self.done > 0 {
-            let reply = ask(wish, self.script_of(self.done, &[])).await;
+            let reply = ask(kind, self.script_of(self.done, &[])).await;
             if reply.status() != Status::Lost {
                 return as_answered(reply);
             }
         }
-        let reply = ask(wish, script).await;
-        // A replica that leaves out its endorsement must not agree with another that does.
-        let is_bare = wish != Wish::Confirm && reply.status() == Status::Done && reply.endorsement.is_none();
+        let reply = ask(kind, script).await;
+        // Treat a reply without an endorsement as unfit, so that two such replies do not count as agreement.
+        let is_bare = kind != RequestKind::Confirm && reply.status() == Status::Done && reply.endorsement.is_none();
         if is_bare { Status::Unfit.into() } else { reply }
     }
 
-    /// The effects with this digest, from the first of these members that has them.
+    /// Downloads the effects with this digest and length, from the first of `sources` that has them.
     async fn download(&mut self, digest: (Bytes, u64), mut sources: Vec<(u32, Bytes)>) -> Result<Effects, Report> {
         let bytes_max = 2 * digest.1 as usize;
         sources.sort_by_key(|(_, first)| first.is_empty());
@@ -230,7 +239,8 @@ impl Transaction {
             let mut has_more = first.len() % PART_BYTES == 0;
             let mut bytes = BytesMut::from(first);
             while has_more && bytes.len() <= bytes_max {
-                let request = Request { offset: bytes.len() as u64, ..self.request(Wish::Download, Bytes::new()) };
+                let request =
+                    Request { offset: bytes.len() as u64, ..self.request(RequestKind::Download, Bytes::new()) };
                 let part = self.group.ask(member, request, self.replay_time_max()).await.effects;
                 has_more = part.len() == PART_BYTES;
                 bytes.extend_from_slice(&part);

@@ -16,7 +16,7 @@ use super::Transaction;
 use crate::limits::STATEMENT_TIME_MAX;
 use crate::messages::{self, Outcome, Verdict};
 use crate::protocol::{
-    Action, Answer, Operation, Reply, Report, Request, Script, Session, Status, Step, Wish, unmarked,
+    Action, Answer, Operation, Reply, Report, Request, RequestKind, Script, Session, Status, Step, unmarked,
 };
 use crate::proxy::cancellation::Cancellation;
 use crate::proxy::group::Group;
@@ -65,8 +65,8 @@ async fn a_master_whose_answers_never_end_is_replaced() {
 
 #[tokio::test]
 async fn a_check_that_three_refuse_does_not_wait_long_for_the_fourth() {
-    let conduct: Conduct = |member, request| match request.wish() {
-        Wish::Answer => Some(answer(None)),
+    let conduct: Conduct = |member, request| match request.kind() {
+        RequestKind::Answer => Some(answer(None)),
         _ => (member != 4).then(|| Status::Closed.into()),
     };
     let members = Members::start(conduct, Duration::from_secs(2)).await;
@@ -159,7 +159,7 @@ struct Member {
 impl Direct for Member {
     fn answer(&self, _: PublicKey, _: Caller, question: Bytes) -> BoxFuture<'static, Bytes> {
         let request = Request::decode(unmarked(&question).unwrap()).unwrap();
-        let is_ping = request.wish() == Wish::Ping;
+        let is_ping = request.kind() == RequestKind::Ping;
         let reply = if is_ping { Some(Reply::from(Status::Done)) } else { (self.conduct)(self.id, request) };
         match reply {
             Some(reply) => Box::pin(std::future::ready(Bytes::from(reply.encode_to_vec()))),

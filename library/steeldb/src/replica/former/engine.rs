@@ -29,7 +29,7 @@ const ROWS_BYTES: usize = 1 << 20;
 const TABLES: &str = "SELECT format('public.%I', relname) FROM pg_class \
                       WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace ORDER BY relname";
 
-/// The first page of a state. The others are the history.
+/// The first page of a checkpoint. The other pages hold the history.
 #[derive(Clone, PartialEq, Message)]
 struct Header {
     #[prost(message, required, tag = "1")]
@@ -47,11 +47,11 @@ pub fn initial_state() -> State {
 pub struct Engine {
     pub register: Register,
     transactions: Transactions,
-    /// Absent while a run has it.
+    /// The connection for ordered statements. `None` while a run has it.
     ordered: Option<Connection>,
     history: History,
     base_bytes: u64,
-    /// Every change of the schema so far. A base begins with them.
+    /// Every change of the schema so far. A new base begins with these.
     schema: Vec<Committed>,
 }
 
@@ -84,7 +84,7 @@ impl Engine {
                 Some(open) => self.finish(open.clone(), &finish).await?,
                 None => Outcome::of(Verdict::Conflict),
             },
-            Some(Action::Depose(term)) => Outcome::of(self.register.judge_deposal(term, at)),
+            Some(Action::Depose(term)) => Outcome::of(self.register.decide_deposal(term, at)),
             None => Outcome::of(Verdict::Done),
         };
         for _ in 0..if wants_spares { SPARES } else { 0 } {
@@ -151,7 +151,7 @@ impl Engine {
         self.ordered.as_mut().context("the connection to PostgreSQL is lost")
     }
 
-    /// Runs a script on a held snapshot or the present, and leaves its transaction open.
+    /// Runs a script on a held snapshot, or else on the current state, and leaves its transaction open.
     async fn replay(&mut self, snapshot: Option<u64>, time_ms: u64, script: &Script<'_>) -> Result<Verdict> {
         let connection = self.ordered.take().context("the connection to PostgreSQL is lost")?;
         let snapshot =
@@ -162,12 +162,12 @@ impl Engine {
             connection,
             Beginning { dialect: Dialect::Former, snapshot, open, session, catalog: None, charge },
         );
-        let verdict = script.judge(&mut run, Dialect::Former, &self.transactions.precedence).await?;
+        let verdict = script.run_and_compare(&mut run, Dialect::Former, &self.transactions.precedence).await?;
         self.ordered = Some(run.connection);
         Ok(verdict)
     }
 
-    /// Gives the error if a deferred constraint or an earlier error made it roll back.
+    /// Commits the open transaction. Returns the error if a deferred constraint or an earlier error made it roll back.
     async fn commit(&mut self) -> Result<Option<Report>> {
         let connection = self.ordered.as_mut().context("the connection to PostgreSQL is lost")?;
         connection.queue_query("COMMIT");
@@ -177,7 +177,8 @@ impl Engine {
         }
     }
 
-    /// Open transactions end here, because a replica that starts from the new base could not have their snapshots.
+    /// Replaces the history with a new base. All open transactions end, because a replica that starts from the new base
+    /// could not have their snapshots.
     async fn rebase(&mut self) -> Result<()> {
         self.transactions.close_all(&mut self.register).await?;
         let mut base = History::default();
@@ -209,13 +210,13 @@ impl Engine {
         let mut engine =
             Self { register, transactions, ordered, history: History::default(), base_bytes, schema: Vec::new() };
         engine.redo_all(&history).await?;
-        // The open transactions are not admitted: this replica has lost what it ran of them.
+        // The open transactions are not admitted, because this replica has lost its runs of them.
         engine.transactions.settle(&engine.register).await?;
         Ok(Self { history, ..engine })
     }
 
     async fn redo_all(&mut self, history: &History) -> Result<()> {
-        // How many transactions, of the log or open, read each snapshot.
+        // For each snapshot, how many logged or open transactions read it.
         let (mut readers, mut logged) = (BTreeMap::<u64, usize>::new(), 0);
         self.register.open.values().for_each(|open| *readers.entry(open.snapshot).or_default() += 1);
         for record in history.records() {
@@ -230,7 +231,7 @@ impl Engine {
         for record in history.records() {
             match record? {
                 Record::Schema(change) => self.redo(None, &change).await?,
-                // Foreign keys are not checked, because the rows that they name may come later.
+                // Foreign keys are not checked while loading, because the rows that they refer to may come later.
                 Record::Rows(Rows { table, lines }) => {
                     loader.queue_query(&format!("COPY {table} FROM STDIN"));
                     loader.queue_input(&lines);
@@ -261,7 +262,7 @@ impl Engine {
         Ok(())
     }
 
-    /// Fills an empty database of today's kind with its schema and rows.
+    /// Copies this release's schema and rows into an empty database of the current format.
     pub async fn hand_over(&mut self, database: &mut Database) -> Result<()> {
         self.transactions.close_all(&mut self.register).await?;
         for Committed { time_ms, script, .. } in &self.schema {
@@ -281,7 +282,8 @@ impl Engine {
                     database.connection.queue_single(&step);
                     database.connection.tags().await.map(drop)
                 };
-                // It has failed the first time too, and a ROLLBACK TO follows.
+                // Ignore an ordinary error: the statement failed in its original transaction too, and a ROLLBACK TO
+                // follows.
                 result.or_else(|error| check_health(&error.downcast()?))?;
             }
             database.connection.queue_query("COMMIT");
@@ -307,7 +309,8 @@ impl Engine {
     }
 }
 
-/// Appends all rows, in an order that depends only on their values. False if they are too many for a base.
+/// Appends all rows to `base`, in an order that depends only on their values. Returns `false` if they exceed the size
+/// of a base.
 async fn dump(connection: &mut Connection, base: &mut History) -> Result<bool> {
     for table in connection.run(TABLES).await? {
         let table = String::from_utf8(table.into())?;

@@ -1,6 +1,7 @@
 //! The tables as checkpoints hold them: a base, and the log of the transactions that have committed since.
 //!
-//! Both are one sequence of records that only grows, so a checkpoint shares all full pages with the one before it.
+//! Base and log form one sequence of records that only grows, so a checkpoint shares all full pages with the previous
+//! checkpoint.
 
 use anyhow::{Context, Result};
 use bytes::Bytes;
@@ -24,7 +25,7 @@ pub enum Record {
     /// In the base: some rows, in the order of their text.
     #[prost(message, tag = "2")]
     Rows(Rows),
-    /// In the log.
+    /// In the log: a committed transaction.
     #[prost(message, tag = "3")]
     Commit(Committed),
 }
@@ -41,10 +42,10 @@ pub struct Committed {
 
 #[derive(Clone, PartialEq, Message)]
 pub struct Rows {
-    /// The quoted name.
+    /// The table's quoted name.
     #[prost(string, tag = "1")]
     pub table: String,
-    /// In the text format of COPY.
+    /// The rows, in the text format of COPY.
     #[prost(bytes = "vec", tag = "2")]
     pub lines: Vec<u8>,
 }

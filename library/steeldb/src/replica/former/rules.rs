@@ -1,5 +1,5 @@
-//! Which statements release 23865a62 runs, and what it knows of them beforehand. Its verdicts depend on this, so it
-//! must not change.
+//! Which statements release 23865a62 runs, and what it knows about them beforehand. That release's verdicts depend on
+//! these rules, so they must not change.
 
 use std::borrow::Cow;
 
@@ -12,7 +12,7 @@ pub struct Statement<'a> {
     pub sql: Cow<'a, str>,
     pub kind: Kind,
     pub order: RowOrder,
-    /// Whether the locks that it takes keep its answer true until the COMMIT, whatever commits meanwhile.
+    /// Whether the statement's locks keep its answer true until the COMMIT, whatever else commits meanwhile.
     pub is_stable: bool,
 }
 
@@ -22,7 +22,7 @@ pub enum Kind {
     Write,
     /// SAVEPOINT, RELEASE and ROLLBACK TO.
     Savepoint,
-    /// TRUNCATE and ANALYZE. Like a change of the schema, they show through older snapshots.
+    /// TRUNCATE and ANALYZE. Like a change of the schema, they are visible to older snapshots.
     Maintenance,
     Schema,
 }
@@ -33,14 +33,16 @@ impl Kind {
     }
 }
 
-/// Keywords that read the clock, and functions that do. The schema `steeldb` has a function for each.
+/// The keywords that read the clock. `CLOCK_FUNCTIONS` lists the functions that do. The schema `steeldb` has a
+/// replacement for each.
 const CLOCK_KEYWORDS: [&str; 5] = ["current_timestamp", "current_date", "current_time", "localtimestamp", "localtime"];
 const CLOCK_FUNCTIONS: [&str; 4] = ["now", "transaction_timestamp", "statement_timestamp", "clock_timestamp"];
 
-/// With these, as with the catalogs, an answer can depend on what no lock protects, or on the connection.
+/// Words that show that an answer can depend on the connection, or on something that no lock protects, as a query of
+/// the catalogs can.
 const UNSTABLE: [&str; 4] = ["conflict", "show", "current_setting", "information_schema"];
 
-/// These show where and when a replica stored a row.
+/// Words that reveal where and when a replica stored a row.
 const PHYSICAL: [&str; 7] = ["ctid", "xmin", "xmax", "cmin", "cmax", "tableoid", "tablesample"];
 
 pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
@@ -65,7 +67,8 @@ pub fn inspect(sql: &str) -> Result<Statement<'_>, Failure> {
             }
             _ if is_unstable(token.unquoted()) => is_stable = false,
             Class::QuotedName => {}
-            // They would see the locks of unordered transactions, which only the master has, also at the COMMIT.
+            // These clauses would see the locks of unordered transactions, which only the master has, even at the
+            // COMMIT.
             Class::Word if token.is("nowait") || (token.is("locked") && previous.is("skip")) => {
                 return Err(Failure::unsupported("NOWAIT and SKIP LOCKED differ between replicas; wait for the lock"));
             }
@@ -95,7 +98,7 @@ fn is_unstable(name: &str) -> bool {
         || name.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("pg_"))
 }
 
-/// The kind by the first words. Whether a query writes is seen later.
+/// Classifies a statement by its first words. Whether a query writes is determined later.
 fn kind(sql: &str) -> Result<Kind, Failure> {
     let words = first_words(sql, 4);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
