@@ -142,8 +142,8 @@ pub fn kind(sql: &str) -> Result<Kind, Report> {
     Ok(kind)
 }
 
-/// Whether PostgreSQL would read the literal as a time of its own clock, as it does `'now'` and `'[today
-/// 10:00,infinity)'`.
+/// Whether PostgreSQL would read the literal as a time of its own clock, as it does `'now'` and
+/// `'[today 10:00,infinity)'`.
 fn is_relative_time(token: Token) -> bool {
     let words = || token.text.split(|it: char| !it.is_alphabetic()).filter(|word| !word.is_empty());
     let is_among = |word: &str, known: &[&str]| known.iter().any(|it| it.eq_ignore_ascii_case(word));

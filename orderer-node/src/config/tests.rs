@@ -1,4 +1,4 @@
-//! Whole files with whole environments.
+//! Tests that load whole settings files together with environment variables.
 #![allow(clippy::unwrap_used)]
 
 mod deployers;
@@ -43,7 +43,7 @@ fn config(text: &str) -> Config {
     loaded.config
 }
 
-/// What is said about a text and an environment.
+/// The texts of the notices for a settings file and an environment.
 fn notices(text: &str, variables: &[(&str, &str)]) -> Vec<String> {
     parse_with(text, variables).unwrap().notices.into_iter().map(|notice| notice.text).collect()
 }

@@ -43,7 +43,7 @@ impl TestAuthority {
         self.issue_until(common_name, 2100)
     }
 
-    /// A certificate from 2010 until the beginning of this year.
+    /// A certificate that is valid from 2010 until the beginning of `year`.
     pub(crate) fn issue_until(&self, common_name: &str, year: i32) -> TlsIdentity {
         let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
         let mut params = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap();

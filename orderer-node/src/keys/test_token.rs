@@ -15,7 +15,7 @@ pub(crate) fn in_file() -> SigningIdentity {
     LocalMsp::load(&folder, "OrdererMSP").unwrap().identity().clone()
 }
 
-/// The same in a token whose first signature fails once `delay` has returned.
+/// The identity of [`in_file`] in a token whose first signature fails once `delay` has returned.
 pub(crate) fn failing_once(delay: impl Fn() + Send + Sync + 'static) -> SigningIdentity {
     let file = in_file();
     let device = FailingOnce { key: Arc::clone(file.key()), delay, has_failed: AtomicBool::new(false) };

@@ -21,7 +21,7 @@ use crate::sessions::tests::{IN_MEMORY, hello, proven, serve_over};
 use crate::sessions::{Caller, SessionHost};
 use crate::tasks::spawn;
 
-/// The system takes twice as many.
+/// The size requested for socket buffers. The kernel doubles it.
 const SOCKET_BYTES: u32 = 128 << 10;
 
 /// A frontend's end of a session.
@@ -88,7 +88,7 @@ impl Session {
 async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_by_whatever_number_of_sessions() {
     let world = World::of_two_organizations(&[]);
     let host = world.host(1, &world.ledger());
-    // Nothing is checked meanwhile.
+    // Block the verify pool, so that no request is checked meanwhile.
     let (done, working) = std::sync::mpsc::channel::<()>();
     let checks = host.verify.clone();
     let checking = spawn(async move { checks.run(move || working.recv()).await });
@@ -100,7 +100,7 @@ async fn a_frontend_fills_neither_the_memory_of_a_node_nor_the_quota_of_others_b
         taken += session.flood(24 << 20).await;
         sessions.push(session);
     }
-    // One is in flight, two wait for capacity, and the rest is in the buffers of sockets and readers.
+    // One request is in flight, two wait for capacity, and the rest is in the buffers of sockets and readers.
     let expected = (1 + LARGE_FRAMES_MAX) * (24 << 20);
     assert!((expected..expected + (8 << 20)).contains(&taken), "{} MiB", taken >> 20);
 

@@ -118,7 +118,7 @@ impl Node {
         self.greet_as(caller, &self.reader).await
     }
 
-    /// The same with this enrolment identity.
+    /// Like [`Self::greet`], proving the given enrolment identity.
     async fn greet_as(&self, caller: &TlsIdentity, enrolment: &SigningIdentity) -> Connection {
         let hello = hello(&self.host, caller, &FrontendKey::generate().unwrap());
         self.dial(caller, |connection| proven(hello, enrolment, connection)).await
@@ -209,13 +209,13 @@ impl Connection {
         numbers
     }
 
-    /// Receives nothing for a while.
+    /// Asserts that no message comes for a while.
     async fn is_quiet(&mut self) {
         let heard = timeout(QUIET, self.receive()).await;
         assert!(heard.is_err(), "{heard:?}");
     }
 
-    /// Why the node wants no more of this session.
+    /// The reason with which the node refuses this session.
     async fn refusal(&mut self) -> String {
         match self.receive().await {
             ToFrontend::Refused(reason) => reason,
@@ -256,7 +256,7 @@ async fn an_organisation_that_a_config_block_removes_is_sent_neither_it_nor_what
     }
 
     let (config, removal) = world.changed(1, |profile| drop(profile.orderer_organizations.pop()));
-    // It is in the ledger a moment before it is in force.
+    // A config block is in the ledger a moment before its configuration is in force.
     world.append(&ledger, 3, vec![removal]);
     world.append(&ledger, 3, vec![entry(4, 10)]);
     let reason = leaves.refusal().await;
@@ -324,7 +324,7 @@ async fn each_channel_of_a_group_is_for_its_own_organisations_from_the_moment_th
     assert_eq!((push.channel, push.number), (other, 1));
 }
 
-/// Its node needs these signatures to know for sure that it has gone, and goes on as a follower then.
+/// A removed consenter needs these signatures to be sure of its removal, and then goes on as a follower.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_consenter_is_given_signatures_for_what_it_has_ordered_and_nothing_to_read() {
     let world = World::of_two_organizations(&[4]);
@@ -458,7 +458,7 @@ async fn heartbeats_come_on_request_and_go_on_while_a_frame_is_incomplete() {
     }
 }
 
-/// Otherwise a frontend that connects again and again would pile them up, each with its block.
+/// Otherwise a frontend that connects again and again would pile up fetches, each with its block.
 #[tokio::test]
 async fn fetches_that_wait_for_a_signature_end_with_their_session() {
     let world = World::new();
@@ -494,7 +494,7 @@ async fn fetches_that_wait_for_a_signature_end_with_their_session() {
     timeout(TIMEOUT, ending).await.expect("nothing of the session is left");
 }
 
-/// A node that is killed leaves its connections so, and an operator must not take it for a faulty one.
+/// A node that is killed leaves its connections broken, and an operator must not mistake it for a faulty node.
 #[tokio::test]
 async fn a_reader_whose_connection_breaks_has_sent_no_garbage() {
     let world = World::new();
@@ -538,5 +538,5 @@ async fn a_session_that_is_dropped_leaves_the_table() {
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
-/// So long nothing comes where nothing should.
+/// How long a test waits to confirm that no message comes.
 const QUIET: Duration = Duration::from_millis(300);

@@ -227,7 +227,7 @@ impl std::error::Error for Report {}
 mod tests {
     use super::*;
 
-    /// What it passes for: own trouble, that of a disk, damage, and a lack of room.
+    /// How an error is classified: as the replica's own fault, a disk fault, damage, and a lack of room.
     fn troubles(code: &str, routine: &str, context: &str) -> [bool; 4] {
         let report = Report::parse(format!("VERROR\0C{code}\0Mfailed\0W{context}\0R{routine}\0\0").as_bytes());
         assert_eq!(report.code, code);

@@ -56,8 +56,8 @@ pub fn reads_catalogs(sql: &str) -> bool {
     names_catalog || casts == [true; 2]
 }
 
-/// For each result column before the first `*`: the name of the column that it merely casts, if any. For `t.oid::int AS
-/// a`, that is `oid`.
+/// For each result column before the first `*`: the name of the column that it merely casts, if any. For
+/// `t.oid::int AS a`, that is `oid`.
 pub fn cast_columns(sql: &str) -> Vec<Option<String>> {
     let list = outer_tokens(sql).skip_while(|token| !token.is("select")).skip(1).take_while(|token| !token.is("from"));
     let mut brackets = 0_i64;

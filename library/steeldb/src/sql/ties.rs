@@ -303,7 +303,7 @@ mod tests {
     use super::*;
     use crate::sql::TOKENS_MAX;
 
-    /// What is to be added stands between `<` and `>`.
+    /// In each case, the expected addition stands between `<` and `>`.
     #[test]
     fn keys_are_added_where_there_is_a_choice_and_where_they_are_allowed() {
         let table = |name: &str, is_key| (name.to_owned(), SortColumns { columns: vec!["k".to_owned()], is_key });

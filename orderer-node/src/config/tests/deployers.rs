@@ -35,7 +35,7 @@ fn summary(config: &Config) -> Vec<String> {
     ]
 }
 
-/// Names of variables that were said to mean nothing.
+/// The variables that the notices report as unknown.
 fn unknown(loaded: &Loaded) -> Vec<&str> {
     let unknown = loaded.notices.iter().filter_map(|notice| notice.text.split_once("mean nothing to this node: "));
     unknown.flat_map(|(_, names)| names.split(", ")).collect()
@@ -121,7 +121,7 @@ fn scripts_of_nano_bash() {
             ("ORDERER_CONSENSUS_SNAPDIR", "/w/data/orderer/consensus/snap"),
             ("ORDERER_OPERATIONS_LISTENADDRESS", "127.0.0.1:8443"),
             ("ORDERER_ADMIN_LISTENADDRESS", "127.0.0.1:9443"),
-            // Its `orderer.yaml` is Fabric's sample, which says this.
+            // This deployer uses Fabric's sample `orderer.yaml`, which has this value.
             ("ORDERER_ADMIN_TLS_ENABLED", "false"),
         ],
     );
@@ -220,7 +220,7 @@ fn the_chart_of_bevel() {
             ("ORDERER_GENERAL_CLUSTER_CLIENTCERTIFICATE", "/var/hyperledger/tls/server/pair/tls.crt"),
             ("ORDERER_GENERAL_CLUSTER_CLIENTPRIVATEKEY", "/var/hyperledger/tls/server/pair/tls.key"),
             ("ORDERER_GENERAL_CLUSTER_ROOTCAS", "/var/hyperledger/tls/server/cert/cacert.pem"),
-            // Its script makes the list from a folder, and `[]` of one that is empty.
+            // This deployer's script makes the list from a folder, and writes `[]` for an empty folder.
             ("ORDERER_GENERAL_TLS_CLIENTROOTCAS", "[]"),
             ("ORDERER_CHANNELPARTICIPATION_ENABLED", "true"),
             ("ORDERER_ADMIN_TLS_ENABLED", "true"),
@@ -354,7 +354,7 @@ fn processes_of_microfab() {
         ("ORDERER_OPERATIONS_TLS_ENABLED", "true"),
         ("ORDERER_OPERATIONS_TLS_CERTIFICATE", "/opt/microfab/data/orderer/tls/cert.pem"),
         ("ORDERER_OPERATIONS_TLS_PRIVATEKEY", "/opt/microfab/data/orderer/tls/key.pem"),
-        // Its `orderer.yaml` is Fabric's sample, which says this.
+        // This deployer uses Fabric's sample `orderer.yaml`, which has this value.
         ("ORDERER_ADMIN_TLS_ENABLED", "false"),
     ];
     let error = parse_with(MINIMAL, &variables).unwrap_err().to_string();

@@ -126,7 +126,7 @@ fn first_column(section: &str) -> BTreeSet<&str> {
 
 fn logging() -> String {
     let section = module_section(include_str!("../../operations/logging/names.rs"), "Logging");
-    // This one has no entry of its own in the table of loggers.
+    // This logger has no entry of its own in the table of loggers.
     let refusals = logger_of("frontend_shim::api::refusals");
     for logger in first_column(&section) {
         assert!(logger == refusals || LOGGERS.iter().any(|(_, it)| *it == logger), "there is no logger {logger}");

@@ -46,12 +46,12 @@ pub(super) struct Sequencer {
 }
 
 impl Served {
-    /// With the genesis block only.
+    /// Starts the service on a ledger with only the genesis block.
     pub(super) fn start() -> Self {
         Self::start_with(&[std::fs::read(fabric("bft-chain/0.block")).unwrap()])
     }
 
-    /// With these encoded blocks.
+    /// Starts the service on a ledger with these encoded blocks.
     pub(super) fn start_with(blocks: &[Vec<u8>]) -> Self {
         let dir = tempfile::tempdir().unwrap();
         let ledger = Arc::new(Ledger::open(&dir.path().join("ledger")).unwrap());

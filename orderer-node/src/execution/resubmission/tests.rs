@@ -25,7 +25,7 @@ impl Submit for Elsewhere {
     }
 }
 
-/// Where this channel goes, once it is so.
+/// The channel's new group, which is known once the flag is set.
 struct Map(Elsewhere, watch::Receiver<bool>);
 
 impl Map {
@@ -198,7 +198,7 @@ async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_
         assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
-    // The group leaves out what comes twice.
+    // Compare as a set, because a real group drops duplicates.
     let taken: BTreeSet<Bytes> = elsewhere.0.lock().unwrap().1.iter().cloned().collect();
     assert!(taken.iter().eq(&envelopes));
 }

@@ -42,7 +42,7 @@ struct Node {
     frontend: FrontendHandle,
     inbox: mpsc::Receiver<Event>,
     in_force: InForce,
-    /// What the other frontends prove.
+    /// The enrolment identity that the other frontends prove.
     enrolment: SigningIdentity,
 }
 
@@ -111,7 +111,7 @@ impl Node {
     async fn submits_only(&mut self, count: u64, envelope: Bytes) {
         let began = std::time::Instant::now();
         let mut request = self.next_request().await;
-        // Nobody answers the earlier ones, so the frontend may repeat them.
+        // Nobody answers the earlier requests, so the frontend may repeat them.
         while (1..count).any(|earlier| request.value().id.sequence == Sequence(earlier)) {
             assert!(began.elapsed() < TIMEOUT, "request {count} does not come");
             request = self.next_request().await;
@@ -131,7 +131,7 @@ impl Session {
         self.send(Hint::Forward(command::encode(commands)).encode()).await;
     }
 
-    /// What the node answers to all that was sent. It must keep the session.
+    /// The node's answers to all requests sent so far. The node must keep the session open.
     async fn answers(&mut self) -> Vec<RequestAnswer> {
         self.send(ToNode::Ping(7).encode()).await;
         let mut answers = Vec::new();
@@ -238,7 +238,7 @@ async fn an_abridged_request_with_a_missing_envelope_gets_overloaded_and_the_who
     assert_eq!(node.next_request().await.digest(), request.digest());
 }
 
-/// Forged envelopes show which ones are not verified.
+/// A forged envelope that gets through shows that it was not verified again.
 #[tokio::test]
 async fn of_an_arriving_request_exactly_the_envelopes_that_were_admitted_here_are_not_verified_again() {
     let world = World::new();

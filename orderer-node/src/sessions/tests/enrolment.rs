@@ -94,7 +94,7 @@ async fn a_revocation_ends_an_open_session_before_its_own_block() {
     let mut stays = following(&node, &world.tls_of(0), &node.reader).await;
     let leaving = [following(&node, &world.tls_of(0), &revoked).await, following(&node, &world.tls[0], &revoked).await];
 
-    // It is in the ledger a moment before it is in force.
+    // A config block is in the ledger a moment before its configuration is in force.
     world.append(&ledger, 3, vec![world.revoking(2, &[&revoked]).1]);
     for mut session in leaving {
         let reason = session.refusal().await;

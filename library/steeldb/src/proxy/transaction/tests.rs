@@ -77,7 +77,7 @@ async fn a_check_that_three_refuse_does_not_wait_long_for_the_fourth() {
 }
 
 async fn is_served_in_the_end(conduct: Conduct) {
-    // A busy machine must make an attempt within 40 times this patience, or its refusals are forgotten.
+    // A busy machine must make an attempt within 40 times this timeout, or its refusals are forgotten.
     let members = Members::start(conduct, Duration::from_millis(150)).await;
     drop(members.await_transaction().await);
     members.stop().await;

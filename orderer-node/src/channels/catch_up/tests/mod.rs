@@ -123,7 +123,7 @@ async fn a_channel_whose_blocks_nobody_has_leaves_its_place_to_another() {
     let (truth, longer) = (world.ledger(), world.ledger());
     world.grow(&truth, 4, 4);
     world.grow(&longer, 9, 9);
-    // Far away, a source may be asked again before the next one has answered.
+    // A distant source may be asked again before the next one has answered.
     let limits = CatchUpLimits { channels_at_once: 1, lacking_avoided: Duration::ZERO, ..long_timeouts() };
     let node = world.node_with(world.ledger(), vec![world.source(1, &truth, Manners::Far(Arc::default()))], limits);
     let other = fabric_proto::ChannelId::new("other").unwrap();
@@ -475,7 +475,7 @@ async fn a_crash_in_the_middle_resumes_where_it_was() {
     assert!(node.start(truth.tip().unwrap()));
     node.reaches(700).await;
     drop((node, ledger, count));
-    // The tasks let go of the ledger when they notice.
+    // The tasks release the ledger only once they notice the stop.
     let deadline = std::time::Instant::now() + Duration::from_secs(120);
     let reopened = loop {
         match Ledger::open(&world.folder_of(1)) {
@@ -569,7 +569,7 @@ async fn later_blocks_are_taken_from_whoever_has_them_if_a_peer_would_take_them_
     let world = World::new();
     let (truth, ledger) = (world.ledger(), world.ledger());
     world.grow(&ledger, 20, 20);
-    // The newest ones were not certified where they come from.
+    // The newest blocks are not certified at the sources.
     world.grow(&truth, 200, 150);
     let sources = vec![
         world.source(1, &truth, Manners::OtherBody),

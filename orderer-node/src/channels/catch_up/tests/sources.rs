@@ -23,11 +23,11 @@ use crate::sessions::{self, Caller, SessionHost};
 /// How a source behaves.
 #[derive(Clone, Debug)]
 pub(super) enum Manners {
-    /// As the program does.
+    /// The real block server.
     Honest,
     /// Honest and distant: it receives each request a moment later. Counts the most requests outstanding.
     Far(Arc<AtomicU64>),
-    /// The same, and what is read from it is counted.
+    /// An honest source whose connections and unstored bytes are counted.
     Counted(Arc<InFlight>),
     /// Right headers, other bodies.
     OtherBody,
@@ -39,7 +39,7 @@ pub(super) enum Manners {
     OtherSignature,
     /// Right blocks with their certificates, and a worthless signature behind these.
     OneSignatureMore,
-    /// Welcomes and says no more.
+    /// Sends the welcome and nothing else.
     Silent,
     /// One block, and no more for a long time.
     Slow,
@@ -79,7 +79,7 @@ pub(super) fn source(replica: u16, host: Arc<SessionHost>, caller: Caller, manne
     })
 }
 
-/// Answers every ask some time after it was made, however many wait.
+/// Answers every request some time after it was made, however many wait.
 async fn answer_late(io: DuplexStream, ledger: &Ledger, most: &AtomicU64) -> Option<()> {
     let (reading, writing) = tokio::io::split(io);
     let (mut reader, mut writer) = (FrameReader::new(reading, FRAME_BYTES_MAX), FrameWriter::new(writing));
@@ -221,7 +221,7 @@ impl InFlight {
         Arc::new(Self { ledger, start, read: zero(), most: zero(), opened: zero(), closed: zero() })
     }
 
-    /// At most so many bytes at any time. Links and signatures count as held, so this is above the truth.
+    /// The peak of the bytes in flight. Links and signatures count as held, so this overestimates.
     pub(super) fn most(&self) -> u64 {
         self.most.load(Ordering::Relaxed)
     }

@@ -68,7 +68,7 @@ pub(crate) struct World {
     in_force: Mutex<Vec<InForce>>,
 }
 
-/// Us, catching up.
+/// The node under test, which catches up.
 pub(super) struct Node {
     pub(super) ledger: Arc<Ledger>,
     pub(super) catch_up: BlockCatchUp,
@@ -134,7 +134,7 @@ impl World {
         self.organizations[organization].issue_tls().0
     }
 
-    /// Another one, in PEM.
+    /// Like [`Self::tls_of`], but the certificate in PEM.
     pub(crate) fn tls_pem_of(&self, organization: usize) -> Bytes {
         self.organizations[organization].issue_tls().1
     }
@@ -191,7 +191,7 @@ impl World {
         self.writer_to(channel())
     }
 
-    /// The same for a channel of any name.
+    /// Signs for `channel` as the first consenter.
     pub(crate) fn writer_to(&self, channel: ChannelId) -> EnvelopeFactory {
         EnvelopeFactory::load(channel, &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
     }
@@ -268,7 +268,7 @@ impl World {
         Arc::new(ledger)
     }
 
-    /// Where the ledger is that was made as the `number`th, from 0.
+    /// The folder of the `number`th ledger that was made, counted from 0.
     pub(super) fn folder_of(&self, number: u64) -> PathBuf {
         self.folder.path().join(format!("ledger{number}"))
     }
@@ -289,7 +289,7 @@ impl World {
         self.append_of_instance(ledger, last_config, entries, ledger.height());
     }
 
-    /// The same for a block that this instance completed.
+    /// Like [`Self::append`], for a block that the given consensus instance completed.
     pub(super) fn append_of_instance(&self, ledger: &Ledger, last_config: u64, entries: Vec<Bytes>, instance: u64) {
         let tip = ledger.tip().unwrap();
         let header = BlockHeader {
@@ -395,7 +395,7 @@ impl World {
         })
     }
 
-    /// The ledger holds the same chain as the other one up to here, and every certificate is one that peers accept.
+    /// Asserts that `ledger` holds the chain of `truth` below `height`, and that peers accept every certificate.
     pub(super) fn check(&self, ledger: &Ledger, truth: &Ledger, height: u64) {
         let verifier = BlockVerifier::new(&self.config);
         for number in 1..height {
@@ -429,7 +429,7 @@ impl Node {
         }
     }
 
-    /// Nothing is missing, and everything has been counted.
+    /// Waits until the ledger has reached `height` and the catch-up has ended, so that its counters are final.
     pub(super) async fn has_all(&self, height: u64) {
         self.reaches(height).await;
         until("the catch-up ends", || self.catch_up.running.lock().unwrap().is_empty()).await;
@@ -560,7 +560,7 @@ pub(super) const ENTRY_BYTES: usize = 4000;
 pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) const NEVER: Duration = Duration::from_secs(3600);
 
-/// Takes what it is sent, and does nothing. Sessions end when their replica does.
+/// The inbox of a replica that discards all events. It must stay open, because sessions end with their replica.
 fn idle_replica() -> mpsc::Sender<mod_smart::Event> {
     let (inbox, mut events) = mpsc::channel(1);
     std::thread::spawn(move || while events.blocking_recv().is_some() {});
