@@ -12,7 +12,8 @@ use super::AuditReport;
 use super::entry::{Entry, Way};
 use super::files::Files;
 
-/// Takes lines without waiting for the disk. Its thread ends when it is closed or dropped.
+/// Queues the lines of one log for a thread that writes them, so that no caller waits for the disk. The thread ends
+/// when the writer is closed or dropped.
 #[derive(Debug)]
 pub(super) struct Writer {
     name: &'static str,
@@ -34,7 +35,7 @@ struct Queue {
     written: u64,
     lost: u64,
     /// Lost entries that no `lost` line has reported yet.
-    untold: u64,
+    unreported: u64,
     failure: Option<String>,
     is_closed: bool,
     has_ended: bool,
@@ -54,9 +55,9 @@ impl Writer {
         let mut queue = self.shared.lock();
         if queue.is_closed || queue.bytes + line.len() > self.bytes_max {
             queue.lost += 1;
-            queue.untold += 1;
+            queue.unreported += 1;
         } else {
-            queue.tell_losses();
+            queue.report_losses();
             queue.push(line);
         }
         self.shared.changed.notify_all();
@@ -91,11 +92,11 @@ impl Drop for Writer {
 impl Shared {
     fn run(&self, files: &Files, pause: Duration) {
         loop {
-            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.untold == 0 && !queue.is_closed;
+            let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.unreported == 0 && !queue.is_closed;
             let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
-            // While the disk fails, adding a `lost` line at each attempt would let the queue grow.
+            // While the disk fails, add no `lost` line at each attempt: the queue would grow without bound.
             if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
-                queue.tell_losses();
+                queue.report_losses();
             }
             let (lines, is_last) = (mem::take(&mut queue.lines), queue.is_closed);
             drop(queue);
@@ -141,10 +142,10 @@ impl Queue {
         self.lines.push_back(line);
     }
 
-    fn tell_losses(&mut self) {
-        if self.untold > 0 {
+    fn report_losses(&mut self) {
+        if self.unreported > 0 {
             let mut entry = Entry::new(Way::Process, "lost");
-            entry.entries = Some(mem::take(&mut self.untold));
+            entry.entries = Some(mem::take(&mut self.unreported));
             self.push(entry.line());
         }
     }

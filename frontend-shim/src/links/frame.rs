@@ -36,54 +36,46 @@ pub enum ToNode {
     Submit(Bytes),
     /// Requests pushes of a channel's blocks from `from` on, below `until`.
     Subscribe {
-        /// The channel whose blocks are meant.
         channel: ChannelId,
-        /// The first block wanted; counts in the first subscription only.
+        /// The first block that the frontend wants. Only a session's first subscription to the channel sets the start.
         from: u64,
-        /// The first block not to be pushed yet.
+        /// The frontend's credit: the node pushes only blocks below this number.
         until: u64,
     },
     /// Stops the pushes of a channel. The next subscription to it begins anew.
-    Unsubscribe {
-        /// The channel whose blocks are meant.
-        channel: ChannelId,
-    },
+    Unsubscribe { channel: ChannelId },
     /// Requests a block again, with its body. A node that lacks it does nothing.
-    FetchBlock {
-        /// The channel whose blocks are meant.
-        channel: ChannelId,
-        /// The number of the block.
-        number: u64,
-    },
+    FetchBlock { channel: ChannelId, number: u64 },
     /// A liveness probe, answered by [`ToFrontend::Pong`] with the same number.
     Ping(u64),
-    /// In the place of a Hello: the caller is no frontend and only reads blocks, see [`block_store::fetch`].
+    /// Sent instead of a Hello by a caller that is no frontend and only reads blocks. See [`block_store::fetch`].
     Read(Read),
 }
 
-/// The first frame of a reader.
+/// The first frame of a caller that only reads blocks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Read {
-    /// [`VERSION`] of the caller.
+    /// The version of the session protocol that the caller speaks, see [`VERSION`].
     pub version: u16,
-    /// The ordering group whose blocks it wants.
+    /// The ordering group whose blocks the reader wants.
     pub group: GroupId,
 }
 
 /// The first frame of a session.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hello {
-    /// [`VERSION`] of the caller.
+    /// The version of the session protocol that the frontend speaks, see [`VERSION`].
     pub version: u16,
-    /// The ordering group it means.
+    /// The ordering group that the frontend wants a session with.
     pub group: GroupId,
     /// The frontend's key, certified by its TLS identity.
     pub credential: Credential,
-    /// Does it want the bodies of blocks?
+    /// Whether the frontend wants the bodies of blocks.
     pub bodies: Bodies,
-    /// The group's parameters as the frontend has them.
+    /// The group's parameters as the frontend knows them, for the node to compare with its own.
     pub terms: Box<HandshakeParameters>,
-    /// Who reads through this session. Only a node that speaks `ordering-frontend/3` can decode a hello with one.
+    /// The proof of the identity with which the frontend reads blocks. Only a node that speaks `ordering-frontend/3`
+    /// can decode a hello with a proof.
     pub proof: Option<EnrolmentProof>,
 }
 
@@ -94,7 +86,7 @@ pub enum ToFrontend {
     Welcome(Welcome),
     /// The node refuses the session for this reason, and closes the connection.
     Refused(String),
-    /// What became of a request.
+    /// The node's answer to a submitted request.
     Answer(RequestAnswer),
     /// A block as this node signed it.
     Push(Push),
@@ -107,30 +99,29 @@ pub enum ToFrontend {
 /// A node's answer to [`Hello`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Welcome {
-    /// [`VERSION`] of the node.
+    /// The version of the session protocol that the node speaks, see [`VERSION`].
     pub version: u16,
-    /// Its place in the view.
+    /// The node's replica number in the group.
     pub replica: ReplicaId,
-    /// The channels of the group that are open at it.
+    /// The channels of the group that are open at the node.
     pub channels: Vec<Opened>,
 }
 
 /// A channel that takes envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
-    /// The channel's name.
     pub channel: ChannelId,
-    /// Header hash of the block it began with here (block 0): two channels of one name are not the same channel.
+    /// The header hash of the channel's block 0 at this node. Two channels of one name may be different chains.
     pub genesis: [u8; 32],
-    /// Number of its blocks at this node.
+    /// The number of the channel's blocks at this node.
     pub height: u64,
 }
 
 /// Most channels a node may name: more than one ordering group serves.
 pub const CHANNELS_MAX: usize = 4096;
 
-/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, they do not wait for the
-/// requests that were sent before. A node of the first release answers it like any other Ping.
+/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, heartbeats do not queue
+/// behind the requests that were sent before. A node of the first release treats this Ping like any other.
 pub const HEARTBEATS_WANTED: u64 = u64::MAX;
 
 /// A Pong of this number is a heartbeat.

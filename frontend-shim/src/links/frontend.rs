@@ -45,23 +45,23 @@ use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 use crate::links::node_link::{NodeLink, OwnSession, Transport};
 use crate::links::quorum_watch::{Linked, QuorumWatch};
-use crate::links::reach::Lookout;
+use crate::links::reach::ConsenterProber;
 use crate::links::relay::{Relay, relay};
 use crate::links::subscriptions::Subscriptions;
 use crate::links::trial::OwnNode;
 
-/// Everything a frontend begins with.
+/// The arguments for starting a frontend.
 #[derive(Debug)]
 pub struct FrontendSetup {
-    /// The nodes' group.
+    /// The ordering group whose nodes the frontend talks to.
     pub group: OrderingGroup,
-    /// How each node is reached; one that is missing counts as down.
+    /// How each node is reached. A member that is not listed counts as down.
     pub nodes: Vec<NodeEndpoint>,
-    /// Our certificate: shown to the nodes, and vouches for the frontend's key.
+    /// The frontend's TLS identity. It is shown to the nodes, and certifies the key that seals requests.
     pub identity: TlsIdentity,
     /// The identity that the nodes check against each channel's `Readers`.
     pub enrolment: SigningIdentity,
-    /// How the bodies of blocks come.
+    /// Whether the bodies of blocks are pushed, or come from a shared ledger.
     pub bodies: Bodies,
     /// Width of a session's window: `session_window` of the group's `mod_smart::Limits`.
     pub session_window: u64,
@@ -70,16 +70,16 @@ pub struct FrontendSetup {
 /// One node, and how it is reached.
 #[derive(Debug)]
 pub struct NodeEndpoint {
-    /// Its place in the view.
+    /// The node's replica number in the group.
     pub replica: ReplicaId,
-    /// How the frontend connects to it.
+    /// How the frontend connects to the node.
     pub address: NodeAddress,
 }
 
 /// Where a node is.
 #[derive(Debug)]
 pub enum NodeAddress {
-    /// At the directory's address, over TLS.
+    /// The node is dialled over TLS, at its address in the directory.
     Dial(Arc<Directory>),
     /// In this process: the frontend's end of a stream whose other end serves the node's session.
     InProcess(DuplexStream),
@@ -97,10 +97,10 @@ impl NodeAddress {
 /// Why a frontend or one of its channels cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum FrontendError {
-    /// Its key or credential cannot be made.
+    /// The frontend's key or credential cannot be made.
     #[error(transparent)]
     Key(#[from] KeyError),
-    /// A node that is no member of the group, or named twice.
+    /// An endpoint names a replica that is no member of the group, or that another endpoint names too.
     #[error("replica {0} is not in the group or is named twice")]
     Node(ReplicaId),
     /// The channel is served already.
@@ -108,15 +108,10 @@ pub enum FrontendError {
     Exists(ChannelId),
     /// The ledger of a channel does not fit the channel.
     #[error("channel {channel}: {reason}")]
-    Channel {
-        /// The channel that was to be added.
-        channel: ChannelId,
-        /// What is wrong.
-        reason: String,
-    },
+    Channel { channel: ChannelId, reason: String },
 }
 
-/// A frontend before it runs. See [`Frontend::start`].
+/// The entry point for starting a frontend. See [`Frontend::start`].
 #[derive(Debug)]
 pub struct Frontend;
 
@@ -128,13 +123,15 @@ struct Running {
     id: FrontendId,
     group: Arc<OrderingGroup>,
     identity: TlsIdentity,
-    /// Weak, because the directory may hold the ledgers, which must close when the links have ended.
+    /// The addresses of the group's nodes. The reference is weak, because the directory may hold the ledgers, which
+    /// must close when the links have ended.
     directory: Weak<Directory>,
     bodies: Bodies,
     relay: Relay,
     dispatch: OnceLock<Arc<Dispatch>>,
     own_node: OnceLock<OwnNode>,
-    /// Names the sources of envelopes so that no client can take the name of another.
+    /// The randomly keyed hasher that turns a connection and a channel into a [`Source`]. The secret key keeps a client
+    /// from causing a collision with another client's source.
     sources: RandomState,
     nodes: Vec<Arc<NodeHandle>>,
     subscriptions: Arc<Subscriptions>,
@@ -152,9 +149,6 @@ struct RunningCollector {
 
 impl Frontend {
     /// Starts a frontend without channels: links begin to connect at once. Needs a tokio runtime around it.
-    ///
-    /// # Errors
-    /// [`FrontendError`], before anything runs.
     pub fn start(setup: FrontendSetup) -> Result<FrontendHandle, FrontendError> {
         Prepared::new(setup).map(Prepared::start)
     }
@@ -167,7 +161,7 @@ pub struct MemberFrontend {
 }
 
 impl MemberFrontend {
-    /// Makes its key. Nothing runs yet.
+    /// Makes the frontend's key and tasks. Nothing runs yet.
     pub fn prepare(setup: FrontendSetup, me: ReplicaId) -> Result<Self, FrontendError> {
         let prepared = Prepared::new(setup)?;
         Ok(Self { dispatch: prepared.handle.0.new_dispatch(me), prepared })
@@ -179,12 +173,13 @@ impl MemberFrontend {
         Arc::clone(&self.dispatch)
     }
 
-    /// Tells it how to begin another session with its own node, which gives none once the group has ended.
+    /// Sets how to open another session with the frontend's own node. `connect` returns `None` once the group has
+    /// ended.
     pub fn reconnect_by(&self, connect: impl Fn() -> Option<DuplexStream> + Send + Sync + 'static) {
         drop(self.prepared.own_session.set(Box::new(connect)));
     }
 
-    /// Starts it. It shares requests with the frontends of the other members.
+    /// Starts the frontend, which shares requests with the frontends of the other members.
     #[must_use]
     pub fn start(self, leader: LeaderOf) -> FrontendHandle {
         let running = &self.prepared.handle.0;
@@ -193,7 +188,7 @@ impl MemberFrontend {
         self.prepared.start()
     }
 
-    /// Starts it in a node that reports nothing.
+    /// Starts a frontend that submits all its envelopes itself, for a node that reports no requests or decisions.
     #[must_use]
     pub fn start_alone(self) -> FrontendHandle {
         self.prepared.start()
@@ -320,22 +315,22 @@ impl FrontendHandle {
         self.0.subscriptions.remove(id);
     }
 
-    /// Signals that a node is up, which a node in this process may know first. A link that waits to redial it dials at
-    /// once.
+    /// Signals that a node is up, which a node in this process may learn first. If the link to that node is pausing
+    /// before a reconnect, it dials at once.
     pub fn on_node_up(&self, replica: ReplicaId) {
         if let Some(node) = self.0.nodes.get(replica.index()) {
-            node.show_up();
+            node.signal_up();
         }
     }
 
-    /// Tells a frontend that shares the ledger of a node which members that node is linked with, itself included. Only
-    /// these count towards a quorum then. Only the first call counts.
+    /// Sets the function that lists the members with which the node in this process has links, itself included. The
+    /// frontend then counts only those towards a quorum. Later calls are ignored.
     pub fn follow_links(&self, linked: impl Fn() -> Voters + Send + Sync + 'static) {
         drop(self.0.linked.set(Box::new(linked)));
     }
 
     /// Lets a frontend inside member `me` share requests with those of the other members. The node must report its
-    /// requests and decisions to the result. Only the first call counts.
+    /// requests and decisions to the returned [`Dispatch`]. Only the first call counts.
     #[must_use]
     pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
         let running = &self.0;
@@ -354,20 +349,20 @@ impl FrontendHandle {
         }
     }
 
-    /// The nodes with which it has a session.
+    /// The nodes with which the frontend has a session.
     #[must_use]
     pub fn sessions(&self) -> Voters {
         self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
     }
 
-    /// What each node says of a channel, with its consenter id.
+    /// For each consenter id, what that node reports of the channel.
     #[must_use]
     pub fn claims(&self, id: &ChannelId) -> Vec<(u32, Claim)> {
         let nodes = self.0.group.consenters().iter().zip(&self.0.nodes);
         nodes.map(|(consenter, node)| (consenter.id, self.0.subscriptions.claim(node, id))).collect()
     }
 
-    /// Do the nodes keep ignoring its requests for this channel?
+    /// Whether the nodes keep ignoring this frontend's requests for the channel.
     #[must_use]
     pub fn is_blocked(&self, id: &ChannelId) -> bool {
         self.0.relay.is_blocked(id)
@@ -378,12 +373,12 @@ impl FrontendHandle {
         self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
-    /// Tells a frontend inside a node how to reach that node for a trial. Only the first call counts.
+    /// Sets how a frontend inside a node connects to that node for a trial. Later calls are ignored.
     pub fn reach_own_node(&self, connect: OwnNode) {
         drop(self.0.own_node.set(connect));
     }
 
-    /// Does it serve any channel?
+    /// Whether the frontend serves no channel.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.0.collectors().is_empty()
@@ -449,7 +444,8 @@ impl FrontendHandle {
             hash,
             running.id,
             running.bodies,
-            (running.group.view().clone(), running.nodes.clone()),
+            running.group.view().clone(),
+            running.nodes.clone(),
         ));
         let setup = CollectorSetup {
             inbox: inbox.clone(),
@@ -465,7 +461,7 @@ impl FrontendHandle {
 impl_submit!(FrontendHandle);
 
 impl FrontendHandle {
-    /// Takes the envelopes of its channels.
+    /// Passes an envelope to the dispatcher, or else straight to the relay.
     fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
         let order = relay.queue().chains().name(channel, order);
@@ -473,13 +469,14 @@ impl FrontendHandle {
             (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
                 let source = Source(self.0.sources.hash_one((connection, channel)));
                 return relay
-                    .submit_by((channel, order), deadline, |waiting| dispatch.on_client(waiting, digest, source));
+                    .submit_by(channel, order, deadline, |waiting| dispatch.on_client(waiting, digest, source));
             }
-            // Envelopes that were admitted before a configuration are ordered before it.
+            // Flush the dispatcher first, so that envelopes which were admitted before a configuration are ordered
+            // before it.
             (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
             _ => {}
         }
-        relay.submit_by((channel, order), deadline, |waiting| relay.queue().push(vec![waiting]))
+        relay.submit_by(channel, order, deadline, |waiting| relay.queue().push(vec![waiting]))
     }
 
     fn check_reach(
@@ -495,10 +492,10 @@ impl FrontendHandle {
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
             let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
-            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
+            let prober = ConsenterProber { group, nodes, directory: &directory, identity, own_node, level };
             let checked = match update.zip(running.subscriptions.channel(&channel)).filter(|_| !group.is_of(&next)) {
-                Some((update, served)) => lookout.try_move(&served, &next, &update).await,
-                None => lookout.check(&next).await,
+                Some((update, served)) => prober.try_move(&served, &next, &update).await,
+                None => prober.check(&next).await,
             };
             checked.map_err(|refusal| {
                 let why = format!("error applying config update to existing channel '{channel}': {refusal}");
@@ -512,7 +509,8 @@ impl FrontendHandle {
 }
 
 impl Running {
-    /// Nothing replaces such a task, so after a panic the channels are errored, and the process asks for a restart.
+    /// Spawns a task of the frontend. Nothing replaces a task that panics, so its channels are marked as errored, and
+    /// the process asks for a restart.
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         let subscriptions = Arc::clone(&self.subscriptions);
         self.tasks.spawn(async move {
@@ -538,10 +536,10 @@ impl Running {
     }
 }
 
-/// How soon a frontend that waits for its nodes looks again.
+/// The interval at which a frontend polls whether enough nodes have opened a channel.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// What each link needs to connect. Every node at most once, every one of them a member.
+/// The transport of each link. Fails if a node is named twice, or is no member.
 fn transports(
     endpoints: Vec<NodeEndpoint>,
     identity: &TlsIdentity,

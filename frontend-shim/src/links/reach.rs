@@ -1,5 +1,5 @@
-//! Looks for the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel,
-//! and has them show it in a [trial](channel_life::trial).
+//! Probes the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel. For a
+//! move, it also has them prove this in a [trial](channel_life::trial).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -22,8 +22,8 @@ use crate::channels::Channel;
 use crate::links::node_handle::NodeHandle;
 use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
 
-/// What a frontend has of the present group.
-pub(crate) struct Lookout<'a> {
+/// Probes the consenters of a new configuration, using the frontend's sessions with the present group.
+pub(crate) struct ConsenterProber<'a> {
     pub(crate) group: &'a OrderingGroup,
     pub(crate) nodes: &'a [Arc<NodeHandle>],
     pub(crate) directory: &'a Directory,
@@ -32,9 +32,8 @@ pub(crate) struct Lookout<'a> {
     pub(crate) level: Level,
 }
 
-impl Lookout<'_> {
-    /// # Errors
-    /// The consenters that are found could not order anything.
+impl ConsenterProber<'_> {
+    /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
         let coming = self.coming(next)?;
         let sightings = self.look_for_all(next).await;
@@ -44,9 +43,8 @@ impl Lookout<'_> {
         }
     }
 
-    /// # Errors
-    /// The group that this update leads to is not seen to decide and to certify. Beside an earlier release, too few of
-    /// its members are found for that.
+    /// Checks a move by a trial, in which the new group must be seen to decide and to certify. If a member runs an
+    /// earlier release there is no trial, and enough members must be in reach instead.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -72,14 +70,15 @@ impl Lookout<'_> {
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
         let outcomes = sightings.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
-        trial::propose(lines, outcomes.collect(), (&coming, next), known, &proposal).await
+        trial::propose(lines, outcomes.collect(), &coming, next, known, &proposal).await
     }
 
     fn coming(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
         self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
-    /// Dials this node too, which nobody may have had to reach so far.
+    /// Whether every consenter of `next` answers at its address with the TLS key that `next` names. This node is
+    /// dialled too, because nobody may have had to reach it so far.
     async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
@@ -102,7 +101,8 @@ impl Lookout<'_> {
             _ => return (Reply::None, None),
         };
         match trial::inquire(route, coming, next.channel_id()).await {
-            // No earlier release has this level, so a faulty member cannot skip the trial in this way.
+            // No earlier release runs at this level, so the member is faulty. Treat it as not having replied, so that
+            // it cannot make us skip the trial.
             (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
             answer => answer,
         }
@@ -115,7 +115,8 @@ impl Lookout<'_> {
     async fn look_for(&self, consenter: &Consenter) -> Sighting {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
-            // A change to type BFT pins other keys of the same nodes, and has a check of its own.
+            // Look for a member with another signing key at this consenter's address. A change from etcdraft to BFT is
+            // exempt: it pins other keys of the same nodes, and has a check of its own.
             let in_its_place = |member: &Consenter, replica| {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
@@ -125,14 +126,16 @@ impl Lookout<'_> {
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
-        // A node may have replaced the keys that the channel names, but those that an update brings must be its own.
+        // A member may use delegated TLS keys instead of those that the channel already names. But keys that the update
+        // introduces must be the ones that it really uses.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
-        // At this level only a faulty member can say that it runs an earlier release.
+        // From level `GUARDED` on, only a faulty member can say that it runs an earlier release, so such a claim is
+        // ignored.
         let all_take_delegates =
             self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
-        // Many a node cannot reach its own public address.
+        // Do not dial our own node: many nodes cannot reach their own public address.
         let is_in_place = self.is_at(node.replica, &contact);
         let is_own = node.is_in_process() && is_in_place;
         let handshake = if is_own { Handshake::NamedKey } else { self.dial(&contact, vouching).await };
@@ -145,11 +148,11 @@ impl Lookout<'_> {
             None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        // Its session may just be opening and its report on the way, as after a crash or a move.
+        // Wait briefly for the member's session and its report. Both may be on the way, as after a crash or a move.
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {
-                node.show_up();
+                node.signal_up();
                 sleep(LOOK_AGAIN_AFTER).await;
             }
         };

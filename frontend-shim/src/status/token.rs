@@ -5,12 +5,12 @@ use serde::{Deserialize, Serialize};
 use crate::identity::token::TokenKey;
 use crate::status::StatusReport;
 
-/// The section `token`. A process whose key is in a file has none.
+/// The section `token` of the status report. It is absent if the signing key is in a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenReport {
     /// The label of the token.
     pub label: String,
-    /// Why it does not sign.
+    /// Why the token does not sign, if it does not.
     pub failure: Option<String>,
     /// Have calls to the token hung for so long that only a restart helps? The JSON shows this as a complaint.
     #[serde(skip)]
@@ -18,7 +18,7 @@ pub struct TokenReport {
 }
 
 impl TokenReport {
-    /// The complaint of a process whose token only a restart can reach again.
+    /// The health complaint when calls to the token hang, which only a restart can end.
     pub const HANGS: &str = "calls to the PKCS#11 token have not returned for minutes: restart this process";
 
     #[must_use]
@@ -33,7 +33,7 @@ impl TokenReport {
         report.complaints.extend(self.hangs.then(|| Self::HANGS.to_owned()));
     }
 
-    /// The section, if the report has it.
+    /// Reads the token's section from a status report, if it has one.
     #[must_use]
     pub fn find_in(report: &StatusReport) -> Option<Self> {
         Self::deserialize(report.sections.get(SECTION)?).ok()

@@ -4,8 +4,8 @@
 //! knows the channels. Requests are validated in the same order as by Fabric's orderer: method and content type,
 //! `Accept`, names, body, and last the channel itself.
 //!
-//! A request whose body is too long, is no form or comes too slowly changes nothing. A join or removal that has begun
-//! finishes even if its caller goes away.
+//! A request changes nothing if its body is too long, is not a form or arrives too slowly. A join or removal that has
+//! begun finishes even if its caller goes away.
 
 mod answer;
 mod audit;
@@ -31,15 +31,12 @@ pub enum AdminError {
     /// A client of this API can remove channels, so with TLS it must be authenticated.
     #[error("Admin.TLS.ClientAuthRequired must be true when Admin.TLS.Enabled is")]
     ClientAuthNotRequired,
-    /// The socket or its certificates.
+    /// The socket cannot be bound, or its certificates cannot be used.
     #[error("Admin: {0}")]
     Server(#[from] HttpServerError),
 }
 
-/// Serves the API on `Admin.ListenAddress` until `stop` is cancelled. No request may have more than `body_bytes_max`.
-///
-/// # Errors
-/// [`AdminError`].
+/// Serves the API on `Admin.ListenAddress` until `stop` is cancelled. `body_bytes_max` bounds the body of a request.
 pub async fn serve(
     address: &str,
     tls: Option<&HttpTls>,
@@ -59,5 +56,5 @@ pub async fn serve(
     Ok(server.start(router, limits, stop))
 }
 
-/// Connections at once. Each may hold a form in memory.
+/// How many connections the API serves at once. Each may hold a form in memory.
 const ADMINISTRATORS_MAX: usize = 32;

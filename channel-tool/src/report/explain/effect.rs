@@ -1,4 +1,6 @@
-//! The part of a report that says whether the channel can go on: the nodes' guard, without what only they know.
+//! The part of a report that says whether the channel could go on after an update.
+//!
+//! It runs the nodes' own checks (`guard`), without the facts that only running nodes know.
 
 use blockcutter::update_rule::Signers;
 use channel_life::guard::{self, Authors, Known};
@@ -8,10 +10,10 @@ use fabric_channel::{Bundle, ChannelConfig};
 use crate::report::display::{Report, line};
 use crate::report::time;
 
-/// Notes what an update costs the channel.
+/// Runs the checks by which nodes refuse an update that would stop the channel, and prints their warnings.
 ///
 /// # Errors
-/// The channel would stop, so the nodes refuse it.
+/// The channel would stop, so the nodes refuse the update.
 pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report) -> anyhow::Result<()> {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return Ok(()) };
     let warnings = offline(|known| guard::check_update(&current, next, known))?;
@@ -26,11 +28,12 @@ pub fn check_effect(current: &Bundle, next: &ChannelConfig, report: &mut Report)
     Ok(())
 }
 
-/// Notes what the signers of an update lose by it.
+/// Prints warnings about the rights that the signers of an update lose by it.
 pub fn describe_authors(
     current: &Bundle,
     next: &ChannelConfig,
-    (signers, changed): (&[Vec<u8>], &[ElementKey]),
+    signers: &[Vec<u8>],
+    changed: &[ElementKey],
     report: &mut Report,
 ) {
     let Ok(current) = ChannelConfig::from_bundle(current.clone()) else { return };
@@ -38,7 +41,7 @@ pub fn describe_authors(
     guard::of_authors(&current, next, authors).iter().for_each(|warning| line!(report, "WARNING: {warning}"));
 }
 
-/// Notes what the nodes would say of a configuration at a join or a takeover.
+/// Prints the warnings that the nodes would give about a configuration at a join or a takeover.
 pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
     let found = offline(|known| [guard::flaws(config, known), guard::warnings(config, known)].concat());
     found.iter().for_each(|warning| line!(report, "WARNING: {warning}"));
@@ -47,7 +50,7 @@ pub fn describe_flaws(config: &ChannelConfig, report: &mut Report) {
 /// Checks the configuration that a channel is to begin with.
 ///
 /// # Errors
-/// The nodes refuse to join it.
+/// The nodes would refuse to join the channel.
 pub fn check_genesis(config: &ChannelConfig) -> anyhow::Result<()> {
     offline(|known| guard::check_genesis(config, known))
         .map_err(|flaw| anyhow::anyhow!("nodes refuse to begin this channel: {flaw}. Make a new genesis block"))

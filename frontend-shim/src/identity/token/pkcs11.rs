@@ -19,7 +19,8 @@ use super::device::{Device, Secret, SecretSource};
 use super::error::Cause;
 use super::settings::TokenSettings;
 
-/// What is signed to see that a token works. No protobuf message begins with a zero, so it means nothing in Fabric.
+/// The message that is signed to test a token. No protobuf message begins with a zero byte, so the signature means
+/// nothing in Fabric.
 pub(super) const PROBE: &[u8] = b"\0probe of a token";
 
 pub(super) struct Pkcs11Key {
@@ -29,7 +30,7 @@ pub(super) struct Pkcs11Key {
     ski: [u8; 32],
     /// The `CKA_ID` of the private key.
     id: Vec<u8>,
-    /// Makes the secrets that the token cannot derive.
+    /// The random seed of the secrets that the token cannot derive.
     random: [u8; 32],
 }
 
@@ -54,7 +55,8 @@ impl Pkcs11Key {
         self.sessions.run(|session| self.find(session), work)
     }
 
-    /// An old key and its successor may share an `AltID`.
+    /// Finds the private key by its ID. If several match, picks the one whose signature verifies: an old key and its
+    /// successor may share an `AltID`.
     fn find(&self, session: &Session) -> Result<ObjectHandle, Cause> {
         let keys =
             session.find_objects(&[Attribute::Class(ObjectClass::PRIVATE_KEY), Attribute::Id(self.id.clone())])?;
@@ -101,7 +103,8 @@ impl Device for Pkcs11Key {
     }
 
     fn probe_storage(&self) -> Result<(), Cause> {
-        // Its failure says nothing against the sessions, so it is no reason to initialise the library again.
+        // Wrap the probe's result in `Ok`: its failure says nothing against the sessions, so it is no reason to
+        // initialise the library again.
         self.with_key(|session, _| Ok(secret::probe(self.sessions.open_writable().as_ref().unwrap_or(session))))?
     }
 
@@ -113,7 +116,8 @@ impl Device for Pkcs11Key {
                 secret::write(&writable, &object, value)?;
                 tracing::info!(object, "stored a secret in the PKCS#11 token; back it up together with the key");
             }
-            // Another process with the same key may have stored one meanwhile.
+            // Read the secret back, because another process with the same key may have stored a different one
+            // meanwhile.
             if secret::read(session, &object)? == Some(value) { Ok(()) } else { Err(Cause::Secrets(object.clone())) }
         })
     }
