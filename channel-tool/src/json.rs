@@ -10,14 +10,13 @@ mod msp;
 mod policy;
 mod tree;
 
-pub(crate) use definition::read_organization;
-pub(crate) use message::{block, config_update, envelope, update_content};
-pub(crate) use tree::config;
-
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+pub(crate) use definition::read_organization;
 use lazy::{Json, object};
+pub(crate) use message::{block, config_update, envelope, update_content};
 use serde_json::Value;
+pub(crate) use tree::config;
 
 fn base64(bytes: &[u8]) -> Value {
     Value::String(STANDARD.encode(bytes))

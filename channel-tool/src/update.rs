@@ -8,13 +8,13 @@ mod organization;
 mod signing;
 
 use anyhow::Context as _;
+use draft::write_draft;
 use fabric_channel::authoring::edit::{BatchEdit, set_acl, set_endpoints, unset_acl};
 
 use crate::arguments::{AclArgs, BatchSizeArgs, ComputeArgs, EndpointsArgs, OrgCommand, UpdateCommand};
 use crate::artifact::read_config;
 use crate::display::Report;
 use crate::failure::usage;
-use draft::write_draft;
 
 /// Runs one subcommand of `channel update`.
 pub(crate) fn run(command: UpdateCommand, report: &mut Report) -> anyhow::Result<()> {

@@ -20,7 +20,6 @@ mod seek;
 
 pub use broadcast::{Answer, BroadcastClient, Pending};
 pub use call::{Call, Caller, CallerDriver};
-use connection::CONNECTION_WINDOW_BYTES;
 pub use connection::{ClientError, Connection, Endpoint};
 pub use deliver::DeliverClient;
 pub(crate) use deliver::Server;

@@ -45,7 +45,7 @@ use nix::unistd::Pid;
 pub use ordering::{FaultModelOption, OrderingOptions};
 pub use plan::{ChannelOptions, VerificationOption};
 use replica_host::settings::GroupSettings;
-use scenario::Scenario;
+use scenario::{Scenario, ScenarioOptions};
 use wan::WanOptions;
 
 use crate::config::GroupLife;
@@ -123,7 +123,9 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     let mut description = describe(&network, &nodes, &material, &fleet)?;
     description.ordering = settings;
     description.frontends = describe_frontends(&frontends, &fleet);
-    let scenario = Scenario::new(&network, &description, &args)?;
+    let duration = args.seconds.map(std::time::Duration::from_secs);
+    let options = ScenarioOptions { verification: args.verification, rate_per_s: args.load, duration };
+    let scenario = Scenario::new(&network, &description, options)?;
     description.write(&description_file)?;
     let mut failures = Vec::new();
     let ended = tokio::select! {

@@ -21,9 +21,10 @@ pub mod version;
 use tokio_util::sync::CancellationToken;
 
 pub use self::endpoint::{FixedLogSpec, LogSpec, Operations, Version};
-pub use self::health::FailedCheck;
+pub use self::health::{FailedCheck, health};
 pub use self::measurements::{ChannelMeasurements, GroupMeasurements, Measurements};
 pub use self::metrics::render;
+pub use self::readiness::readiness;
 pub use self::routes::router;
 pub(crate) use self::snapshot::NodeObserver;
 pub use self::snapshot::{ConsenterCertificate, Observed, ProcessFigures, Snapshot, Surroundings};

@@ -11,7 +11,9 @@
 
 mod block_server;
 mod dispatch_messages;
+mod end;
 mod handshake;
+mod host;
 mod inbound;
 mod intake;
 #[cfg(test)]
@@ -28,118 +30,25 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use block_store::group::OrderingGroup;
-use channel_life::life::Departures;
-use frontend_shim::admission::authentication::Timing;
 use frontend_shim::links::frame::{ToFrontend, ToNode, VERSION, Welcome};
-use mod_smart::{Event, GroupId, ReplicaId, View};
-use replica_host::log::pace::LogPace;
-use replica_host::net::directory::Directory;
-use replica_host::net::framing::{Frame, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
-use replica_host::replica::observation::ProtocolMetrics;
-use replica_host::replica::task::ReplicaStatus;
+use mod_smart::GroupId;
+use replica_host::net::framing::{Frame, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX, packing};
 use replica_host::replica::waiting_room::WaitingRoom;
-use replica_host::settings::handshake::HandshakeParameters;
 use replica_host::tls::ConnectionBinding;
-use replica_host::work_pool::WorkPool;
 use rights::Reader;
-use rustls_pki_types::CertificateDer;
 pub use table::SessionTable;
 use tokio::io::{AsyncRead, AsyncWrite, ReadHalf, WriteHalf};
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use self::dispatch_messages::DispatchMessages;
-use self::inbound::Session;
+pub use self::end::SessionEnd;
+use self::end::decode;
+pub(crate) use self::host::PUSH_SIGNATURES_MAX;
+pub use self::host::{Caller, SessionHost};
+use self::inbound::{ANSWERS_MAX, Session};
 use self::outbound::{refuse, write_all};
 use self::table::Leaving;
-use crate::execution::joined::JoinedChannels;
 pub use crate::execution::joined::NewestConfig;
-use crate::execution::observer::Observer;
-use crate::execution::resubmission::SpoolIndex;
-use crate::execution::signer::BlockSigner;
-use crate::execution::validator::BodyValidator;
-use crate::fault::Faults;
-use crate::keys::NodeKeyring;
-use crate::keys::credential_store::CredentialStore;
-
-/// What all sessions of one group at this node share.
-#[derive(Debug)]
-pub struct SessionHost {
-    pub(crate) me: ReplicaId,
-    pub(crate) view: View,
-    /// What a frontend's hello must match.
-    pub(crate) parameters: HandshakeParameters,
-    /// The group's members, identified by their pinned keys, which never change.
-    pub(crate) group: Arc<OrderingGroup>,
-    /// The members' current TLS keys and addresses.
-    pub(crate) members: Arc<Directory>,
-    /// Incremented after each change of the channels' configurations.
-    pub(crate) configured: watch::Sender<u64>,
-    /// Admits frontends.
-    pub(crate) keyring: Arc<NodeKeyring>,
-    /// The clock and the setting that decide whether a reader's certificate has expired.
-    pub(crate) timing: Timing,
-    /// Stores the credentials of admitted frontends.
-    pub(crate) credentials: Arc<CredentialStore>,
-    pub(crate) faults: Faults,
-    /// The channels joined here.
-    pub(crate) channels: JoinedChannels,
-    /// Which of the node's channels have left which groups.
-    pub(crate) departures: Arc<ArcSwap<Departures>>,
-    /// The spooled envelopes that the group has yet to resubmit for channels that have moved.
-    pub(crate) spooled: SpoolIndex,
-    /// Signs stored blocks that lack this node's signature.
-    pub(crate) signer: BlockSigner,
-    /// The pool in which `signer` runs.
-    pub(crate) sign: WorkPool,
-    /// Limits the pushers' jobs in the signing pool to [`PUSH_SIGNATURES_MAX`].
-    pub(crate) sign_turns: Arc<Semaphore>,
-    /// The pool that verifies requests.
-    pub(crate) verify: WorkPool,
-    pub(crate) validator: BodyValidator,
-    /// The replica's inbox, which takes the validated requests.
-    pub(crate) inbox: mpsc::Sender<Event>,
-    /// The replica's status, which names the leader.
-    pub(crate) status: watch::Receiver<ReplicaStatus>,
-    /// The replica's metrics, which show how far the other members have got.
-    pub(crate) protocol: Arc<ProtocolMetrics>,
-    pub(crate) table: Arc<SessionTable>,
-    /// Reports other frontends' requests to the embedded frontend.
-    pub(crate) observer: Observer,
-    /// Rate-limits the log lines about subscriptions to pruned blocks.
-    pub(crate) pruned_pace: LogPace,
-    /// Rate-limits the log lines about subscriptions without a right.
-    pub(crate) no_right_pace: LogPace,
-}
-
-/// How many jobs the pushers of a group may have in the signing pool at a time. New blocks queue behind these jobs.
-pub(crate) const PUSH_SIGNATURES_MAX: usize = 8;
-
-/// Why a session ended.
-#[derive(Debug, thiserror::Error)]
-pub enum SessionEnd {
-    /// The frontend did not say hello in time, or not at all.
-    #[error("no hello")]
-    NoHello,
-    /// This node refused the caller, for the given reason.
-    #[error("refused: {0}")]
-    Refused(String),
-    /// The caller sent bytes that are no frame of the protocol.
-    #[error("garbage: {0}")]
-    Garbage(String),
-    #[error("connection: {0}")]
-    Connection(#[from] std::io::Error),
-}
-
-/// Where a frontend connects from.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Caller {
-    /// Over mutual TLS, with this certificate.
-    Tls(CertificateDer<'static>),
-    /// From our own process.
-    Embedded,
-}
 
 /// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no
 /// TLS, so the caller can prove no enrolment identity.
@@ -264,26 +173,10 @@ impl SessionHost {
     }
 }
 
-fn decode(frame: Frame) -> Result<ToNode, SessionEnd> {
-    ToNode::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))
-}
-
-impl From<FrameError> for SessionEnd {
-    fn from(error: FrameError) -> Self {
-        match error {
-            FrameError::Io(error) => Self::Connection(error),
-            garbage => Self::Garbage(garbage.to_string()),
-        }
-    }
-}
-
 const HELLO_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// How long sending the reason for a refusal may take.
 const REFUSAL_TIME_MAX: Duration = Duration::from_secs(2);
-
-/// Answers that may wait for a slow frontend: more than its window of requests.
-const ANSWERS_MAX: usize = 8192;
 
 /// How many blocks requested by number may be pending in one session.
 const FETCHES_MAX: usize = 16;

@@ -2,8 +2,9 @@
 
 use fabric_channel::config_tree::PolicyBody;
 use fabric_proto::common::implicit_meta_policy::Rule;
+use fabric_proto::common::policy::PolicyType;
 use fabric_proto::common::signature_policy::Type as RuleType;
-use fabric_proto::common::{ImplicitMetaPolicy, SignaturePolicy, SignaturePolicyEnvelope, policy::PolicyType};
+use fabric_proto::common::{ImplicitMetaPolicy, SignaturePolicy, SignaturePolicyEnvelope};
 use fabric_proto::msp::msp_principal::Classification;
 use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{MspPrincipal, MspRole, OrganizationUnit};

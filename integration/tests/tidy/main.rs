@@ -2,6 +2,7 @@
 #![forbid(unsafe_code)]
 #![allow(clippy::unwrap_used)]
 
+mod cycles;
 mod dependencies;
 mod promises;
 mod reference;
@@ -9,7 +10,7 @@ mod skipping;
 mod targets;
 mod words;
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -103,7 +104,17 @@ fn nothing_is_left_open() {
 
 #[test]
 fn code_that_keeps_data_never_takes_a_failed_look_for_absence() {
-    let keepers = ["block-store/src", "orderer-node/src/channels", "replica-host/src/replica"];
+    let keepers = [
+        "block-store/src",
+        "orderer-node/src/channel_table",
+        "orderer-node/src/channels",
+        "orderer-node/src/commands",
+        "orderer-node/src/data_folder",
+        "orderer-node/src/groups",
+        "orderer-node/src/health",
+        "orderer-node/src/ledgers",
+        "replica-host/src/replica",
+    ];
     let is_keeper = |path: &PathBuf| keepers.iter().any(|folder| path.starts_with(workspace().join(folder)));
     let is_test = |path: &PathBuf| path.ends_with("tests.rs") || path.iter().any(|name| name == "tests");
     let asks =
@@ -207,59 +218,6 @@ fn no_folder_is_crowded() {
     );
 }
 
-/// Imports between a module and its own submodules do not count.
-#[test]
-fn imports_form_no_cycle() {
-    let modules: BTreeMap<_, _> = files(".rs").into_iter().filter_map(|path| Some((module_of(&path)?, path))).collect();
-    let mut imports = BTreeSet::new();
-    for (module, path) in &modules {
-        let text = fs::read_to_string(path).unwrap();
-        // Imports of tests are indented.
-        let after = |keywords| text.split(keywords).skip(1).filter_map(|rest: &str| rest.split(';').next());
-        let exports = ["\npub use ", "\npub(crate) use ", "\npub(super) use "].into_iter().flat_map(after);
-        let statements = after("\nuse ").chain(exports);
-        for mut imported in statements.flat_map(|statement| imported_paths(module, statement)) {
-            while !modules.contains_key(&imported) && imported.pop().is_some() {}
-            if !imported.starts_with(module) && !module.starts_with(&imported) {
-                imports.insert((module.join("::"), imported.join("::")));
-            }
-        }
-    }
-    assert!(imports.len() > 500, "only {} imports were understood", imports.len());
-    complain("import cycles", &cycles(&imports));
-}
-
-/// The shortest cycle from each module that is on one, if that module is the cycle's first by name.
-fn cycles(imports: &BTreeSet<(String, String)>) -> Vec<String> {
-    let mut imported_by: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
-    for (module, imported) in imports {
-        imported_by.entry(module).or_default().push(imported);
-    }
-    let cycle_from = |first: &str| {
-        let (mut seen, mut paths) = (BTreeSet::new(), VecDeque::from([(first, first.to_owned())]));
-        while let Some((last, path)) = paths.pop_front() {
-            for &next in imported_by.get(last).into_iter().flatten() {
-                if next == first {
-                    return Some(format!("{path} -> {next}"));
-                }
-                if next > first && seen.insert(next) {
-                    paths.push_back((next, format!("{path} -> {next}")));
-                }
-            }
-        }
-        None
-    };
-    imported_by.keys().filter_map(|first| cycle_from(first)).collect()
-}
-
-#[test]
-fn cycles_of_any_length_are_seen() {
-    let of = |imports: &str| cycles(&imports.split(' ').map(|it| (it[..1].to_owned(), it[1..].to_owned())).collect());
-    assert_eq!(of("ab ac bd cd"), [""; 0]);
-    assert_eq!(of("ab ba"), ["a -> b -> a"]);
-    assert_eq!(of("ab bc cd de eb ef fg gf"), ["b -> c -> d -> e -> b", "f -> g -> f"]);
-}
-
 /// The crate's folder and the module path of a file under `src`, unless it holds tests.
 fn module_of(path: &Path) -> Option<Vec<String>> {
     let relative = path.strip_prefix(workspace()).ok()?.with_extension("");
@@ -272,23 +230,6 @@ fn module_of(path: &Path) -> Option<Vec<String>> {
     parts.splice(..src, [folder]);
     parts.retain(|part| !["src", "lib", "mod"].contains(&part.as_str()));
     Some(parts)
-}
-
-/// What a `use` statement of this module names inside its own crate.
-fn imported_paths(module: &[String], statement: &str) -> Vec<Vec<String>> {
-    let (prefix, list) = statement.split_once('{').unwrap_or((statement, ""));
-    let resolve = |item: &str| {
-        let mut path = module.to_vec();
-        for segment in prefix.split("::").chain(item.trim().split("::")).filter(|segment| !segment.is_empty()) {
-            match segment {
-                "crate" => path.truncate(1),
-                "super" => drop(path.pop()),
-                name => path.push(name.to_owned()),
-            }
-        }
-        path
-    };
-    list.split([',', '}']).map(resolve).collect()
 }
 
 /// The lines of a page outside its blocks of code.

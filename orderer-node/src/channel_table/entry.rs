@@ -10,6 +10,7 @@ use mod_smart::GroupId;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::following::Following;
+use super::guard_findings::FindingsCache;
 use super::info::{ChannelInfo, ChannelStatus, ConsensusRelation};
 use crate::execution::joined::JoinedChannel;
 

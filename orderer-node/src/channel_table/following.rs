@@ -20,7 +20,7 @@ use crate::groups::relays::Relayed;
 #[derive(Clone, Debug)]
 pub(crate) struct Following {
     pub(crate) relation: ConsensusRelation,
-    /// The number of the join block: onboarding ends with it.
+    /// The number of the join block. Onboarding ends with that block.
     pub(crate) join_number: u64,
     pub(crate) ledger: Arc<Ledger>,
     pub(crate) progress: Arc<Progress>,
@@ -34,7 +34,7 @@ pub(crate) struct Following {
     pub(crate) relayed: Option<Relayed>,
 }
 
-/// What a follower has learnt, for reports about it.
+/// What a follower has learnt so far. The status reads it.
 #[derive(Debug)]
 pub(crate) struct Progress {
     /// The newest configuration known: that of the join block, or a later one.

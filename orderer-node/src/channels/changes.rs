@@ -39,7 +39,7 @@ impl Registrar {
         block: Bytes,
         deadline: Deadline,
     ) -> Result<ChannelInfo, JoinError> {
-        // In a task, so that a caller that goes away leaves nothing half done.
+        // Run in a task, so that a caller that goes away leaves nothing half done.
         let registrar = Arc::clone(self);
         let joining = spawn(aside(async move { registrar.join_in_turn(block, deadline).await }));
         deadline.outcome(&self.life, joining, LIST_CHANNEL).await.map_err(JoinError::Unavailable)?
@@ -162,7 +162,7 @@ impl Registrar {
         let (deadline, hosting) = (Deadline::AfterRequestAt(Instant::now()), Arc::clone(&self.hosting));
         let change =
             deadline.lock(&self.life, Work::Node("consenting to a level")).await.map_err(anyhow::Error::msg)?;
-        // In a task, so that a consent on the disk is in force even if the operator hangs up.
+        // Run in a task, so that a consent on the disk is in force even if the operator hangs up.
         let consenting = spawn(async move {
             let _change = change;
             hosting.consent_to(level).await

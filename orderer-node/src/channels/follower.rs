@@ -343,7 +343,7 @@ fn verify(
         return Err(PullEnd::Contradicted(number));
     }
     let verified = position.verify(channel, block).map_err(refused)?;
-    // No hash covers it, so the join block does not vouch for it either.
+    // No hash covers the index of the last config block, so the join block does not vouch for that index.
     let config_block = if verified.config().is_some() { number } else { position.config_block() };
     if number > 0 && last_config_index(block) != Ok(config_block) {
         return Err(refused(format!("it does not name config block {config_block}")));
@@ -387,7 +387,7 @@ async fn store(ledger: &Arc<Ledger>, number: u64, block: VerifiedBlock) -> Resul
 /// load balancer may lead to a faulty orderer now and then.
 const CONTRADICTIONS_MAX: u32 = 4;
 
-/// Each question costs a connection to every orderer.
+/// The pause between two queries. Each query costs a connection to every orderer.
 const ASKED_AGAIN_AFTER: Duration = Duration::from_secs(30);
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub(crate) struct Reporter {
 impl Reporter {
     pub(crate) fn report(&self, event: Event) {
         if let Some(registrar) = self.registrar.upgrade() {
-            // In a new task, because the reporting one is aborted when its stint ends.
+            // Use a new task, because the reporting task is aborted when its stint ends.
             spawn(registrar.tell(Input::Event(self.id.clone(), self.stint, event)));
         }
     }

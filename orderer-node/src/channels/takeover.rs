@@ -33,7 +33,7 @@ use crate::data_folder::stock::Found;
 use crate::data_folder::store::StoredJoins;
 use crate::data_folder::{export_mark, overtaken, stock};
 use crate::error_text::describe;
-use crate::execution::catch_up::TipAnswers;
+use crate::execution::catch_up::tip_sync::TipAnswers;
 use crate::execution::joined::JoinedChannel;
 use crate::groups::consenter_name::ConsenterName;
 use crate::groups::opening::take_up_at;

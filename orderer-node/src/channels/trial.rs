@@ -104,7 +104,7 @@ pub(crate) fn own_node(registrar: Weak<Registrar>) -> OwnNode {
 }
 
 impl Registrar {
-    /// Asks the other members of a group what they have of it.
+    /// Asks the other members of a group what they have stored of the group.
     pub(crate) async fn census(&self, group: &OrderingGroup, channel: &ChannelId) -> Vec<Reply> {
         let me = self.keys.membership(group).map(|membership| membership.me);
         let identity = self.hosting.mesh_identity();
@@ -213,14 +213,14 @@ impl Registrar {
 
     /// Reads most of what the vote to open the channel in this group needs.
     async fn read_ahead(&self, hosted: &HostedGroup, id: &ChannelId) -> anyhow::Result<()> {
-        let ledger = {
+        let (ledger, folder) = {
             let _change = self.life.hold(Work::Channel(id.clone(), "waiting for its ledger")).await;
             (
                 self.table.config_and_ledger(id).context("it does not have the channel")?.1,
                 self.ledgers.folder_locks.of(id).read_owned().await,
             )
         };
-        let reading = hosted.read_ahead.read(id, ledger, hosted.group.sessions.view.n());
+        let reading = hosted.read_ahead.read(id, ledger, folder, hosted.group.sessions.view.n());
         reading.await.context("it cannot read the channel's last blocks")
     }
 
@@ -268,7 +268,7 @@ impl Registrar {
 /// the name.
 async fn free_name(hosted: &HostedGroup, id: &ChannelId) -> u64 {
     let host = &hosted.group.sessions;
-    // In this order: a chain opens only after a quorum has taken it in.
+    // Keep the order of these two conditions: a chain opens only after a quorum has taken it in.
     while host.validator.rules().stretch(id).is_some() && host.channels.get(id).is_none() {
         hosted.vote_on_closing(id, true);
         sleep(LOOK_AGAIN_AFTER).await;

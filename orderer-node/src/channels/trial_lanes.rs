@@ -18,7 +18,8 @@ pub(crate) struct Lanes(Mutex<BTreeMap<Lane, Arc<tokio::sync::Mutex<()>>>>);
 enum Lane {
     Own,
     Consenter(Option<Spki>),
-    /// By the organisations that have issued the certificate, which can make any number of keys.
+    /// Frontends, identified by the organisations that have issued their certificate. An organisation can make any
+    /// number of keys.
     Frontends(Vec<String>),
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::missing_blocks;
-use crate::channels::weak::Registrar;
+use crate::channels::registrar::Registrar;
 use crate::config::GroupLife;
 use crate::error_text::describe;
 use crate::fault::{Fault, Faults};
@@ -124,7 +124,7 @@ async fn repair(weak: Weak<Registrar>, id: ChannelId, ledger: Weak<Ledger>) {
         let outcome = registrar.ledgers.repair(&id, &ledger, &limit).await;
         let after = ledger.damage_report();
         if (after.lost, after.repairs) != (before.lost, before.repairs) {
-            // In a new task, because this one may be aborted.
+            // Use a new task, because this task may be aborted.
             drop(spawn(Arc::clone(&registrar).tell(Input::Repaired(id.clone()))).await);
         }
         let Err(error) = outcome else { return };

@@ -13,8 +13,8 @@ use tokio_stream::wrappers::UnboundedReceiverStream;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Streaming;
 
+use super::connection::{ClientError, Connection};
 use super::limits::STREAM_OUTSTANDING_MAX;
-use crate::client::{ClientError, Connection};
 
 /// One Broadcast stream. The server ends it after an answer other than SUCCESS, and the envelopes still in flight then
 /// fail with [`ClientError::Closed`]. Dropping the client drops the stream.

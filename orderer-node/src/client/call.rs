@@ -16,8 +16,8 @@ use hyper::{HeaderMap, Method, Request, Uri};
 use replica_host::net::byte_stream::ByteStream;
 
 use super::broadcast::Answer;
+use super::connection::{CONNECTION_WINDOW_BYTES, ClientError, Endpoint};
 use super::limits::ANSWER_BYTES_MAX;
-use crate::client::{CONNECTION_WINDOW_BYTES, ClientError, Endpoint};
 
 /// Makes calls over one HTTP/2 connection. Clones share it.
 #[derive(Clone, Debug)]

@@ -3,11 +3,12 @@
 //! A slow service does not slow the load down, which avoids coordinated omission: latency counts from the moment an
 //! envelope was due, not from when there was capacity for it. Envelopes beyond the limits are skipped and counted.
 
+mod counts;
 mod lane;
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -15,10 +16,12 @@ use tokio::sync::mpsc;
 use tokio::sync::mpsc::error::TrySendError;
 use tokio_util::task::AbortOnDropHandle;
 
+pub use self::counts::LoadCounts;
+use self::counts::Shared;
 use self::lane::{Job, Lane};
+use super::connection::Endpoint;
 use super::latency::{EnvelopeKey, LatencyRecorder};
 use super::limits::{OUTSTANDING_MAX, STREAM_OUTSTANDING_MAX};
-use crate::client::Endpoint;
 
 /// The parameters of an open-loop load.
 #[derive(Clone, Debug)]
@@ -37,34 +40,6 @@ pub struct OpenLoop {
     pacer: AbortOnDropHandle<()>,
     lanes: Vec<AbortOnDropHandle<()>>,
     shared: Arc<Shared>,
-}
-
-/// Counters of a load's envelopes by outcome.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct LoadCounts {
-    /// Envelopes that fell due.
-    pub due: u64,
-    /// Due envelopes that were answered with SUCCESS.
-    pub acknowledged: u64,
-    /// Due envelopes that were permanently refused.
-    pub refused: u64,
-    /// Due envelopes that were skipped because too many were in flight.
-    pub left_out: u64,
-    /// How often an envelope was resent.
-    pub resent: u64,
-    /// The text of the latest error or refusal.
-    pub trouble: Option<String>,
-}
-
-#[derive(Debug)]
-struct Shared {
-    recorder: Arc<LatencyRecorder>,
-    due: AtomicU64,
-    acknowledged: AtomicU64,
-    refused: AtomicU64,
-    left_out: AtomicU64,
-    resent: AtomicU64,
-    trouble: Mutex<Option<String>>,
 }
 
 impl OpenLoop {
@@ -115,23 +90,6 @@ impl OpenLoop {
         };
         let _ = tokio::time::timeout(timeout, answered).await;
         self.shared.counts()
-    }
-}
-
-impl Shared {
-    fn on_trouble(&self, what: &dyn std::fmt::Display) {
-        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_string());
-    }
-
-    fn counts(&self) -> LoadCounts {
-        LoadCounts {
-            due: self.due.load(Relaxed),
-            acknowledged: self.acknowledged.load(Relaxed),
-            refused: self.refused.load(Relaxed),
-            left_out: self.left_out.load(Relaxed),
-            resent: self.resent.load(Relaxed),
-            trouble: self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone(),
-        }
     }
 }
 

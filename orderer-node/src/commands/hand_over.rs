@@ -30,15 +30,15 @@ pub enum Refusal {
     /// No running group has such a member.
     #[error("no ordering group at work on this node has a consenter {0}")]
     NoMember(u32),
-    /// Only the leader gives the lead away.
+    /// This node is not the leader, and only the leader can hand over.
     #[error("this node does not lead; consenter {leader} does, of regency {regency}")]
     NotLeading {
-        /// Its consenter id.
+        /// The leader's consenter id.
         leader: u32,
         /// The regency that it leads.
         regency: u64,
     },
-    /// It leads already.
+    /// The consenter that is to take over leads already.
     #[error("consenter {0} leads already")]
     LeadsAlready(u32),
     /// The node is stopping.

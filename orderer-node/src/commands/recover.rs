@@ -87,7 +87,7 @@ fn work<T>(
     let stamp = Stamp::read(&config.data_dir)?;
     let audit = config.audit.as_ref().map(AuditLog::open).transpose()?;
     let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
-    // At once, because the operator may interrupt a later wait.
+    // Record each step at once, because the operator may interrupt a later wait.
     let taken = take(&mut node, &mut |Done { step, channel, block, hash }| {
         let mut entry = entry(Some(step), Answer::new("done", ""));
         entry.channel = Some(Text::name(channel.as_str()));

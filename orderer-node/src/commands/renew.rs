@@ -105,7 +105,7 @@ impl RenewArgs {
         let mut desired = config.bundle().tree().clone();
         apply(&mut desired)?;
         let needed = SignedUpdate::read(&UpdateDraft::new(config.bundle(), &desired)?.envelope())?;
-        // Administrators may have signed it.
+        // Keep an equal update from an earlier run, because administrators may have signed it.
         if let Some(earlier) = earlier.filter(|it| it.content().config_update == needed.content().config_update) {
             let count = earlier.content().signatures.len();
             tell(format!("{channel}: {} is still its update, with {count} signatures", file.display()));

@@ -127,8 +127,8 @@ pub fn run(
     for (name, dir) in entries(&groups)? {
         let Some(id) = hex::decode(&name).ok().and_then(|id| id.try_into().ok()).map(GroupId) else { continue };
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
-        let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
-        tell(&format_args!("group {id}"), group((&groups, id), disks, &journal, &chains));
+        let disks = GroupDisks { checkpoints: open(&dir.join("checkpoints"))?, journal: open(&journal)? };
+        tell(&format_args!("group {id}"), group(&groups, id, disks, &journal, &chains));
         if let Some(damage) = CredentialStore::damage(&*open(&dir.join(FRONTENDS))?, id)? {
             tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
         }
@@ -145,7 +145,7 @@ fn lacks_notes(in_joined: &[(String, PathBuf)], chains: &[Chain]) -> bool {
     names().all(|name| name != NOTES) && !names().filter_map(|name| name.strip_suffix(".block")).all(has_several)
 }
 
-/// Also what a start would cut off its end.
+/// Opens a ledger, and measures what a start would cut off its end.
 fn open_ledger(dir: &Path) -> anyhow::Result<(Ledger, Option<TornTail>)> {
     TornTail::measure(&open(dir)?, |disk| Ledger::open_thoroughly(disk, dir))
 }
@@ -217,18 +217,19 @@ fn join_block(channel: &str, file: &Path, height: Option<u64>, has_folder: bool)
     Ok(if height > Some(number) { "intact" } else { "intact; the ledger has not reached it" }.to_owned())
 }
 
-fn group(
-    (groups, id): (&Path, GroupId),
-    (states, journal): (Arc<dyn Disk>, Arc<dyn Disk>),
-    place: &Path,
-    chains: &[Chain],
-) -> anyhow::Result<String> {
-    let (store, opened) = CheckpointStore::open(states, id)?;
+struct GroupDisks {
+    checkpoints: Arc<dyn Disk>,
+    journal: Arc<dyn Disk>,
+}
+
+/// Checks the checkpoints and the journal of a group. `groups` is the folder of all groups, `place` that of the journal.
+fn group(groups: &Path, id: GroupId, disks: GroupDisks, place: &Path, chains: &[Chain]) -> anyhow::Result<String> {
+    let (store, opened) = CheckpointStore::open(disks.checkpoints, id)?;
     let mut findings: Vec<String> =
         opened.damaged.iter().map(|it| format!("checkpoint {} is damaged: {}", it.file, it.reason)).collect();
     findings.extend(opened.newest.iter().flat_map(|newest| shortfalls(newest, id, chains)));
     let mut remark = "";
-    match past::open(&journal, id, JournalOptions::default(), opened.newest.as_ref())? {
+    match past::open(&disks.journal, id, JournalOptions::default(), opened.newest.as_ref())? {
         Ok((_, replay)) if replay.summary().torn.is_some() => remark = ", apart from a torn last write",
         Ok(_) => {}
         Err(Unusable::Damaged(what)) => findings.push(what),

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use super::error::ConfigError;
+use super::listen_address::ListenAddress;
+use super::model::ClusterListen;
+use super::services::{CertificateFiles, TlsFiles};
 use super::settings::Settings;
-use crate::config::{CertificateFiles, ClusterListen, ListenAddress, TlsFiles};
 
 /// The resolved `General.Cluster` section.
 #[derive(Debug)]

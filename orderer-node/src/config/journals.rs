@@ -16,29 +16,10 @@ use replica_host::journal::exists_in;
 
 use super::error::{ConfigError, SettingSource};
 use super::keys::{JOURNAL_DIR, SNAP_DIR, WAL_DIR};
+use super::model::{Config, FabricFolders, JournalMove};
 use super::notice::Notice;
 use super::resolve::DEFAULT_LEDGER;
 use super::settings::Settings;
-use crate::config::Config;
-
-/// The folders of Fabric's consensus, in which this node keeps nothing.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FabricFolders {
-    /// `Consensus.WALDir`.
-    pub(crate) wal: Option<PathBuf>,
-    /// `Consensus.SnapDir`.
-    pub(crate) snapshots: Option<PathBuf>,
-    /// Set if `wal` holds journals, which the next start must move.
-    pub(crate) journal_move: Option<JournalMove>,
-}
-
-/// Journals that the next start must move.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct JournalMove {
-    pub(crate) from: PathBuf,
-    /// The destination. `None` stands for the data folder.
-    pub(crate) to: Option<PathBuf>,
-}
 
 /// Sets `config.journal_dir` to where the journals are at present, so that a command finds them before any move.
 ///

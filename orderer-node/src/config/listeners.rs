@@ -1,46 +1,13 @@
 //! Resolves `BFT.Listeners`, the list of sockets on which a standalone frontend serves clients.
 
-use std::path::PathBuf;
-
 use replica_host::files::yaml::{Content, Entry, Node};
 
 use super::cluster::tls_files;
 use super::collect::Collection;
 use super::error::ConfigError;
 use super::keys::LISTENERS;
+use super::model::{ClientListener, ListenOn};
 use super::settings::Settings;
-use super::{Config, ListenAddress, TlsFiles};
-
-/// A socket that serves Broadcast and Deliver.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClientListener {
-    pub on: ListenOn,
-    /// Without TLS the listener speaks plain HTTP/2.
-    pub tls: Option<TlsFiles>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ListenOn {
-    Tcp(ListenAddress),
-    /// A Unix socket. Without a `mode`, other users cannot connect, and the umask decides whether the group can.
-    Unix {
-        path: PathBuf,
-        mode: Option<u32>,
-    },
-}
-
-impl Config {
-    /// All sockets on which a standalone frontend serves clients.
-    pub(crate) fn frontend_listeners(&self) -> Vec<ClientListener> {
-        let mut listeners = self.listeners.clone();
-        if listeners.is_empty() {
-            listeners.push(ClientListener { on: ListenOn::Tcp(self.listen_address.clone()), tls: self.tls.clone() });
-        }
-        let on_socket = |path| ClientListener { on: ListenOn::Unix { path, mode: None }, tls: None };
-        listeners.extend(self.sockets.broadcast.clone().map(on_socket));
-        listeners
-    }
-}
 
 pub(super) fn listeners(settings: &Settings) -> Result<Vec<ClientListener>, ConfigError> {
     let no_list = || settings.wrong(LISTENERS, "is a list in the file, whose entries each have an Address or a Socket");

@@ -10,10 +10,11 @@ use replica_host::files::yaml::NotYaml;
 use super::collect::Collection;
 use super::environment::Environment;
 use super::error::ConfigError;
+use super::model::Config;
 use super::needed_files::needed_files;
 use super::notice::Notice;
 use super::settings::Settings;
-use super::{Config, cluster, journals, paths, resolve};
+use super::{cluster, journals, paths, resolve};
 
 /// A configuration that was read.
 #[derive(Clone, Debug, PartialEq, Eq)]

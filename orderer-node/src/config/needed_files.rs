@@ -3,7 +3,8 @@
 use std::path::Path;
 
 use super::keys::LISTENERS;
-use super::{ClientListener, Config, TlsFiles};
+use super::model::{ClientListener, Config};
+use super::services::TlsFiles;
 
 /// Lists each file with its key. If one key's default is another key's file, that file is listed first under the key
 /// that was written.

@@ -15,16 +15,17 @@ use replica_host::journal::Durability;
 use super::cluster::{Cluster, cluster, tls};
 use super::environment::Environment;
 use super::error::ConfigError;
-use super::journals::FabricFolders;
 use super::keys::{JOURNAL_DIR, KEY_STORE, KEY_STORE_PATH, LITERAL_KEYS};
+use super::listen_address::ListenAddress;
 use super::listeners::listeners;
+use super::model::{Config, FabricFolders, LocalMspFiles, Sockets};
 use super::notice::Notice;
+use super::services::{
+    Authentication, CERTIFICATE_EXPIRY_WARNING, GrpcLimits, HttpListener, Keepalive, MetricsProvider, Participation,
+    Statsd, StatsdNetwork, Throttling,
+};
 use super::settings::Settings;
 use super::{bccsp, ordering};
-use crate::config::{
-    Authentication, CERTIFICATE_EXPIRY_WARNING, Config, GrpcLimits, HttpListener, Keepalive, ListenAddress,
-    LocalMspFiles, MetricsProvider, Participation, Sockets, Statsd, StatsdNetwork, Throttling,
-};
 
 type Resolving<T> = Result<T, ConfigError>;
 

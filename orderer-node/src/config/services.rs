@@ -1,14 +1,14 @@
-//! The settings of the services around ordering: administration, operations, metrics, gRPC.
+//! The settings of the services around ordering: administration, operations, metrics, gRPC, and their TLS files.
 //!
 //! They are plain data with Fabric's defaults (fabric-channel/CONTRACT.md#orderer-settings).
 
+use std::path::PathBuf;
 use std::time::Duration;
 
-/// How requests of clients are authenticated.
 pub use frontend_shim::admission::authentication::Authentication;
 use frontend_shim::api::service::StreamLimits;
 
-use super::{ListenAddress, TlsFiles};
+use super::listen_address::ListenAddress;
 
 /// An HTTP listener, for fabric-channel/CONTRACT.md#participation-api or
 /// fabric-channel/CONTRACT.md#operations-endpoint.
@@ -125,3 +125,25 @@ impl Default for Throttling {
 
 /// How long before a certificate expires the warning begins.
 pub(crate) const CERTIFICATE_EXPIRY_WARNING: Duration = Duration::from_secs(7 * 24 * 60 * 60);
+
+/// A certificate chain in PEM and its private key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CertificateFiles {
+    /// The certificate, followed by intermediates if there are any.
+    pub certificate: PathBuf,
+    /// The certificate's private key, in PKCS#8 or SEC 1.
+    pub key: PathBuf,
+}
+
+/// TLS of the listener for clients (fabric-channel/CONTRACT.md#transport).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TlsFiles {
+    /// The server's certificate and key.
+    pub server: CertificateFiles,
+    /// Whether clients must show a certificate that chains to an accepted authority.
+    pub client_auth_required: bool,
+    /// Authorities accepted besides those of the channels' organisations; PEM files.
+    pub client_root_cas: Vec<PathBuf>,
+    /// A client certificate is also accepted if it was valid this long ago.
+    pub time_shift: Duration,
+}

@@ -29,7 +29,7 @@ use replica_host::files::yaml::Node;
 
 use super::error::{ConfigError, SettingSource};
 use super::keys;
-use crate::config::{ListenAddress, NotAnAddress};
+use super::listen_address::{ListenAddress, NotAnAddress};
 
 /// A value and where it was written.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -11,7 +11,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::keys::{JOURNAL_DIR, KEY_IDS, KEY_STORE_PATH, LISTENERS, SNAP_DIR, WAL_DIR};
-use super::{CertificateFiles, ClientListener, Config, ListenOn, MetricsProvider, StatsdNetwork, TlsFiles};
+use super::model::{ClientListener, Config, ListenOn};
+use super::services::{CertificateFiles, MetricsProvider, StatsdNetwork, TlsFiles};
 
 /// The content of an `orderer.yaml` that is being put together.
 #[derive(Clone, Debug, Default)]

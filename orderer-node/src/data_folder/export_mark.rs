@@ -19,11 +19,12 @@ use crate::data_folder::stock::REHEARSAL;
 /// What is about to make `joined`, after which an export is a data folder like any other.
 #[derive(Clone, Copy)]
 pub(crate) enum FirstUse<'a> {
-    /// It takes Fabric's chains over, which is safe for those that a rehearsal has passed.
+    /// A start takes Fabric's chains over, which is safe for the chains that a rehearsal has passed.
     Start,
-    /// Of these channels. A consenter returns only beside a quorum of this service, which has Fabric's blocks.
+    /// A restore of these channels. A consenter returns only beside a quorum of this service, which has Fabric's
+    /// blocks.
     Restore(&'a [&'a ChannelId]),
-    /// It reads none of Fabric's blocks, and would sign others in their place.
+    /// A recovery reads none of Fabric's blocks, and would sign others in their place.
     Recovery,
 }
 
@@ -113,8 +114,8 @@ pub(crate) fn is_export(dir: &Path) -> bool {
     presence::exists(&dir.join(MADE_BY_EXPORT)).unwrap_or(false)
 }
 
-/// Is it an export that no node of this service has used? One that has lost only `joined` must get the remedy for that.
-/// A `ledger` alone shows no use: it may be copied from a backup.
+/// Is `dir` an export that no node of this service has used? A used folder that has lost only `joined` must get the
+/// remedy for that loss. A folder `ledger` alone shows no use, because it may be copied from a backup.
 fn is_untaken_export(dir: &Path) -> bool {
     is_export(dir) && ![JOINED, "groups"].iter().any(|name| is_filled(&dir.join(name)))
 }
@@ -169,7 +170,7 @@ const EXPORTED: &str = "exported";
 /// Where an export has its chains until all are whole.
 pub(crate) const UNFINISHED: &str = "chains.unfinished";
 
-/// In an export. It says that the chains there may be rewritten until an orderer has used them.
+/// The file in an export which says that the chains there may be rewritten until an orderer has used them.
 pub(crate) const MADE_BY_EXPORT: &str = "made-by-export";
 
 /// Fabric's orderer makes it at its first start.

@@ -54,7 +54,7 @@ pub(crate) fn check(data_dir: &Path, journal_dir: Option<&Path>, fabrics_wal: Op
     }
 }
 
-/// For a command that goes by what a stopped node remembers.
+/// Checks the folders for a command that relies on what a stopped node has stored.
 ///
 /// # Errors
 /// The node would not start with these folders.
@@ -66,7 +66,7 @@ pub(crate) fn check_for_command(data_dir: &Path, journal_dir: Option<&Path>) -> 
     )
 }
 
-/// With their folder, which is empty if they are absent.
+/// Finds the journals and their folder. The path is empty if they are absent.
 fn find_journals(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Result<(Journals, PathBuf)> {
     if let Some(folder) = journal_dir
         && holds_journals(folder)?

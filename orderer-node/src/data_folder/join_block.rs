@@ -18,11 +18,11 @@ use crate::execution::signer::SignatureStyle;
 /// A config block that an administrator trusts.
 #[derive(Clone, Debug)]
 pub(crate) struct JoinBlock {
-    /// Its number; a channel is joined from its beginning or from a later config block.
+    /// The block's number. A channel is joined with its genesis block or with a later config block.
     pub(crate) number: u64,
     /// The hash of its header.
     pub(crate) header_hash: [u8; 32],
-    /// What it configures.
+    /// The configuration in the block.
     pub(crate) config: ChannelConfig,
     /// The block, byte for byte.
     pub(crate) encoded: Bytes,

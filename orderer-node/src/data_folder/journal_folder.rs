@@ -35,8 +35,8 @@ pub(crate) fn pair(data_dir: &Path, journal_dir: Option<&Path>) -> anyhow::Resul
     if recorded.as_deref() == Some(text.trim()) { Ok(()) } else { write(data_dir, RECORD, &text) }
 }
 
-/// For a command that reads the journals of a stopped node. It records nothing, since the node does not run with what
-/// is there.
+/// Checks the folder for a command that reads the journals of a stopped node. Records nothing, because the node does
+/// not run with what is there.
 ///
 /// # Errors
 /// The journals of the last start are in another folder, or this one holds others.
@@ -146,7 +146,7 @@ fn write(folder: &Path, name: &str, text: &str) -> anyhow::Result<()> {
     replace().with_context(|| format!("cannot write {}", path.display()))
 }
 
-/// In the folder of the journals: its id.
+/// The file in the folder of the journals that holds the folder's id.
 pub(crate) const ID: &str = "journals.id";
 
 #[cfg(test)]

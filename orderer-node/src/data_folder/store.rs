@@ -120,7 +120,7 @@ impl JoinStore {
         self.notes.load_full()
     }
 
-    /// Adds to them. Durable when this returns.
+    /// Adds notes to the stored ones. They are durable when this returns.
     pub(crate) fn note(&self, more: impl IntoIterator<Item = Note>) -> Result<(), DiskError> {
         let news: Vec<Note> = more.into_iter().filter(|note| !self.notes.load().has(note)).collect();
         if news.is_empty() {
@@ -171,7 +171,7 @@ impl JoinStore {
         Ok(self.read_hashes(FENCED)?.into_iter().map(|[id]| GroupId(id)).collect())
     }
 
-    /// Adds to them. Durable when this returns.
+    /// Adds groups to the fenced ones. They are durable when this returns.
     pub(crate) fn note_fenced(&self, groups: impl Iterator<Item = GroupId>) -> anyhow::Result<()> {
         self.add_hashes(FENCED, groups.map(|group| [group.0]))
     }
@@ -181,7 +181,7 @@ impl JoinStore {
         Ok(self.read_hashes(SIGNED)?.into_iter().map(|[previous, hash]| (previous, hash)).collect())
     }
 
-    /// Adds to them. Durable when this returns.
+    /// Adds links to the signed ones. They are durable when this returns.
     pub(crate) fn note_signed(&self, links: impl Iterator<Item = (Hash, Hash)>) -> anyhow::Result<()> {
         self.add_hashes(SIGNED, links.map(<[Hash; 2]>::from))
     }
@@ -292,7 +292,7 @@ enum State {
 /// File names have at most 255 bytes and channel names 249, so the longest names get shorter suffixes.
 fn file_name(channel: &ChannelId, state: State) -> String {
     let (usual, short) = match state {
-        State::Joined => (JOINED, JOINED),
+        State::Joined => (JOINED_ENDING, JOINED_ENDING),
         State::Removing => (REMOVING, REMOVING_SHORT),
         State::Marked => (MARKED, MARKED_SHORT),
         State::Left => (LEFT, LEFT),
@@ -303,7 +303,7 @@ fn file_name(channel: &ChannelId, state: State) -> String {
 
 fn parse(name: &str) -> Option<(ChannelId, State)> {
     let states = [
-        (JOINED, State::Joined),
+        (JOINED_ENDING, State::Joined),
         (REMOVING, State::Removing),
         (REMOVING_SHORT, State::Removing),
         (MARKED, State::Marked),
@@ -336,7 +336,7 @@ const FENCED: &str = "FENCED";
 const SIGNED: &str = "SIGNED";
 pub(crate) const NOTES: &str = "NOTES";
 const LEVEL: &str = "LEVEL";
-const JOINED: &str = ".block";
+const JOINED_ENDING: &str = ".block";
 const REMOVING: &str = ".removing";
 const MARKED: &str = ".taken-over";
 const LEFT: &str = ".left";

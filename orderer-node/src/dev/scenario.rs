@@ -9,7 +9,6 @@ use fabric_channel::{ChannelConfig, go_duration};
 use replica_host::settings::GroupSettings;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, sleep_until};
 
-use super::DevArgs;
 use super::agreement::{self, Agreement, Stretch};
 use super::display::Display;
 use super::fleet::{ChannelStatus, Fleet};
@@ -18,6 +17,13 @@ use super::network::Network;
 use super::network_file::{NetworkFile, NodeEntry, ProcessEntry};
 use super::plan::VerificationOption;
 use crate::client::{Endpoint, EnvelopeFactory, Latencies, LatencyRecorder, LoadCounts, LoadPlan, OpenLoop};
+
+/// What the command line says about a scenario.
+pub(super) struct ScenarioOptions {
+    pub(super) verification: VerificationOption,
+    pub(super) rate_per_s: Option<u32>,
+    pub(super) duration: Option<Duration>,
+}
 
 /// One run on a started network.
 pub(super) struct Scenario<'a> {
@@ -43,7 +49,11 @@ struct InFlight {
 impl<'a> Scenario<'a> {
     /// # Errors
     /// The client's keys or an authority's certificate cannot be used.
-    pub(super) fn new(network: &'a Network, description: &'a NetworkFile, args: &DevArgs) -> anyhow::Result<Self> {
+    pub(super) fn new(
+        network: &'a Network,
+        description: &'a NetworkFile,
+        options: ScenarioOptions,
+    ) -> anyhow::Result<Self> {
         let factory = description.user(&description.channel)?;
         let endpoint = |node: &NodeEntry| Ok((node.name.clone(), ProcessEntry::from(node).endpoint()?));
         let endpoints = description.nodes.iter().map(endpoint).collect::<anyhow::Result<_>>()?;
@@ -54,9 +64,9 @@ impl<'a> Scenario<'a> {
             endpoints,
             load_endpoints,
             factory,
-            verification: args.verification,
-            rate_per_s: args.load,
-            duration: args.seconds.map(Duration::from_secs),
+            verification: options.verification,
+            rate_per_s: options.rate_per_s,
+            duration: options.duration,
         })
     }
 

@@ -15,7 +15,7 @@ pub struct DiskSpace {
     pub free_bytes: u64,
     /// Bytes in all.
     pub total_bytes: u64,
-    /// None if the file system has no fixed number of them.
+    /// None if the file system has no fixed number of inodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inodes: Option<Inodes>,
 }
@@ -23,14 +23,14 @@ pub struct DiskSpace {
 /// The inodes of a disk. Each file and folder takes one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Inodes {
-    /// Those that this process may still use.
+    /// The inodes that this process may still use.
     pub free: u64,
-    /// Those in all.
+    /// All inodes of the file system.
     pub total: u64,
 }
 
 impl DiskSpace {
-    /// That of the disk with this folder, if the system tells.
+    /// The space on the disk that holds `dir`, if the system reports it.
     #[must_use]
     pub fn of(dir: &Path) -> Option<Self> {
         let found = nix::sys::statvfs::statvfs(dir).ok()?;

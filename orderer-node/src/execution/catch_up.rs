@@ -25,11 +25,12 @@ mod flow;
 mod limits;
 mod reading;
 mod section;
+mod shared;
 mod source;
 mod store;
 #[cfg(test)]
 pub(crate) mod tests;
-mod tip_sync;
+pub mod tip_sync;
 mod votes;
 
 use std::collections::BTreeMap;
@@ -47,8 +48,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use self::channel::ChannelCatchUp;
 pub use self::limits::CatchUpLimits;
+use self::shared::{Counts, Shared};
 pub use self::source::{BlockSource, Connection};
-pub use self::tip_sync::TipAnswers;
 use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::fault::{Fault, Faults};
 use crate::tasks::spawn;
@@ -87,27 +88,6 @@ struct Running {
     is_starved: Arc<AtomicBool>,
     is_refused: Arc<AtomicBool>,
     stop: CancellationToken,
-}
-
-/// The state that the fetches of all channels share.
-#[derive(Debug)]
-struct Shared {
-    group: Arc<OrderingGroup>,
-    sources: Vec<BlockSource>,
-    signer: BlockSigner,
-    verify: WorkPool,
-    faults: Faults,
-    limits: CatchUpLimits,
-    /// Bounds how many channels fetch at once.
-    places: Arc<Semaphore>,
-    counts: Counts,
-}
-
-#[derive(Debug, Default)]
-struct Counts {
-    blocks: AtomicU64,
-    certified: AtomicU64,
-    retries: AtomicU64,
 }
 
 /// What has been fetched, and what is still missing.

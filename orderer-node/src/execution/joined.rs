@@ -12,6 +12,7 @@ use blockcutter::Command;
 use blockcutter::limits::ORDERED_DIGESTS_MAX;
 use channel_life::resubmission::Search;
 use channel_life::serving::{Reason, Verdict};
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState};
 use tokio::sync::watch;
@@ -47,6 +48,12 @@ pub struct JoinedChannel {
 }
 
 impl JoinedChannel {
+    /// The newest configuration of the channel that is known here, in force or not. May read files.
+    #[must_use]
+    pub fn newest_config(&self) -> Arc<ChannelConfig> {
+        self.newest.get(&self.ledger, &self.served)
+    }
+
     /// Ends once the channel has been removed from this node.
     pub async fn removed(&self) {
         let mut state = self.served.watch_state();

@@ -30,6 +30,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 pub(super) use self::merging::merge_left_overs;
+use self::spool::Envelopes;
 pub use self::spool::Spool;
 pub(crate) use self::spool_index::{SPOOLED_BYTES_MAX, SpoolIndex};
 use crate::tasks::spawn_blocking;
@@ -54,14 +55,6 @@ pub struct Resubmissions {
 pub struct ResubmissionQueue {
     waiting: mpsc::UnboundedReceiver<Resubmission>,
     passed_on: watch::Sender<u64>,
-}
-
-/// The envelopes of one command, or of several that were merged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct Envelopes {
-    channel: ChannelId,
-    sequence: u64,
-    envelopes: Vec<Bytes>,
 }
 
 #[derive(Debug)]

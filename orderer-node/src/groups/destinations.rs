@@ -27,7 +27,7 @@ use crate::execution::resubmission::Destinations;
 use crate::groups::embedded::EmbeddedFrontend;
 use crate::tasks::{spawn, spawn_blocking};
 
-/// The groups of the channels. Clones share them.
+/// The group that orders each channel. Clones share the table.
 #[derive(Clone)]
 pub(crate) struct ChannelDestinations {
     known: watch::Sender<resubmission::Destinations<Destination>>,
@@ -140,7 +140,7 @@ impl ChannelDestinations {
                 tracing::info!(channel = %id, %group, "envelopes of the channel go to its new ordering group");
                 router.add(id.clone(), frontend.as_submit());
             }
-            // It was removed, or has moved on.
+            // The channel was removed, or has moved on.
             _ = known.wait_for(|known| known.get(&id).is_none_or(|(now, _)| *now != group)) => {}
         }
     }
@@ -234,7 +234,8 @@ fn envelopes_of(ledger: &Ledger, number: u64) -> anyhow::Result<Option<Vec<Bytes
 /// Bytes of all backlogs that one group has been given and has not acknowledged.
 const RESUBMITTED_BYTES_MAX: usize = SUBMITTED_BYTES_MAX / 4;
 
-/// For how long after a search its digests are kept. Much longer than the pauses between attempts from the spool.
+/// How long the digests that a search has found are kept. This is much longer than the pauses between attempts from the
+/// spool.
 const SEEN_KEPT: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

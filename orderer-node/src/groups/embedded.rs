@@ -122,21 +122,6 @@ fn serve(host: Arc<SessionHost>, session: DuplexStream) {
     });
 }
 
-/// Starts a frontend, without channels, for a group started by [`super::group::start`]. The frontend submits all
-/// envelopes of its clients itself. It presents `identity` and `enrolment` to the other nodes, and finds their
-/// addresses in `directory`.
-///
-/// # Errors
-/// The frontend's credential cannot be issued under the TLS certificate.
-pub fn start(
-    (me, group): (ReplicaId, OrderingGroup),
-    (identity, enrolment, directory): (&TlsIdentity, &SigningIdentity, Arc<Directory>),
-    host: Arc<SessionHost>,
-    mesh: &MeshHandle,
-) -> anyhow::Result<EmbeddedFrontend> {
-    Ok(Prepared::new(me, group, identity, enrolment, &directory)?.start(host, mesh))
-}
-
 impl EmbeddedFrontend {
     /// Starts collecting the blocks of a channel. The channel's envelopes are accepted once it is open.
     ///

@@ -164,7 +164,7 @@ impl Hosting {
             }
         };
         let Some(frontend) = &hosted.frontend else {
-            // Its resubmissions after a move wait for its next group.
+            // After a move, this node's resubmissions wait for the channel's next group.
             for (id, channel) in channels {
                 self.destinations.set(id, hosted.id(), Destination::new(None, channel));
             }
@@ -274,7 +274,7 @@ impl Hosting {
             if let Some(frontend) = &hosted.frontend {
                 frontend.remove_channel(channel);
             }
-            // That ends the pushers of a channel that is only kept in a former group.
+            // Closing ends the pushers of a channel that is only kept in a former group.
             if let Some(joined) = hosted.group.sessions.channels.get(channel) {
                 joined.served.enter_state(ChannelState::Closed);
             }

@@ -29,7 +29,8 @@ pub(crate) fn opening_vote(
     let Tip { number, .. } = span.founded_at;
     if span.moves > 0 {
         let command = take_up_after(id, ledger, span.founded_at, span.config.consenters().len(), known);
-        // Its sources keep the envelopes that the command names until the group has made later blocks.
+        // The sources of a pruned ledger keep the envelopes that the command names until the group has made later
+        // blocks.
         if command.as_ref().is_err_and(|error| error.is::<Pruned>()) {
             tracing::info!(channel = %id, "this node casts no vote to open the channel: it began with a pruned ledger");
             return Ok(None);

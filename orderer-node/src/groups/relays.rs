@@ -38,7 +38,7 @@ struct Shared {
 struct Running {
     frontend: FrontendHandle,
     channels: Vec<ChannelId>,
-    /// When a channel last left it.
+    /// When a channel last left this frontend.
     left_at: Instant,
 }
 
@@ -102,12 +102,12 @@ impl Relays {
         }
     }
 
-    /// Those that have a channel.
+    /// The frontends that have a channel.
     pub(crate) fn list(&self) -> Vec<FrontendHandle> {
         self.running().values().filter(|it| !it.channels.is_empty()).map(|it| it.frontend.clone()).collect()
     }
 
-    /// Also those that may still answer the clients of a channel that has left.
+    /// All frontends, including those that only still answer the clients of a channel that has left.
     pub(crate) fn list_all(&self) -> Vec<FrontendHandle> {
         self.running().values().map(|it| it.frontend.clone()).collect()
     }

@@ -10,9 +10,9 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, ChannelState, Outage};
 use mod_smart::GroupId;
 
+use super::Health;
 use crate::channel_table::entry::{Awaited, Entry};
 use crate::channel_table::following::Following;
-use crate::channels::registrar::Health;
 use crate::execution::joined::JoinedChannel;
 use crate::groups::embedded::EmbeddedFrontend;
 use crate::groups::hosting::HostedGroup;

@@ -185,7 +185,8 @@ impl Fitness {
         }
         let is_forbidden = following.progress.is_forbidden.load(Ordering::Relaxed);
         let never_worked = is_forbidden && following.ledger.height().saturating_sub(1) <= following.join_number;
-        // Its blocks are pushed, so no refusal shows a bad identity until it is needed, and its verdict never does.
+        // A standalone frontend has its blocks pushed. So no refusal shows a bad identity until the identity is needed,
+        // and the verdict never shows it.
         let is_frontend = !self.keys.may_vote && following.relayed.is_some();
         let of_updates = || is_frontend.then(|| self.keys.rejection(&config, Duty::Update)).flatten();
         match self.keys.rejection(&config, Duty::Follow).or_else(of_updates) {

@@ -14,7 +14,7 @@ use fabric_proto::ChannelId;
 use frontend_shim::status::Counters;
 use serde::Serialize;
 
-use crate::channels::registrar::Health;
+use super::Health;
 use crate::groups::hosting::HostedGroup;
 use crate::warning::{Subject, Warning};
 
@@ -163,7 +163,8 @@ impl Health {
         // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
         let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
             || host.validator.level() >= Level::GUARDED;
-        // But none can go back in a channel that has had this level, so there only a newcomer may be of such a release.
+        // No member can return to an earlier release in a channel that has had this level. There, only a newcomer may
+        // be of such a release.
         let none_seems_older =
             presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_) | Presence::Away(None)));
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));

@@ -32,7 +32,7 @@ use crate::tasks::spawn_blocking;
 /// A certificate whose end matters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct WatchedCertificate {
-    /// What it is for: `signing`, `tls`, `cluster`, `operations`, `admin`.
+    /// What the certificate is for: `signing`, `tls`, `cluster`, `operations`, `admin`.
     pub name: String,
     /// When it ends, in seconds since 1970.
     pub not_after_unix_s: i64,
@@ -318,11 +318,11 @@ impl Credential {
         })
     }
 
-    /// None if the files hold what is in use.
+    /// Reads the renewed credential from its files. None if they hold the credential in use.
     fn read(&self) -> anyhow::Result<Option<Renewed>> {
         match self {
             Self::Enrolment(msp) => {
-                // Its text has the cause already.
+                // Drop the error's source, because its text names the cause already.
                 let certificate = msp.read_certificate().map_err(|error| anyhow::anyhow!("{error}"))?;
                 check_newest(&certificate, &self.files())?;
                 Ok((certificate.der() != self.certificate()?.der()).then_some(Renewed { certificate, tls: None }))
@@ -377,5 +377,5 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 const LOOK_INTERVAL: Duration = Duration::from_secs(2);
 
-/// Each reading may log what it passes over.
+/// The pause between two readings of the files. Each reading may log what it passes over.
 const READ_AGAIN_AFTER: Duration = Duration::from_secs(60);

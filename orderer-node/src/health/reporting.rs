@@ -7,7 +7,7 @@ use channel_life::serving::{Judge, Presence, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::channels::{ChannelState, Outage};
 
-use crate::channels::registrar::Health;
+use super::Health;
 use crate::execution::joined::JoinedChannel;
 use crate::groups::hosting::HostedGroup;
 use crate::health::serving::Round;

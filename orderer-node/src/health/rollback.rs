@@ -9,8 +9,8 @@ use channel_life::serving::{Reason, Verdict};
 use fabric_proto::ChannelId;
 use frontend_shim::release::Stamp;
 
+use super::Health;
 use crate::channel_table::entry::Entry;
-use crate::channels::registrar::Health;
 use crate::error_text::describe;
 use crate::tasks::spawn_blocking;
 
@@ -37,7 +37,8 @@ pub(crate) async fn guard_rollback(weak: Weak<Health>, data_dir: PathBuf) {
 }
 
 impl Health {
-    /// None while a channel does not work for another reason, which may hide this one.
+    /// Can this node no longer return to an earlier release? None while a channel does not work for another reason,
+    /// which may hide the answer.
     fn bars_earlier_releases(&self) -> Option<bool> {
         let verdicts: Vec<_> = self.table.joined().into_iter().map(|id| (self.judges.last_verdict(&id), id)).collect();
         let has_lost_journals = |(verdict, id): &(Verdict, ChannelId)| match verdict.reason() {

@@ -11,8 +11,8 @@ use fabric_proto::ChannelId;
 use fabric_proto::block::header_hash;
 use mod_smart::GroupId;
 
+use super::Health;
 use super::judges::Taken;
-use crate::channels::registrar::Health;
 use crate::groups::hosting::HostedGroup;
 use crate::health::serving::IDLE_SHARE;
 use crate::tasks::spawn_blocking;

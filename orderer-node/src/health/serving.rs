@@ -12,9 +12,9 @@ use fabric_proto::ChannelId;
 use frontend_shim::channels::{Channel, Outage};
 use mod_smart::GroupId;
 
+use super::{Health, info};
 use crate::channel_table::following::Following;
 use crate::channel_table::info::ChannelInfo;
-use crate::channels::registrar::Health;
 use crate::health::evidence::EntrySnapshot;
 
 /// What this node does for one channel at this moment.

@@ -6,7 +6,7 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use tokio::time::timeout;
 
-use super::READ_TIME_MAX;
+use super::limits::READ_TIME_MAX;
 
 /// Why a body was not read. The texts follow Fabric's where its clients may match on them.
 #[derive(Debug, thiserror::Error)]

@@ -13,13 +13,15 @@ use hyper::server::conn::http1;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use replica_host::tls::{self, TlsError};
+use replica_host::tls;
+use replica_host::tls::TlsError;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 
-use super::{ClientCertificate, HttpLimits, Visitor};
+use super::client_auth::{ClientCertificate, Visitor};
+use super::limits::HttpLimits;
 
 /// How a server with TLS begins a connection.
 #[derive(Clone)]

@@ -18,7 +18,8 @@ use replica_host::disk::{Disk, DiskError, unknown_format};
 use replica_host::keys::frontend::Credential;
 use tokio::time::Instant;
 
-use crate::keys::{FRONTENDS_MAX, NodeKeyring};
+use super::frontends::FRONTENDS_MAX;
+use super::keyring::NodeKeyring;
 use crate::tasks::spawn_blocking;
 
 /// The credentials file of one ordering group.

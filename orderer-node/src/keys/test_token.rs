@@ -5,9 +5,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use frontend_shim::identity::local_msp::LocalMsp;
+use frontend_shim::identity::signing::{SigningIdentity, SigningKey};
 use frontend_shim::identity::token::{Cause, Device, Secret, TokenKey};
-
-use super::{LocalMsp, SigningIdentity, SigningKey};
 
 /// An orderer of `OrdererMSP` with its key in a file.
 pub(crate) fn in_file() -> SigningIdentity {

@@ -32,7 +32,7 @@ pub(super) fn check_place(dir: &Path, ledgers: &Path) -> anyhow::Result<()> {
         "the archive must lie below {}, or outside the node's folders",
         own.display()
     );
-    // Only Linux has that file, and systemd.
+    // Only Linux has the file `mountinfo`, and only Linux has systemd.
     ensure!(
         !is_private(&dir, &fs::read_to_string("/proc/self/mountinfo").unwrap_or_default()),
         "systemd hides {} from you, and deletes it when the node stops (PrivateTmp): name a folder below {}",
@@ -145,7 +145,7 @@ fn sync_block(path: &Path) -> anyhow::Result<()> {
     sync(path).inspect_err(|_| drop(fs::remove_file(path)))
 }
 
-/// In doubt the block needs room.
+/// Does the archive lack this block? In doubt it does, so that room is reserved for the block.
 fn lacks(dir: &Path, number: u64) -> bool {
     !presence::exists(&file_of(dir, number)).unwrap_or(false)
 }

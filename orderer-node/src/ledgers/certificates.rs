@@ -23,8 +23,7 @@ use futures::future::select_ok;
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::Change;
-use crate::channels::registrar::Ledgers;
+use super::{Change, Ledgers};
 use crate::client::{Content, Seek};
 use crate::ledgers::sources::Source;
 use crate::tasks::spawn_blocking;
@@ -56,7 +55,7 @@ impl Ledgers {
         source: &Source,
     ) -> anyhow::Result<()> {
         let (next, last) = (ledger.certified_height(), ledger.height().saturating_sub(1));
-        // They may have come meanwhile, and the source would log a bad request.
+        // The certificates may have come meanwhile, and the source would log an empty range as a bad request.
         if next > last {
             return Ok(());
         }
@@ -64,11 +63,11 @@ impl Ledgers {
         let (mut blocks, mut verifier) = (source.open(seek, FETCH_TIME_MAX).await?, None);
         for number in next..=last {
             let given = blocks.next().await?.context("the blocks end early")?;
-            let (id, ledger, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
+            let (channel, ours, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
             let name = source.name().to_owned();
             let certificate;
             (certificate, verifier) =
-                spawn_blocking(move || verify(&id, &ledger, number, &group, verifier, &name, given)).await??;
+                spawn_blocking(move || verify(&channel, &ours, number, &group, verifier, &name, given)).await??;
             let certify = move |ledger: &Ledger| Ok(ledger.certify(number, certificate)?);
             self.change_ledger(id, ledger, Change::OldBlocks, certify).await?;
         }

@@ -19,8 +19,7 @@ use tokio::time::Instant;
 
 use super::kept_blocks::{KeptBlocks, Start};
 use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, has_blocks, newest_of, single_block};
-use super::{Change, archive, statement};
-use crate::channels::registrar::Ledgers;
+use super::{Change, Ledgers, archive, statement};
 use crate::client::Seek;
 use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
@@ -35,7 +34,7 @@ pub(crate) struct MissingBlock {
     pub(crate) next: u64,
     /// The newest configuration known.
     pub(crate) config: Arc<ChannelConfig>,
-    /// None at a follower.
+    /// The group that orders the channel. None at a follower.
     pub(crate) group: Option<Arc<OrderingGroup>>,
     /// The last block before the group took the channel over. None unless a consenter lacks blocks.
     pub(crate) taken_up_at: Option<u64>,
@@ -57,7 +56,7 @@ impl FastForward {
     }
 
     /// The pause before the next attempt.
-    pub(crate) fn pause(&self) -> Duration {
+    pub(crate) fn pause(&mut self) -> Duration {
         self.rules.pause()
     }
 }
@@ -168,7 +167,7 @@ impl Ledgers {
             if configs.iter().any(differs) {
                 ledgers.check_replaceable(&channel, &ledger)?;
             }
-            // This may be the last node that has them, and its operator has not asked to drop them.
+            // This may be the last node that has the skipped blocks, and its operator has not asked to drop them.
             if archives_skipped {
                 let dir = std::path::absolute(ledgers.data_dir.join(SKIPPED).join(channel.as_str()))?;
                 let written = archive::write_skipped(&ledger, next, last.number + 1, &dir);

@@ -47,7 +47,8 @@ use crate::tasks::spawn_blocking;
 /// What a change of a ledger's files affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Change {
-    /// Only blocks that no join or move reads, or that a catch-up might store as well. Joins and moves go on meanwhile.
+    /// The change touches only blocks that no join or move reads, or that a catch-up might store as well. Joins and
+    /// moves go on meanwhile.
     OldBlocks,
     /// The blocks that decide this node's role in the channel.
     NewestBlocks,

@@ -17,18 +17,17 @@ use futures::stream::FuturesUnordered;
 use prost::Message as _;
 
 use super::queries::has_blocks;
-use super::{Change, archive, kept_blocks, statement};
-use crate::channels::registrar::Ledgers;
+use super::{Change, Ledgers, archive, kept_blocks, statement};
 use crate::tasks::spawn_blocking;
 
 /// What becomes of the blocks that a pruning drops.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Disposal {
-    /// They are written to this folder first, or else to `archive/<channel>` in the data folder.
+    /// The pruned blocks are first written to this folder, or else to `archive/<channel>` in the data folder.
     Archive(Option<PathBuf>),
-    /// They are deleted, if another orderer has them.
+    /// The pruned blocks are deleted, if another orderer has them.
     Discard,
-    /// They are deleted in any case.
+    /// The pruned blocks are deleted in any case.
     DiscardLastCopy,
 }
 
@@ -44,7 +43,7 @@ impl<'a> Withdrawal<'a> {
 
 impl Drop for Withdrawal<'_> {
     fn drop(&mut self) {
-        self.offer_from(0);
+        self.0.offer_from(0);
     }
 }
 

@@ -20,10 +20,9 @@ use futures::{FutureExt as _, StreamExt as _};
 use prost::Message as _;
 use tokio::time::timeout;
 
-use super::Change;
 use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT};
 use super::repair::{HEADER_TIME_MAX, hashes_of, verify};
-use crate::channels::registrar::Ledgers;
+use super::{Change, Ledgers};
 use crate::client::Seek;
 use crate::error_text::describe;
 use crate::ledgers::sources::Source;
@@ -74,10 +73,10 @@ impl Ledgers {
             tops.push(lowest);
             section = SECTION_BLOCKS_MAX.min(2 * section);
         }
-        let (id, read, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
+        let (channel, read, group) = (id.clone(), Arc::clone(ledger), Arc::clone(group));
         let beginning = move || {
             VerifiedChain::below(&read, from).map(|chain| Checks {
-                id,
+                id: channel,
                 ledger: read,
                 group,
                 taken_up_at,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use block_store::ledger::{Ledger, LedgerError};
+use block_store::ledger::LedgerError;
 use channel_life::following::End;
 
 use super::sources::OpenError;

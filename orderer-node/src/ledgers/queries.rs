@@ -6,7 +6,6 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use block_store::ledger::Tip;
 use fabric_proto::common::Block;
-use futures::{FutureExt as _, StreamExt as _};
 use tokio::time::timeout;
 
 use super::kept_blocks::Start;

@@ -24,8 +24,7 @@ use tokio::time::{Instant, timeout};
 
 use super::kept_blocks::KeptBlocks;
 use super::queries::{ANSWER_TIMEOUT, FETCH_TIMEOUT, confirm, first_of, single_block};
-use super::{Change, statement};
-use crate::channels::registrar::Ledgers;
+use super::{Change, Ledgers, statement};
 use crate::client::{Content, Seek};
 use crate::data_folder::join_block::JoinBlock;
 use crate::error_text::describe;
@@ -61,7 +60,7 @@ impl Ledgers {
             let repair =
                 async |sources: Vec<Source>| self.repair_base(id, ledger, first, &trusted, &sources, limit).await;
             outcome = repair(self.others.usual(&trusted.config)).await;
-            // Not both at once, or a faulty orderer would confirm twice.
+            // Ask the two kinds of addresses separately, or a faulty orderer would confirm twice.
             if outcome.is_err()
                 && self.others.has_more_addresses(&trusted.config)
                 && repair(self.others.consenters(&trusted.config)).await.is_ok()
@@ -86,7 +85,7 @@ impl Ledgers {
         shares: &mut TimeShares,
     ) -> anyhow::Result<()> {
         let Err(error) = self.fetch_run(id, ledger, &mut run, sources, shares).await else { return Ok(()) };
-        // Those that have pruned the run's first blocks may still have its last ones.
+        // Sources that have pruned the run's first blocks may still have its last ones.
         let firsts = if run.end - run.start > 1 { join_all(sources.iter().map(first_of)).await } else { Vec::new() };
         let mut later: BTreeSet<u64> = firsts.into_iter().flatten().collect();
         later.retain(|first| (run.start + 1..run.end).contains(first));

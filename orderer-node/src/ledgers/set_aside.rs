@@ -8,8 +8,7 @@ use fabric_proto::ChannelId;
 use replica_host::disk::presence;
 use tokio::time::Instant;
 
-use super::{REMOVED, SET_ASIDE, delete_later};
-use crate::channels::registrar::Ledgers;
+use super::{Ledgers, REMOVED, SET_ASIDE, delete_later};
 use crate::life_lock::Work;
 use crate::life_lock::deadline::Deadline;
 use crate::tasks::spawn_blocking;

@@ -29,7 +29,7 @@ pub(crate) struct Puller {
     identity: Arc<SigningIdentity>,
     /// Are the consenters among its sources, beside the endpoints? One orderer may then answer at two addresses.
     asks_consenters: bool,
-    /// What it dials in the place of an address.
+    /// The address to dial in place of each address that channels name.
     detours: Arc<BTreeMap<String, String>>,
     /// The TLS identities to try, in this order. None stands for a connection in the clear.
     transports: Vec<Option<TlsIdentity>>,
@@ -53,7 +53,7 @@ pub(crate) enum OpenError {
     /// The connection stands. Fabric's orderer sends not even the headers of its response until it has a block.
     #[error("no block for {} s", .0.as_secs())]
     Silent(Duration),
-    /// With the error of each route.
+    /// Every route has failed. The text has the error of each.
     #[error("{0}")]
     Failed(String),
 }
@@ -70,7 +70,7 @@ impl Puller {
         Self { identity, asks_consenters: false, detours: Arc::default(), transports, has_fallen_back: Arc::default() }
     }
 
-    /// With the operator's replacements for addresses of consenters.
+    /// Applies the operator's replacements for addresses of consenters.
     pub(crate) fn with_detours(self, detours: BTreeMap<String, String>) -> Self {
         Self { detours: Arc::new(detours), ..self }
     }
@@ -102,7 +102,7 @@ impl Puller {
         sources
     }
 
-    /// At their own addresses. A port for the cluster alone gives no blocks.
+    /// The consenters as sources, at their own addresses. A port that serves only the cluster gives no blocks.
     pub(crate) fn consenters(&self, config: &ChannelConfig) -> Vec<Source> {
         let addresses = config.consenters().iter().map(Consenter::address);
         addresses.map(|address| self.source(&address, config, |msp_id| config.is_orderer_msp(msp_id))).collect()
@@ -196,7 +196,7 @@ impl Source {
         Err(OpenError::Failed(errors.join(&format!("; {FALLBACK}: "))))
     }
 
-    /// Has it take a new envelope with this data, which is returned with the route that it took.
+    /// Broadcasts a new envelope with this data to the source. Returns the envelope and the route that it took.
     pub(crate) async fn broadcast(&self, data: &[u8]) -> anyhow::Result<(Bytes, &Endpoint)> {
         // A transaction that does not parse would end the event streams of applications at the peers.
         let (envelope, endpoint, answer) = self.offer(HeaderType::Message, data).await?;
@@ -277,7 +277,7 @@ pub(crate) async fn better_answers<A>(
 enum Heard {
     Nobody,
     TooFew,
-    /// A correct one is among them.
+    /// So many have answered that a correct one is among them.
     Enough,
 }
 

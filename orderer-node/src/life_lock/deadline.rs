@@ -13,7 +13,7 @@ use crate::life_lock::{Held, LifeLock, REMEDY, Work};
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Deadline {
     Never,
-    /// For a request that came at this time, and whose sender waits for the answer.
+    /// The deadline of a request that came at this time, and whose sender waits for the answer.
     AfterRequestAt(Instant),
 }
 

@@ -64,15 +64,25 @@ pub const LOGGERS: &[(&str, &str)] = &[
     ("orderer_node", "orderer.consensus.bft"),
     ("orderer_node::channels", "orderer.common.multichannel"),
     ("orderer_node::channels::administration", "orderer.common.channelparticipation"),
-    ("orderer_node::channels::catch_up", "orderer.common.onboarding"),
     ("orderer_node::channels::participation", "orderer.common.channelparticipation"),
     ("orderer_node::cli", "orderer.common.server"),
+    ("orderer_node::commands::prune", "orderer.operations.prune"),
     ("orderer_node::config", "localconfig"),
+    ("orderer_node::data_folder", "orderer.common.multichannel.data_folder"),
+    ("orderer_node::data_folder::journal_folder", "orderer.common.server.journal_folder"),
+    ("orderer_node::disk_space", "orderer.operations.disk_space"),
+    ("orderer_node::execution::catch_up", "orderer.common.onboarding"),
+    ("orderer_node::groups", "orderer.common.multichannel.groups"),
+    ("orderer_node::groups::embedded", "orderer.consensus.bft.embedded"),
+    ("orderer_node::groups::group", "orderer.consensus.bft.group"),
+    ("orderer_node::health", "orderer.common.multichannel.health"),
+    ("orderer_node::http_server", "fabhttp"),
+    ("orderer_node::ledgers", "orderer.common.multichannel.ledgers"),
+    ("orderer_node::life_lock", "orderer.common.multichannel.life_lock"),
+    ("orderer_node::logging", "flogging"),
     ("orderer_node::node", "orderer.common.server"),
     ("orderer_node::operations", "orderer.operations"),
     ("orderer_node::operations::certificate_expiry", "certmonitor"),
-    ("orderer_node::operations::http_server", "fabhttp"),
-    ("orderer_node::operations::logging", "flogging"),
     ("orderer_node::runtime", "orderer.common.server"),
     ("orderer_node::standalone", "orderer.common.server"),
     ("replica_host", "orderer.consensus.bft"),
@@ -92,7 +102,9 @@ mod tests {
             ("replica_host::mesh::dialer", "orderer.common.cluster.dialer"),
             ("replica_host::meshes", "orderer.consensus.bft.meshes"),
             ("replica_host::journal", "orderer.consensus.bft.journal"),
-            ("orderer_node::operations::http_server", "fabhttp"),
+            ("orderer_node::http_server", "fabhttp"),
+            ("orderer_node::execution::catch_up::store", "orderer.common.onboarding.store"),
+            ("orderer_node::health::serving", "orderer.common.multichannel.health.serving"),
             ("orderer_node::node", "orderer.common.server"),
             ("mod_smart", "orderer.consensus.bft"),
             ("hyper::proto::h2", "hyper.proto.h2"),
@@ -106,8 +118,14 @@ mod tests {
     fn every_path_in_the_table_is_a_module() {
         for (path, _) in LOGGERS {
             let (name, module) = path.split_once("::").unwrap_or((path, "lib"));
-            let file = format!("../{}/src/{}.rs", name.replace('_', "-"), module.replace("::", "/"));
-            assert!(std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join(&file).exists(), "{file}");
+            let stem = format!(
+                "{}/../{}/src/{}",
+                env!("CARGO_MANIFEST_DIR"),
+                name.replace('_', "-"),
+                module.replace("::", "/")
+            );
+            let files = [format!("{stem}.rs"), format!("{stem}/mod.rs")];
+            assert!(files.iter().any(|file| std::path::Path::new(file).exists()), "{path}");
         }
     }
 

@@ -10,7 +10,7 @@ use crate::health::renewal::WatchedCertificate;
 /// Logs when each certificate expires, then warns a week before, `threshold` before, and at its expiry. Never ends.
 pub async fn watch(certificates: impl Fn() -> Vec<WatchedCertificate>, threshold: Duration) {
     let threshold_s = i64::try_from(threshold.as_secs()).unwrap_or(i64::MAX);
-    // By name, because that of the authority becomes known later.
+    // Keep them by name, because the authority's certificate becomes known only later.
     let mut checked = BTreeMap::new();
     loop {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

@@ -55,9 +55,9 @@ impl LogSpec for FixedLogSpec {
 /// What `/version` answers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
-    /// Of this program.
+    /// The version of this program.
     pub version: String,
-    /// Of its source, if the build knew.
+    /// The commit of the source, if the build knew it.
     pub commit: Option<String>,
 }
 

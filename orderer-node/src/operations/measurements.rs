@@ -10,7 +10,7 @@ use replica_host::replica::observation::ProtocolFigures;
 use crate::groups::hosting::HostedGroup;
 use crate::status::NodeStatus;
 
-/// All of them, at one moment.
+/// All measurements at one moment.
 #[derive(Clone, Debug, Default)]
 pub struct Measurements {
     /// The gRPC calls of clients, by method.
@@ -26,7 +26,7 @@ pub struct Measurements {
 /// The figures of one channel.
 #[derive(Clone, Debug, Default)]
 pub struct ChannelMeasurements {
-    /// Its name.
+    /// The channel's name.
     pub channel: String,
     /// Whether its consensus type is `etcdraft`, and not `BFT`.
     pub is_etcdraft: bool,
@@ -41,13 +41,13 @@ pub struct ChannelMeasurements {
 /// The figures of one ordering group.
 #[derive(Clone, Debug, Default)]
 pub struct GroupMeasurements {
-    /// Its id, hexadecimal.
+    /// The group's id, hexadecimal.
     pub group: String,
     /// The last regency that has begun here.
     pub regency_begun: u64,
     /// Latencies and counts of its replica.
     pub protocol: ProtocolFigures,
-    /// Its journal.
+    /// The figures of the group's journal.
     pub journal: DiskFigures,
 }
 

@@ -92,7 +92,7 @@ async fn on_readyz(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport>
     Ok(uncached((code, Json(Readiness { status, time: rfc3339(snapshot.time), components }))))
 }
 
-/// It has a path of its own, because earlier releases would ignore a parameter of `/readyz` and say yes.
+/// This question has its own path, because earlier releases would ignore a parameter of `/readyz` and say yes.
 async fn on_ok_to_stop(snapshots: Snapshots, uri: Uri) -> Result<Response, NoReport> {
     let snapshot = snapshots.report().await?;
     let components = needs(&snapshot, uri.query().unwrap_or_default());

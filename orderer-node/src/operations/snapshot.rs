@@ -27,9 +27,9 @@ pub struct Snapshot {
     pub measurements: Measurements,
     /// What its channels are to it. Labels of channels come from here and from the report only, never from clients.
     pub channels: Vec<ChannelInfo>,
-    /// Its own certificates.
+    /// The certificates of this process.
     pub certificates: Vec<WatchedCertificate>,
-    /// Those of the consenters of its channels.
+    /// The certificates of the consenters of its channels.
     pub consenter_certificates: Vec<ConsenterCertificate>,
     /// The disk with its data folder, if the system tells.
     pub disk: Option<DiskSpace>,
@@ -70,7 +70,7 @@ pub struct ProcessFigures {
 }
 
 impl ProcessFigures {
-    /// This process, as Linux tells it.
+    /// The figures of this process, as Linux reports them.
     #[must_use]
     pub fn own() -> Option<Self> {
         let status = std::fs::read_to_string("/proc/self/status").ok()?;

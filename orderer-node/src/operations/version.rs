@@ -6,7 +6,7 @@ pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The commit it was built from: as the builder says in `ORDERER_COMMIT_SHA`, or as git does.
 pub const COMMIT: &str = env!("BUILT_COMMIT");
 
-/// Both, as `--version` shows them.
+/// The version and the commit, as `--version` shows them.
 pub const WITH_COMMIT: &str = env!("BUILT_VERSION");
 
 /// What `orderer version` prints, in the shape of Fabric's programs.

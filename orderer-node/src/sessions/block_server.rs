@@ -23,9 +23,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::end::SessionEnd;
+use super::host::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
 use crate::sessions::rights::{Reader, Right};
-use crate::sessions::{Caller, SessionEnd, SessionHost};
 use crate::tasks::spawn_blocking;
 
 /// Serves a reader until either side closes the connection.

@@ -18,7 +18,8 @@ use replica_host::work_pool::ClientWork;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use super::{SessionEnd, SessionHost};
+use super::end::SessionEnd;
+use super::host::SessionHost;
 use crate::tasks::spawn;
 
 /// Handles the dispatch messages of one session.

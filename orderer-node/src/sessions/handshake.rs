@@ -7,8 +7,8 @@ use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, Statement, VERSIO
 use replica_host::keys::frontend::Credential;
 use replica_host::tls::{ConnectionBinding, Spki};
 
+use super::host::{Caller, SessionHost};
 use super::rights::{Claim, Reader};
-use super::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::aside;
 

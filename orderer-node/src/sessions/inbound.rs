@@ -23,11 +23,12 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 use super::dispatch_messages::DispatchMessages;
+use super::end::{SessionEnd, decode};
 use super::handshake::opened;
+use super::host::SessionHost;
 use super::intake::{NotTaken, Sender};
 use super::pusher::{Credit, Pusher};
 use super::rights::Reader;
-use super::{ANSWERS_MAX, SessionEnd, SessionHost, decode};
 use crate::execution::joined::JoinedChannel;
 use crate::tasks::spawn;
 
@@ -331,6 +332,9 @@ const REPORT_WAITS_BEHIND_MAX: usize = 8;
 
 /// How often a frontend is told the channels' tips.
 const TIPS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Answers that may wait for a slow frontend: more than its window of requests.
+pub(super) const ANSWERS_MAX: usize = 8192;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -13,7 +13,7 @@ use replica_host::replica::waiting_room::WaitingRoom;
 use replica_host::stages::Stage;
 use replica_host::work_pool::{ClientRoom, ClientWork};
 
-use super::SessionHost;
+use super::host::SessionHost;
 use crate::execution::copies;
 use crate::execution::joined::JoinedChannel;
 use crate::keys::NodeKeyring;

@@ -6,7 +6,7 @@ use replica_host::net::framing::FrameWriter;
 use tokio::io::AsyncWrite;
 use tokio::sync::{mpsc, watch};
 
-use super::SessionEnd;
+use super::end::SessionEnd;
 
 /// Sends the caller the reason for its refusal, and closes the connection.
 pub(super) async fn refuse<W: AsyncWrite + Unpin>(

@@ -11,7 +11,7 @@ use replica_host::net::listener::Priority;
 use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 
-use crate::sessions::SessionHost;
+use super::host::SessionHost;
 
 /// The priority of this certificate's owner in these groups.
 #[must_use]

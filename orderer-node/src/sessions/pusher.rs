@@ -19,7 +19,7 @@ use prost::Message as _;
 use replica_host::stages::Stage;
 use tokio::sync::{Semaphore, mpsc, watch};
 
-use super::SessionHost;
+use super::host::SessionHost;
 use super::rights::{NoRight, Reader, Right};
 use crate::execution::joined::JoinedChannel;
 use crate::execution::signer::TOKEN_PAUSE;

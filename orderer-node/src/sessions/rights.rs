@@ -37,7 +37,7 @@ use mod_smart::id::Sponsor;
 use replica_host::tls::{Spki, TlsError};
 use rustls_pki_types::CertificateDer;
 
-use super::{Caller, SessionHost};
+use super::host::{Caller, SessionHost};
 use crate::execution::joined::JoinedChannel;
 
 /// The role in which a caller may read a channel.

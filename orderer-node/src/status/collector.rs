@@ -62,7 +62,7 @@ impl NodeStatus {
         warnings.extend(hold_up.clone().map(Warning::of_node));
         warnings.extend(panics.as_ref().and_then(warnings::of_panics));
 
-        // In the order of the groups at work, so that the status page can pair them.
+        // Keep the order of the working groups, so that the status page can pair frontends with groups.
         let embedded = working.iter().chain(&quiescent).filter_map(|group| group.frontend.as_ref());
         let relays = hosting.relays.list();
         NodeReport {

@@ -21,14 +21,14 @@ pub struct JournalReport {
     pub sync_total_us: u128,
     /// Damage met while records or checkpoints were read for other replicas.
     pub damage: u64,
-    /// What was said of it last.
-    pub damage_last: Option<String>,
+    #[serde(rename = "damage_last")]
+    pub last_damage_message: Option<String>,
 }
 
 impl JournalReport {
     pub(super) fn of(group: &GroupHandle) -> Self {
         let figures = group.replica.disk.read();
-        let (damage, damage_last) = group.replica.damage.read();
+        let (damage, last_damage_message) = group.replica.damage.read();
         Self {
             commits: figures.commits,
             syncs: figures.syncs,
@@ -37,7 +37,7 @@ impl JournalReport {
             sync_last_us: figures.sync_last.as_micros(),
             sync_total_us: figures.sync_total.as_micros(),
             damage,
-            damage_last,
+            last_damage_message,
         }
     }
 }

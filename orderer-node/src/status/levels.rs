@@ -10,7 +10,7 @@ use crate::groups::hosting::HostedGroup;
 /// Section `levels` holds one for each running group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct LevelReport {
-    /// Its id, hexadecimal.
+    /// The group's id, hexadecimal.
     pub(super) group: String,
     level: u16,
     /// The last level that this node can execute.

@@ -30,6 +30,7 @@ pub use self::round_trips::RoundTripReport;
 pub use self::sections::{CertificateEnd, Component};
 pub use self::service::{PeerAheadReport, ServiceReport, ServiceState};
 pub(crate) use self::text::levels_text;
+pub use self::text::text;
 pub use crate::health::omissions::Omission;
 pub use crate::health::renewal::WatchedCertificate;
 pub use crate::warning::{Subject, Warning};

@@ -132,7 +132,7 @@ pub struct GroupReport {
     pub execution: ApplicationCounts,
     /// The links, by peer.
     pub mesh: Vec<PeerCounters>,
-    /// Its journal.
+    /// The group's journal.
     pub journal: JournalReport,
     /// Blocks that are missing and being fetched.
     pub catch_up: CatchUpReport,

@@ -16,17 +16,17 @@ use crate::groups::hosting::HostedGroup;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct OrderingReport {
-    /// Its id, hexadecimal.
+    /// The group's id, hexadecimal.
     pub group: String,
     /// The channels it orders, as far as they are joined here.
     pub channels: Vec<String>,
-    /// Our place in it.
+    /// This node's replica number in the group.
     pub replica: u16,
     /// How many replicas it has.
     pub replicas: usize,
     /// The shared settings in force.
     pub settings: GroupSettings,
-    /// Its members, in replica order.
+    /// The group's members, in replica order.
     pub members: Vec<MemberReport>,
     /// Do we form a quorum with the members that are linked in both directions?
     pub has_quorum: bool,
@@ -40,7 +40,7 @@ pub struct OrderingReport {
     pub regency_changes: BTreeMap<String, u64>,
     /// Does our replica stay silent until the others have repaired it, because its disk was lost?
     pub is_silent: bool,
-    /// Is it taking over a state, because the log no longer leads to that of the others?
+    /// Is the replica taking over a state, because its log no longer leads to the state of the others?
     pub is_transferring: bool,
     /// The replica number of the leader.
     pub leader: u16,
@@ -56,7 +56,7 @@ pub struct OrderingReport {
     pub highest_claimed: u64,
     /// Requests that wait to be ordered.
     pub pending_requests: usize,
-    /// Bytes of them.
+    /// The bytes of the pending requests.
     pub pending_bytes: usize,
     /// How long the one that waits longest has waited, in milliseconds.
     pub pending_age_ms: Option<u64>,
@@ -72,15 +72,15 @@ pub struct OrderingReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberReport {
-    /// Its replica number.
+    /// The member's replica number.
     pub replica: u16,
-    /// Its consenter id in the channel configuration.
+    /// The member's consenter id in the channel configuration.
     pub id: u32,
-    /// Its address in the channel configuration, whatever override there is.
+    /// The member's address in the channel configuration, regardless of overrides.
     pub address: String,
-    /// Is it this node?
+    /// Is the member this node?
     pub is_us: bool,
-    /// Is it linked with us in both directions?
+    /// Is the member linked with this node in both directions?
     pub is_linked: bool,
     /// Votes of it that arrived here.
     pub votes: u64,
@@ -91,7 +91,7 @@ pub struct MemberReport {
 /// A change of regency.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RegencyChangeReport {
-    /// Why our replica asked for it, or went along.
+    /// Why this replica asked for the change, or went along with it.
     pub reason: String,
     /// How long ago the new regency began, in milliseconds.
     pub age_ms: u64,

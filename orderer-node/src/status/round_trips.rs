@@ -10,7 +10,7 @@ use crate::groups::hosting::HostedGroup;
 /// Section [`Self::SECTION`] holds one for each running group.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RoundTripReport {
-    /// Its id, hexadecimal.
+    /// The group's id, hexadecimal.
     pub group: String,
     /// The channels that it orders here.
     pub channels: Vec<String>,

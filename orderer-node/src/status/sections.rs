@@ -42,7 +42,7 @@ use super::warnings;
 pub struct Component {
     /// Which part: `disk`, `changes`, `token ...`, `group ...` or `channel ...`.
     pub component: String,
-    /// Is it ready?
+    /// Is the part ready?
     pub ready: bool,
     /// Why it is not ready.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -147,7 +147,7 @@ impl Sections<'_> {
         }
     }
 
-    /// For a list, a map or an option.
+    /// Adds a list, a map or an option that has at least one element.
     fn add_unless_empty<T: IntoIterator + Serialize + Copy>(&mut self, name: &str, value: T) {
         if value.into_iter().next().is_some() {
             self.add(name, value);

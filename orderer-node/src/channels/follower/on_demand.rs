@@ -50,6 +50,6 @@ impl Follower {
     }
 }
 
-/// Each question costs a connection to every orderer.
+/// The least time between two queries. Each query costs a connection to every orderer.
 const ASKED_AGAIN_MIN: Duration = Duration::from_secs(1);
 const ASKED_AGAIN_MAX: Duration = Duration::from_secs(8);

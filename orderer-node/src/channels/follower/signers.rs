@@ -32,7 +32,7 @@ use crate::tasks::spawn_blocking;
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Answer {
     Same,
-    /// It has another block, or none.
+    /// The orderer has a different block, or none.
     Disputes,
     OutOfReach,
 }

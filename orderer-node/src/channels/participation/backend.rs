@@ -14,10 +14,10 @@ pub trait Registrar: Send + Sync + 'static {
     /// The channels joined here, sorted by name.
     fn list(&self) -> Vec<ChannelId>;
 
-    /// What a channel is to this node; `None` if it has not joined it.
+    /// This node's role and progress in a channel. `None` if the channel is not joined.
     fn info(&self, id: &ChannelId) -> Option<ChannelInfo>;
 
-    /// Why this node does not do its work for a channel, if that is so and the cause is known.
+    /// Why this node is not doing its work for a channel. `None` if it is, or if the cause is unknown.
     fn failure(&self, _id: &ChannelId) -> Option<String> {
         None
     }
@@ -36,17 +36,17 @@ pub trait Registrar: Send + Sync + 'static {
     /// Submits a CONFIG_UPDATE envelope as a client would with Broadcast, and returns the channel's state.
     fn update(&self, id: ChannelId, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
 
-    /// An encoded block with its metadata.
+    /// Reads a block of the channel, encoded and with its metadata.
     fn fetch(&self, id: ChannelId, which: BlockChoice) -> BoxFuture<'_, Result<Bytes, FetchError>>;
 }
 
 /// A block that a channel can be joined with. Its form and its configuration are validated, its signatures are not.
 #[derive(Clone, Debug)]
 pub struct JoinBlock {
-    /// Its number; 0 for a genesis block.
+    /// The block's number; 0 for a genesis block.
     pub number: u64,
-    /// The block as it came.
+    /// The encoded block as it was received.
     pub bytes: Bytes,
-    /// The configuration in it, which names the channel.
+    /// The configuration in the block, which names the channel.
     pub config: ChannelConfig,
 }

@@ -10,7 +10,8 @@ use super::Performer;
 use crate::channel_table::entry::Entry;
 
 impl Performer<'_> {
-    /// None while the group does not run.
+    /// What the group's state says about the channel's name, as an input for the life cycle. None while the group does
+    /// not run.
     pub(super) fn look_at_name(&self, id: &ChannelId, group: GroupId) -> Option<Input> {
         let hosted = self.registrar.hosting.find(group)?;
         let rules = hosted.group.sessions.validator.rules();

@@ -29,7 +29,7 @@ impl Performer<'_> {
             let (join, ledger) = match (joining, registrar.ledgers.opened_ledger(&channel)) {
                 (Some(join), ledger) => (join, ledger.or_else(|_| registrar.ledgers.open_ledger(&channel))?),
                 (None, Ok(ledger)) => (JoinBlock::decode(stored()?).map_err(anyhow::Error::msg)?, ledger),
-                // Its opening may be the step that has failed.
+                // Opening the ledger may be the step that has failed.
                 (None, Err(_)) => registrar.ledgers.open_joined(&channel, stored()?)?,
             };
             registrar.survey_checked(join, ledger)

@@ -12,11 +12,11 @@ use fabric_proto::common::Status;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc;
 
-use super::Shared;
+use super::counts::Shared;
 use crate::client::broadcast::{Answer, BroadcastClient};
+use crate::client::connection::{ClientError, Endpoint};
 use crate::client::latency::EnvelopeKey;
 use crate::client::limits::{RECONNECT_PAUSE, STREAM_OUTSTANDING_MAX};
-use crate::client::{ClientError, Endpoint};
 
 /// An envelope that is due.
 #[derive(Clone, Debug)]

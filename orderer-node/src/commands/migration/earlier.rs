@@ -29,7 +29,7 @@ pub(super) fn groups(data_dir: &Path) -> anyhow::Result<BTreeSet<GroupId>> {
     Ok(ids.iter().filter_map(|id| hex::decode(id).ok()?.try_into().ok().map(GroupId)).collect())
 }
 
-/// Tells an export of them. The caller syncs its folder.
+/// Writes the ids of this node's groups into the export in `to`. The caller syncs that folder.
 pub(super) fn pass_groups_on(data_dir: &Path, to: &Path) -> anyhow::Result<()> {
     let text: String = groups(data_dir)?.into_iter().map(|group| hex::encode(group.0) + "\n").collect();
     let path = to.join(FORMER_GROUPS);
@@ -74,5 +74,5 @@ fn names(dir: &Path) -> anyhow::Result<Vec<String>> {
     listed.with_context(|| format!("cannot read {}: let the node's user read it", dir.display()))
 }
 
-/// In an export, with a line for each group.
+/// The file in an export that lists the former groups, one on each line.
 const FORMER_GROUPS: &str = "former-groups";

@@ -24,7 +24,8 @@ use frontend_shim::release::Stamp;
 use prost::Message as _;
 use replica_host::disk::{presence, private};
 
-use super::{Obstacles, bytes_in, check_space, earlier};
+use super::earlier;
+use super::obstacles::{Obstacles, bytes_in, check_space};
 use crate::commands::stopped::journals::Journals;
 use crate::commands::stopped::owner::AsOwner;
 use crate::commands::stopped::{LoadedKeys, lock_even_if_exported, say};
@@ -76,7 +77,7 @@ pub fn export(config: &Config, arguments: &ExportArgs) -> anyhow::Result<()> {
     if reads_journals {
         folders::check_for_command(data_dir, config.journal_dir.as_deref())?;
     }
-    // It would make the finished export an unfinished one again.
+    // Copying ahead would turn a finished export into an unfinished one.
     ensure!(
         !arguments.ahead || !export_mark::exists(data_dir)?,
         "the channels have been exported already: to repeat that, leave out --ahead"
@@ -335,7 +336,7 @@ impl<'a> Chain<'a> {
         Ok(())
     }
 
-    /// The hash of a block covers all before it.
+    /// Compares one block only, because the hash of a block covers all blocks before it.
     fn has(&self, block: &Block) -> anyhow::Result<bool> {
         let number = block.header.as_ref().map_or(0, |header| header.number);
         // Our copy of the block may be the damaged one.
@@ -382,7 +383,7 @@ impl<'a> Chain<'a> {
             number += 1;
             is_sound
         })?;
-        // Not its path: which name its folder has afterwards depends on how the export ends.
+        // Name the file without its path: the final name of its folder depends on how the export ends.
         if let Some(name) = failed.as_deref().and_then(Path::file_name) {
             let file = format!("its {} in the export {}", name.to_string_lossy(), to.display());
             say(
@@ -404,7 +405,7 @@ impl<'a> Chain<'a> {
         if ours.as_ref() == Some(exported) {
             return true;
         }
-        // Nobody signs block 0, so only the comparison vouches for it.
+        // Nobody signs block 0, so only the comparison above can vouch for that block.
         let Some(Ok(so_far)) = before.map(|before| self.after(before, chain)) else { return false };
         *chain = so_far;
         let Ok(verified) = chain.verify(self.id, exported) else { return false };
@@ -443,7 +444,7 @@ fn unsigned(block: &Block) -> (Option<&BlockHeader>, &[Bytes], Option<&[Bytes]>)
     (block.header.as_ref(), block.entries(), block.metadata.as_ref().and_then(|slots| slots.metadata.get(1..)))
 }
 
-/// For a block that neither the ledger nor the archive can give.
+/// The advice for a block that neither the ledger nor the archive has.
 const REMEDY: &str =
     "let the node repair its ledger, name a sound archive with --archives, or copy the export of another node";
 

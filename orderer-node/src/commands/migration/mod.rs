@@ -2,53 +2,8 @@
 
 mod earlier;
 pub(crate) mod export;
+pub(super) mod obstacles;
 pub(crate) mod rehearsal;
 
-use std::fmt::Display;
-use std::path::Path;
-
-use anyhow::ensure;
-use fabric_proto::ChannelId;
-
-pub use self::export::ExportArgs;
+pub use self::export::{ExportArgs, export};
 pub use self::rehearsal::rehearse;
-use super::stopped::say;
-use crate::disk_space::DiskSpace;
-
-/// Prints and counts what the operator must do first.
-#[derive(Default)]
-struct Obstacles(usize);
-
-impl Obstacles {
-    fn add(&mut self, id: &ChannelId, what: impl Display) {
-        self.0 += 1;
-        say(id, format!("TO DO: {what:#}"));
-    }
-
-    fn check(&self) -> anyhow::Result<()> {
-        ensure!(self.0 == 0, "do what the lines with TO DO say, and run this command again");
-        Ok(())
-    }
-}
-
-/// An orderer that runs on the same disk must not find it full.
-pub(crate) fn check_space(dir: &Path, bytes: u64) -> anyhow::Result<()> {
-    let Some(space) = DiskSpace::of(dir) else { return Ok(()) };
-    let lacking = (bytes + RESERVE_BYTES_MAX.min(space.total_bytes / 10)).saturating_sub(space.free_bytes);
-    ensure!(
-        lacking == 0,
-        "the copy needs more space: free {} MiB on the disk of {}",
-        lacking.div_ceil(1 << 20),
-        dir.display()
-    );
-    Ok(())
-}
-
-/// Of the files in a folder; 0 if there is none.
-pub(crate) fn bytes_in(dir: &Path) -> u64 {
-    let entries = std::fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.filter_map(|entry| entry.metadata().ok()).map(|file| file.len()).sum()
-}
-
-/// A node with less is not ready.
-const RESERVE_BYTES_MAX: u64 = 1 << 30;

@@ -22,7 +22,8 @@ use fabric_proto::ChannelId;
 use mod_smart::{FaultModel, GroupId};
 use replica_host::disk::private;
 
-use super::{Obstacles, bytes_in, check_space, earlier};
+use super::earlier;
+use super::obstacles::{Obstacles, bytes_in, check_space};
 use crate::channel_table::intended_consenter::TlsKeys;
 use crate::commands::stopped::{LoadedKeys, say};
 use crate::config::{Config, fabrics_logs};
@@ -81,7 +82,7 @@ struct Rehearsal<'a> {
     /// The groups that have begun, before a rollback or a return to Fabric's orderers.
     used: BTreeSet<GroupId>,
     obstacles: Obstacles,
-    /// One time for all drafts, so that channels of the same consenters share a group.
+    /// All drafts get this same time, so that channels of the same consenters share a group.
     now: SystemTime,
 }
 

@@ -221,7 +221,7 @@ impl Probe<'_> {
             let reading = async {
                 loop {
                     match self.read(source, limit).await {
-                        // That is the answer for a block beyond the next one.
+                        // NOT_FOUND is the answer for a block beyond the source's next one.
                         Err(error) if has_status(&error, Status::NotFound) => is_behind = true,
                         Err(error) if source.is_peer() && has_status(&error, Status::Forbidden) => {
                             return Err(error.context(FORBIDDEN));

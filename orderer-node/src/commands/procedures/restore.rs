@@ -18,8 +18,8 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use fabric_proto::metadata::last_config_index;
 use frontend_shim::release::Stamp;
-use futures::TryStreamExt as _;
 use futures::future::join_all;
+use futures::{StreamExt as _, TryStreamExt as _};
 use mod_smart::{ReplicaId, Voters};
 use replica_host::disk::DirDisk;
 
@@ -81,7 +81,7 @@ pub fn restore(config: &Config, arguments: &RestoreArgs) -> anyhow::Result<()> {
         Err(error) if is_busy(&error) => arguments.check_restored(config, backup.as_ref(), &given).map(|()| false),
         Ok(locked) => LoadedKeys::with(config, |keys| {
             let store = locked.map(|(store, _)| store);
-            runtime.block_on(arguments.prepare((config, keys, store), backup.as_ref(), given)).map(|()| true)
+            runtime.block_on(arguments.prepare(config, keys, store, backup.as_ref(), given)).map(|()| true)
         }),
         Err(error) => Err(error),
     }?;
@@ -101,7 +101,7 @@ pub fn restore(config: &Config, arguments: &RestoreArgs) -> anyhow::Result<()> {
 }
 
 impl RestoreArgs {
-    /// For a node that runs.
+    /// Checks that a running node is already what these arguments ask for.
     fn check_restored(&self, config: &Config, backup: Option<&Backup>, given: &[JoinBlock]) -> anyhow::Result<()> {
         ensure!(
             !self.set_aside,
@@ -136,7 +136,9 @@ impl RestoreArgs {
 
     async fn prepare(
         &self,
-        (config, keys, store): (&Config, &LoadedKeys, Option<JoinStore>),
+        config: &Config,
+        keys: &LoadedKeys,
+        store: Option<JoinStore>,
         backup: Option<&Backup>,
         given: Vec<JoinBlock>,
     ) -> anyhow::Result<()> {
@@ -299,7 +301,7 @@ async fn check_others(
         others(false)
     );
     if has_journals {
-        check_votes(channel, (&group, me, there), config, keys).await?;
+        check_votes(channel, &group, me, there, config, keys).await?;
     }
     say(channel.channel_id(), format!("this node will return beside {}", others(true)));
     Ok(())
@@ -308,7 +310,9 @@ async fn check_others(
 /// A member that runs need not vote, and only a quorum that votes can readmit this node once its journal is gone.
 async fn check_votes(
     channel: &ChannelConfig,
-    (group, me, there): (&OrderingGroup, ReplicaId, Voters),
+    group: &OrderingGroup,
+    me: ReplicaId,
+    there: Voters,
     config: &Config,
     keys: &LoadedKeys,
 ) -> anyhow::Result<()> {
@@ -335,7 +339,8 @@ async fn check_votes(
     Ok(())
 }
 
-/// For answers that do not stop the command, each with its source. A complaint that was outnumbered may still be true.
+/// Describes the answers that do not stop the command, each with its source. A complaint that was outnumbered may still
+/// be true.
 fn describe_votes(heard: &[(&str, Testimony)]) -> String {
     let complaints = heard.iter().filter_map(|(source, said)| match said {
         Testimony::DoesNotVote => Some(format!("{source} says that it does not vote")),
@@ -352,7 +357,8 @@ fn describe_votes(heard: &[(&str, Testimony)]) -> String {
     format!("WARNING: {doubt}. If too few of the others vote, only a recovery brings the channel back")
 }
 
-/// In the order of the sources, each with the member at whose address it was given.
+/// Asks each source whether it votes. The answers are in the order of the sources, each with the member at whose
+/// address it was given.
 async fn testimonies(group: &OrderingGroup, sources: &[Source]) -> Vec<(Option<ReplicaId>, Testimony)> {
     let ask = async |source: &Source| {
         let is_there = |member: &ReplicaId| group.consenter(*member).is_some_and(|it| it.address() == source.name());

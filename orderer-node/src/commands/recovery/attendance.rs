@@ -6,14 +6,15 @@
 use anyhow::{Context as _, anyhow, ensure};
 use block_store::group::OrderingGroup;
 use blockcutter::update_rule::Signers;
-use channel_life::guard::{self, Known};
+use channel_life::guard;
+use channel_life::guard::Known;
 use channel_life::recovery::{any_quorum_founds, founders};
 use fabric_channel::recovery::Proposal;
 use fabric_channel::{ChannelConfig, Consenter, name_consenters};
 use mod_smart::Voters;
 
-use super::StoppedNode;
 use super::chain::Chain;
+use super::stopped_node::StoppedNode;
 
 impl StoppedNode {
     /// Notes that this node takes part, under each key that a configuration may pin.

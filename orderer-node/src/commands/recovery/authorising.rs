@@ -12,9 +12,9 @@ use fabric_proto::common::SignatureHeader;
 use frontend_shim::identity::signing::SigningIdentity;
 use prost::Message as _;
 
-use super::StoppedNode;
 use super::chain::Chain;
 use super::proposing::{nonce, outcome};
+use super::stopped_node::StoppedNode;
 
 impl StoppedNode {
     /// Does nothing if the administrator has signed already.

@@ -17,7 +17,8 @@ use prost::Message as _;
 use replica_host::settings::GroupSettings;
 
 use super::exchange::Exchange;
-use super::{Step, StoppedNode};
+use super::request::Step;
+use super::stopped_node::StoppedNode;
 use crate::commands::stopped::say;
 use crate::data_folder::join_block::JoinBlock;
 
@@ -33,7 +34,7 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) fn open(node: &StoppedNode, id: &ChannelId, step: Step) -> anyhow::Result<Self> {
-        // First, because another operator may hold it.
+        // Open the exchange folder first, because another operator may hold it.
         let exchange = Exchange::open(&node.request.folder, id)?;
         let join = JoinBlock::decode(node.store.read(id)?).map_err(anyhow::Error::msg)?;
         let dir = node.config.data_dir.join("ledger").join(id.as_str());
@@ -75,7 +76,7 @@ impl Chain {
         say(self.id(), line);
     }
 
-    /// For a finding that recurs because a source is read again.
+    /// Prints a line only the first time. A finding recurs when a source is read again.
     pub(super) fn say_once(&self, line: &str) {
         if self.said_once.lock().unwrap_or_else(PoisonError::into_inner).insert(line.to_owned()) {
             self.say(line);
@@ -141,7 +142,7 @@ impl Chain {
     }
 }
 
-/// The newest block of a chain that ends so.
+/// The newest block of a chain with this end.
 pub(super) const fn tip_of(end: &ChainEnd) -> Tip {
     Tip { number: end.next.saturating_sub(1), header_hash: end.previous_hash }
 }

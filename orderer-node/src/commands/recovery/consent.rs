@@ -21,9 +21,9 @@ use mod_smart::GroupId;
 use prost::Message as _;
 use replica_host::disk::OverlayDisk;
 
-use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::{Fork, check_anchor};
+use super::stopped_node::StoppedNode;
 use crate::commands::stopped::{check_not_running, running, say};
 use crate::commands::waiting::tell;
 use crate::config::group_folders;

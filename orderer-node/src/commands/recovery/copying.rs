@@ -14,9 +14,9 @@ use futures::future::join_all;
 use prost::Message as _;
 use replica_host::disk::presence;
 
-use super::StoppedNode;
 use super::chain::Chain;
 use super::origins::{BlockReader, Unreadable, is_not_found, open_named_ledger};
+use super::stopped_node::StoppedNode;
 use super::turns::{Filling, take_turns};
 use crate::commands::stopped::peers::FORBIDDEN;
 use crate::data_folder::join_block::JoinBlock;
@@ -60,12 +60,12 @@ enum FastForward {
     Always,
 }
 
-/// Another operator may bring it.
+/// No source has the chain up to the join block. Another operator may still bring that chain.
 #[derive(Debug, thiserror::Error)]
 #[error("no source has the certified chain up to the join block {0}")]
 pub(super) struct NoChain(u64);
 
-/// With its name for the operator.
+/// A reader, with the name under which the operator knows its origin.
 type NamedReader<'a> = (String, BlockReader<'a>);
 
 /// An origin that has more blocks, and why it cannot give them yet.
@@ -101,7 +101,7 @@ impl StoppedNode {
         // Blocks that the ledger has set aside may yet fill the gap.
         let may_fill = !is_empty(&chain.ledger) && chain.ledger.newest_set_aside().is_some();
         if !may_fill && lowest_pruned(&behind_gaps).is_some() {
-            // Not the folder: it is not kept, and may have the blocks from this very ledger.
+            // Leave out the exchange folder: it is not kept, and may have its blocks from this very ledger.
             let mut named: Vec<_> = readers_of(&ledgers[1..], &archives)?.into_iter().map(|(_, it)| it).collect();
             named.extend(sources.iter().map(|source| BlockReader::Deliver(source, None)));
             // The sources must have all that the ledger loses. An empty one has just taken it from them.
@@ -117,8 +117,8 @@ impl StoppedNode {
         gap.map_or(Ok(()), Err)
     }
 
-    /// One origin may fill the gap before another, so they are read until none adds a block. Returns those that still
-    /// have blocks behind a gap.
+    /// Reads the origins until none adds a block, because one origin may fill the gap before another. Returns the
+    /// origins that still have blocks behind a gap.
     async fn read_each<'a>(
         &self,
         chain: &Chain,
@@ -341,7 +341,7 @@ impl StoppedNode {
     }
 }
 
-/// It has at most a genesis block.
+/// A ledger with only a genesis block counts as empty.
 fn is_empty(ledger: &Ledger) -> bool {
     ledger.height() <= 1
 }
@@ -379,7 +379,7 @@ async fn have_every_block(chain: &Chain, origins: &mut [BlockReader<'_>]) -> boo
     true
 }
 
-/// The first block of the pruned origin that has failed so.
+/// The first block that an origin still has, if it failed with `error` because it is pruned.
 fn pruned_at(error: &anyhow::Error) -> Option<u64> {
     error.downcast_ref::<Gap>()?.first
 }
@@ -482,7 +482,7 @@ impl Filling for Unnamed<'_> {
     }
 }
 
-/// Those that name a newest block, each once. All are asked at the same time.
+/// The sources that name a newest block, each once. All are asked at the same time.
 async fn answering(chain: &Chain, sources: Vec<Source>) -> Vec<Source> {
     let sources: BTreeMap<_, _> = sources.into_iter().rev().map(|source| (source.name().to_owned(), source)).collect();
     let answers =
@@ -509,7 +509,8 @@ fn warn_of_lack(chain: &Chain, name: &str, error: &anyhow::Error) {
     chain.say_once(&format!("WARNING: {name} {lack}"));
 }
 
-/// It is no refusal, because those blocks may be of a chain that an earlier recovery has left.
+/// Warns if `source` has set aside blocks beyond its end. This is only a warning, because the blocks may be of a chain
+/// that an earlier recovery has left.
 fn warn_of_set_aside(chain: &Chain, name: &str, source: &Ledger) {
     let next = source.height();
     if let Some(newest) = source.newest_set_aside().filter(|newest| *newest >= next.max(chain.ledger.height())) {

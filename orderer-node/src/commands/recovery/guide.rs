@@ -4,13 +4,13 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail, ensure};
 use block_store::group::{OrderingGroup, ordering_group_after};
 use block_store::ledger::Tip;
-use channel_life::recovery::{self, Awaited, Progress, may_be_alive, next_step};
+use channel_life::recovery;
+use channel_life::recovery::{Awaited, Progress, may_be_alive, next_step};
 use fabric_channel::name_consenters;
 use fabric_proto::ChannelId;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -22,38 +22,18 @@ use super::copying::{Fork, NoChain};
 use super::exchange::{Exchange, Stamp};
 use super::peer_heights::say_peers;
 use super::proposing::{standing_proposal, with_tails};
-use super::{Done, Request, Step, StoppedNode, is_busy};
-use crate::commands::stopped::running;
-use crate::commands::waiting::{StartArgs, Wait, tell};
+use super::request::{Done, GuideArgs, Request, Step};
+use super::stopped_node::StoppedNode;
+use crate::commands::stopped::{is_busy, running};
+use crate::commands::waiting::{Wait, tell};
 use crate::config::Config;
 use crate::data_folder::join_block::group_of;
 use crate::error_text::describe;
-use crate::groups::consenter_name::ConsenterName;
-
-/// The flags that only a recovery without a step has.
-#[derive(Clone, Debug, clap::Args)]
-#[command(next_help_heading = "Without a step")]
-pub(crate) struct GuideArgs {
-    /// The MSP folder of an administrator who signs the update, if that changes nothing else.
-    #[arg(long, value_name = "DIR")]
-    admin_msp_dir: Option<PathBuf>,
-    /// Its MSP ID. Default: that of this node.
-    #[arg(long, value_name = "ID", requires = "admin_msp_dir")]
-    admin_msp_id: Option<String>,
-    /// Do not wait for the consenter with this id or HOST:PORT. Blocks that only it has are lost.
-    #[arg(long, value_name = "ID")]
-    pub(super) absent: Vec<ConsenterName>,
-    /// Give up the old group without asking.
-    #[arg(long)]
-    yes: bool,
-    #[command(flatten)]
-    pub(crate) then: StartArgs,
-}
 
 /// What one look at the folder has led to.
 enum Turn {
     Took(Step),
-    /// With a line for each channel.
+    /// The recovery waits. The text has a line for each channel.
     Waits(String),
     /// The operator has to confirm these recovery blocks, by their hashes.
     Asks(BTreeSet<[u8; 32]>),
@@ -66,7 +46,7 @@ enum Turn {
 )]
 struct SignersAreDown;
 
-/// One channel at one look.
+/// The state of one channel at one look at the folder.
 struct Seen {
     progress: Progress,
     /// The recovery block.
@@ -136,7 +116,7 @@ impl StoppedNode {
                 }
                 Err(error) if error.is::<SignersAreDown>() => {
                     wait.pause(&format!("{error:#}")).await?;
-                    // They need the folder meanwhile.
+                    // The operators of the other signers need the folder meanwhile.
                     tokio::time::sleep(Duration::from_secs(1)).await;
                 }
                 Err(error) => return Err(error),

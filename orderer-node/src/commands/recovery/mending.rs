@@ -8,10 +8,10 @@ use block_store::limits::LEDGER_SEGMENT_BYTES;
 use fabric_proto::common::Block;
 use prost::Message as _;
 
-use super::StoppedNode;
 use super::chain::Chain;
 use super::copying::vouched_for;
 use super::origins::BlockReader;
+use super::stopped_node::StoppedNode;
 use crate::error_text::describe;
 use crate::ledgers::kept_blocks::KeptBlocks;
 use crate::ledgers::repair::{ends_of, verify};
@@ -49,7 +49,7 @@ impl StoppedNode {
     }
 }
 
-/// It is read twice, because only the block behind the run vouches for it, and a run may not fit into memory.
+/// Reads the run twice, because only the block behind the run vouches for it, and a run may not fit into memory.
 async fn mend_run(chain: &Chain, origin: &mut BlockReader<'_>, run: Range<u64>) -> anyhow::Result<()> {
     let ((mut verified, last_hash), mut hashes) = (ends_of(&chain.ledger, &run)?, Vec::<[u8; 32]>::new());
     for number in run.clone() {

@@ -15,156 +15,32 @@ mod mending;
 mod origins;
 mod peer_heights;
 mod proposing;
+mod request;
 mod running;
+mod stopped_node;
 pub(crate) mod torn_tail;
 mod turns;
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use anyhow::{Context as _, ensure};
-use fabric_channel::Consenter;
 use fabric_proto::ChannelId;
-use frontend_shim::identity::signing::SigningIdentity;
-use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::Chain;
 use self::consent::warn_of_level;
 use self::exchange::Exchange;
-pub(crate) use self::guide::{GuideArgs, note_finished};
+pub(crate) use self::guide::note_finished;
+pub(crate) use self::request::{Done, Request, Step};
 pub(crate) use self::running::{recovered_channels, routes};
+pub(crate) use self::stopped_node::StoppedNode;
 pub(crate) use super::stopped::is_busy;
 use super::stopped::journals::{Journals, Tail};
 pub(crate) use super::stopped::owner::AsOwner;
-use super::stopped::peers::PeerArgs;
-use super::stopped::{LoadedKeys, is_left_to_start, lock, lock_if_used, read_join_block, say};
-use crate::config::Config;
-use crate::data_folder::export_mark::{FirstUse, check_first_use};
-use crate::data_folder::folders;
-use crate::data_folder::join_block::{JoinBlock, OurKeys};
-use crate::data_folder::overtaken::check_ledgers;
-use crate::data_folder::owned::check_not_deleted;
-use crate::data_folder::store::JoinStore;
-use crate::groups::consenter_name::ConsenterName;
-use crate::ledgers::sources::Puller;
-
-/// A step of the procedure.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub(crate) enum Step {
-    /// Every operator: exchange blocks with the folder and the sources, and draft the update.
-    Gather,
-    /// One operator: make the recovery block from the update that the administrators have signed.
-    Propose,
-    /// Every operator: give up the old group for good, and sign the proposal.
-    Sign,
-    /// Every operator: store the proposal, once a quorum has signed it.
-    Apply,
-}
-
-/// What an operator asks for.
-#[derive(Clone, Debug, clap::Args)]
-pub(crate) struct Request {
-    /// Take only this step. Without it: each step as soon as it is due, until the channels order.
-    pub(crate) step: Option<Step>,
-    /// The folder that the operators pass on. Use a new one for each recovery.
-    #[arg(long, value_name = "DIR")]
-    pub(crate) folder: PathBuf,
-    /// The genesis block or a config block of a channel that this node has lost. The node trusts it.
-    #[arg(long, value_name = "FILE")]
-    join: Vec<PathBuf>,
-    /// Work only on this channel. Without it: on those in the folder, and `gather` on all of this node too.
-    #[arg(long, value_name = "NAME")]
-    pub(crate) channel: Vec<ChannelId>,
-    /// Let the update remove the consenter with this id or HOST:PORT too, because its keys are lost.
-    #[arg(long, value_name = "ID")]
-    pub(crate) without: Vec<ConsenterName>,
-    /// A frontend to read blocks from. The endpoints in the channel's configuration are always asked.
-    #[arg(long, value_name = "HOST:PORT")]
-    orderer: Vec<String>,
-    /// A copy of the folder `ledger` of a node, or `channels` of a standalone frontend.
-    #[arg(long, value_name = "DIR")]
-    ledgers: Vec<PathBuf>,
-    /// A folder with a folder for each channel, which holds files named NUMBER.block.
-    #[arg(long, value_name = "DIR")]
-    blocks: Vec<PathBuf>,
-    #[command(flatten)]
-    peers: PeerArgs,
-    #[command(flatten)]
-    pub(crate) guide: GuideArgs,
-}
-
-/// A node that does not run. Its data folder is locked for as long as this lives.
-#[derive(Debug)]
-pub(crate) struct StoppedNode {
-    config: Config,
-    request: Request,
-    store: JoinStore,
-    joined: BTreeSet<ChannelId>,
-    identity: Arc<SigningIdentity>,
-    keys: OurKeys,
-    /// What it shows to other nodes.
-    client_tls: TlsIdentity,
-    /// Reads from orderers.
-    puller: Puller,
-    /// Reads from peers.
-    reader: Puller,
-    /// In a recovery without a step: the only recovery blocks that may be signed or stored, by their hashes.
-    confirmed: Option<BTreeSet<[u8; 32]>>,
-}
-
-/// What a step has done to a channel.
-#[derive(Debug)]
-pub(crate) struct Done {
-    pub(crate) step: Step,
-    pub(crate) channel: ChannelId,
-    /// The recovery block; for `gather`, the newest certified one.
-    pub(crate) block: u64,
-    pub(crate) hash: [u8; 32],
-}
-
-impl Request {
-    fn removes(&self, consenter: &Consenter) -> bool {
-        self.without.iter().any(|name| name.means(consenter))
-    }
-}
+use super::stopped::{is_left_to_start, read_join_block, say};
+use crate::data_folder::join_block::JoinBlock;
 
 impl StoppedNode {
-    /// Checks and locks the data folder, and loads the keys.
-    pub(crate) fn open(config: Config, request: Request) -> anyhow::Result<Self> {
-        check_not_deleted(&request.folder, &config.data_dir).context("name another folder with --folder")?;
-        let locked = lock_if_used(&config.data_dir)?;
-        check_first_use(&config.data_dir, FirstUse::Recovery)?;
-        // Not only the channels that are joined: a recovery may join others.
-        check_ledgers(&config.data_dir, |id| request.channel.is_empty() || request.channel.contains(id))?;
-        folders::check_for_command(&config.data_dir, config.journal_dir.as_deref())?;
-        let (store, joins) = locked.map_or_else(|| lock(&config.data_dir), Ok)?;
-        if let Some(channel) = joins.removing.first() {
-            anyhow::bail!("channel {channel} is being removed: start the node once, so that it finishes that");
-        }
-        let loaded = LoadedKeys::load(&config)?;
-        let (puller, reader) = (loaded.puller(), request.peers.reader(&loaded)?);
-        let LoadedKeys { identity, keys, client_tls, .. } = loaded;
-        Ok(Self {
-            puller,
-            reader,
-            confirmed: None,
-            identity,
-            keys,
-            joined: joins.joined.into_iter().map(|(channel, _)| channel).collect(),
-            config,
-            request,
-            store,
-            client_tls,
-        })
-    }
-
-    /// What this node signs with.
-    pub(crate) fn identity(&self) -> &SigningIdentity {
-        &self.identity
-    }
-
     /// Takes a step for each channel, prints what it finds, and tells `done` of each channel that it finishes.
     pub(crate) async fn take_step(&mut self, step: Step, done: &mut dyn FnMut(Done)) -> anyhow::Result<()> {
         let chains = self.open_chains(step)?;
@@ -203,7 +79,7 @@ impl StoppedNode {
                 self.prepare_signing(chain).await.with_context(|| format!("channel {}", chain.id()))?;
             }
         }
-        // One time for all, so that channels which have shared a group share the new one.
+        // Use the same time for all channels, so that channels which have shared a group share the new one.
         let now = SystemTime::now();
         for chain in chains {
             let taken = match step {

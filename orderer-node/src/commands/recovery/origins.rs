@@ -23,7 +23,7 @@ use crate::ledgers::sources::{Source, has_status};
 
 /// Where blocks are read. None of them is verified yet.
 pub(super) enum BlockReader<'a> {
-    /// With the open stream, and the number of the block that comes next on it.
+    /// An orderer or a peer. Holds the open stream, if any, and the number of the block that comes next on it.
     Deliver(&'a Source, Option<Box<(DeliverClient, u64)>>),
     Ledger(&'a Ledger),
     Files(BTreeMap<u64, PathBuf>),
@@ -77,7 +77,8 @@ impl BlockReader<'_> {
         }
     }
 
-    /// Does it have this block, which is not beyond its newest, and those that follow? A gap among files is an error later.
+    /// Does the origin have this block and those that follow? `number` must not be beyond the origin's newest block. A
+    /// gap among files is an error later.
     pub(super) async fn continues_at(&mut self, number: u64) -> anyhow::Result<bool> {
         match (self.first().await?, &*self) {
             (Some(first), _) => Ok(first <= number),
@@ -109,7 +110,7 @@ impl BlockReader<'_> {
             Self::Files(files) => {
                 let path = files.get(&number).ok_or(Unreadable::Absent(number))?;
                 match read_block(path) {
-                    // It would hit every file, and the archive would pass without being compared.
+                    // A missing permission would hit every file, and the archive would pass without being compared.
                     Err(error) if is_denied(&error) => return Err(error),
                     read => read.context(Unreadable::Damaged(number))?,
                 }

@@ -1,8 +1,8 @@
 //! Compares the heights of peers with the chain that is recovered. A peer with a later block could not follow it.
 
-use super::StoppedNode;
 use super::chain::Chain;
 use super::copying::newest_config;
+use super::stopped_node::StoppedNode;
 use crate::commands::stopped::peers::anchor_peers;
 use crate::ledgers::sources::Source;
 

@@ -17,9 +17,9 @@ use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, config_transactio
 use fabric_proto::common::{Block, SignatureHeader};
 use fabric_proto::{Envelope, canonical};
 
-use super::StoppedNode;
 use super::chain::{Chain, tip_of};
 use super::copying::check_anchor;
+use super::stopped_node::StoppedNode;
 use crate::data_folder::join_block::group_of;
 use crate::groups::consenter_name::ConsenterName;
 

@@ -14,8 +14,8 @@ use axum::{Router, extract};
 use fabric_proto::ChannelId;
 use frontend_shim::status::query;
 
-use super::Request;
 use super::exchange::Exchange;
+use super::request::Request;
 use crate::error_text::describe;
 use crate::health::Health;
 use crate::status::socket::ShortPath;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use block_store::ledger::{Ledger, LedgerError};
 use replica_host::disk::Disk;
 
-/// So many bytes behind the last intact record. Nothing shows whether they held durable blocks.
+/// The number of bytes behind the last intact record. Nothing shows whether they held durable blocks.
 #[derive(Clone, Copy)]
 pub(crate) struct TornTail(u64);
 

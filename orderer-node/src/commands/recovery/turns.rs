@@ -72,7 +72,7 @@ async fn round<F: Filling>(ledger: &F, sources: Vec<F::Source>, turn: Duration) 
 /// How long a source is read at first.
 const TURN_MIN: Duration = Duration::from_secs(5);
 
-/// One that gives no block in a turn of this length is left out.
+/// A source that gives no block in a turn of this length is left out.
 const LONG_TURN: Duration = Duration::from_secs(600);
 
 #[cfg(test)]

@@ -24,7 +24,9 @@ use replica_host::disk::{DirDisk, Disk, presence};
 use replica_host::journal::{JournalOptions, owner};
 use replica_host::replica::{CHECKPOINTS, past};
 
-use super::{Config, JoinStore, OurKeys};
+use crate::config::Config;
+use crate::data_folder::join_block::OurKeys;
+use crate::data_folder::store::JoinStore;
 use crate::data_folder::stored_settings;
 use crate::execution::resubmission::Spool;
 use crate::groups::group::empty_state;
@@ -42,11 +44,11 @@ pub(crate) struct Journals<'a> {
 /// What a node knows beyond its certified chain.
 #[derive(Debug, Default)]
 pub(crate) struct Tail {
-    /// Those in the ledger and its backlog, then those from the journal. They may overlap.
+    /// The blocks in the ledger and its backlog, then those from the journal. The two may overlap.
     pub blocks: Vec<Block>,
     /// The numbers and hashes of these blocks, and of one that only a checkpoint names.
     pub held: Vec<(u64, Hash)>,
-    /// That of the group, if this node has its journal.
+    /// The group's level, if this node has the group's journal.
     pub level: Option<u16>,
     /// Does one of its groups hold an envelope of the channel that is in no block yet?
     pub has_waiting: bool,
@@ -89,7 +91,7 @@ impl Journals<'_> {
         present.iter().try_for_each(|span| self.read(span, &mut tail))?;
         let fenced = self.store.fenced().unwrap_or_default();
         for (span, next) in former.iter().zip(&spans[1..]).rev() {
-            // Its blocks do not count, and its damage stops nothing.
+            // The blocks of a former group do not count, and damage in its journal stops nothing.
             let mut other = Tail { bytes_max, ..Tail::default() };
             drop(self.read(span, &mut other));
             // A recovery has abandoned what its old group held. A node that took no part in it has no fence.
@@ -116,14 +118,16 @@ impl Journals<'_> {
         }
         let spool = Spool::open(Arc::new(DirDisk::open(dir.join(SPOOL_FOLDER))?), Duration::ZERO)?;
         tail.has_waiting |= spool.waiting().contains_key(self.id);
-        let replayed = self.replay((&group, membership.me), (&dir, &journal), tail);
+        let replayed = self.replay(&group, membership.me, &dir, &journal, tail);
         replayed.with_context(|| format!("the journal in {}", journal.display()))
     }
 
     fn replay(
         &self,
-        (group, me): (&OrderingGroup, ReplicaId),
-        (dir, journal): (&Path, &Path),
+        group: &OrderingGroup,
+        me: ReplicaId,
+        dir: &Path,
+        journal: &Path,
         tail: &mut Tail,
     ) -> anyhow::Result<()> {
         let disk = |dir: &Path| anyhow::Ok(Arc::new(DirDisk::open(dir)?) as Arc<dyn Disk>);
@@ -162,7 +166,8 @@ impl Journals<'_> {
             if let Record::Body(request) = &record {
                 execution.on_held(request.value());
             }
-            // It does not continue the checkpoint, as when a newer state is lost. A start takes that for damage too.
+            // The journal does not continue the checkpoint, as when a newer state is lost. A start takes that for
+            // damage too.
             if recovered.replay(record, &mut actions).is_err() {
                 execution.tail.lost_journal = Some(journal.to_owned());
                 return Ok(());

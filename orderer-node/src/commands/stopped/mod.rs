@@ -33,9 +33,9 @@ use crate::ledgers::sources::Puller;
 pub(super) struct LoadedKeys {
     pub(super) identity: Arc<SigningIdentity>,
     pub(super) keys: OurKeys,
-    /// What it shows to other nodes.
+    /// The TLS identity that the node shows to other nodes.
     pub(super) client_tls: TlsIdentity,
-    /// What it shows to clients.
+    /// The TLS identity that the node shows to clients.
     pub(super) server_tls: Option<TlsIdentity>,
 }
 
@@ -126,7 +126,7 @@ pub(super) fn lock_if_used(data_dir: &Path) -> anyhow::Result<Option<(JoinStore,
     Ok(locked)
 }
 
-/// For the export, which may be repeated.
+/// Locks a data folder even if it has been exported, because the export may be repeated.
 pub(super) fn lock_even_if_exported(data_dir: &Path) -> anyhow::Result<Option<(JoinStore, StoredJoins)>> {
     let locked = JoinStore::is_used(&data_dir.join(JOINED))?.then(|| lock(data_dir)).transpose()?;
     if let Some((store, _)) = &locked {

@@ -20,7 +20,7 @@ impl AsOwner {
             return Ok(Self(None));
         };
         let guard = Self(Some((getegid(), getgroups()?)));
-        // A token may admit the user by one of those.
+        // A token may admit the user only through one of the user's supplementary groups.
         let named = || getgrouplist(&CString::new(User::from_uid(user).ok()??.name).ok()?, group).ok();
         let changed =
             setgroups(&named().unwrap_or_default()).and_then(|()| setegid(group)).and_then(|()| seteuid(user));

@@ -16,7 +16,6 @@
 mod csv;
 
 use std::path::Path;
-use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -146,14 +145,6 @@ impl Matrix {
     pub fn decision_time(&self, sites: &[usize]) -> Duration {
         let delays = sites.iter().flat_map(|&from| sites.iter().map(move |&to| self.one_way(from, to).mean));
         delays.max().unwrap_or_default() * WAYS_PER_DECISION
-    }
-}
-
-impl FromStr for Matrix {
-    type Err = MatrixError;
-
-    fn from_str(text: &str) -> Result<Self, MatrixError> {
-        csv::read(text)
     }
 }
 

@@ -15,11 +15,11 @@ use frontend_client::misbehaviour::Misbehaviour;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 
-use super::Shared;
 use super::failure::Failure;
 use super::limits::{FIRST_BLOCK_BYTES, SECTION_BLOCKS, STUCK_LOG_INTERVAL, TURN};
 use super::reading::{Reading, ReadingError};
 use super::section::Section;
+use super::shared::Shared;
 use super::source::{SourceChoice, Wanted};
 use super::store::BlockStore;
 use crate::execution::signer::SignatureStyle;

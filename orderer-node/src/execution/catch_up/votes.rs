@@ -8,8 +8,8 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 
-use super::Shared;
 use super::reading::Reading;
+use super::shared::Shared;
 use super::source::BlockSource;
 use super::store::BlockStore;
 

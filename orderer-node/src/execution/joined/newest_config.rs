@@ -12,9 +12,8 @@ use block_store::locking::lock_without_stalling_runtime;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockMetadata};
 use fabric_proto::metadata::last_config_index;
+use frontend_shim::channels::Channel;
 use prost::Message as _;
-
-use crate::execution::joined::JoinedChannel;
 
 /// Caches the ledger's last configuration, so that each config block is read once.
 #[derive(Debug, Default)]
@@ -30,13 +29,12 @@ struct Looked {
     config: Option<Arc<ChannelConfig>>,
 }
 
-impl JoinedChannel {
-    /// The newest configuration of the channel that is known here, in force or not. May read files.
-    #[must_use]
-    pub fn newest_config(&self) -> Arc<ChannelConfig> {
-        let mut looked = lock_without_stalling_runtime(&self.newest.0);
-        looked.look(&self.ledger);
-        let in_force = self.served.config();
+impl NewestConfig {
+    /// The later of the ledger's newest configuration and the one in force in `served`. May read files.
+    pub(super) fn get(&self, ledger: &Ledger, served: &Channel) -> Arc<ChannelConfig> {
+        let mut looked = lock_without_stalling_runtime(&self.0);
+        looked.look(ledger);
+        let in_force = served.config();
         match &looked.config {
             Some(stored) if stored.sequence() > in_force.sequence() => Arc::clone(stored),
             _ => in_force,

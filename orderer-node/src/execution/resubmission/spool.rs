@@ -21,7 +21,7 @@ use replica_host::disk::{Disk, DiskError};
 use sha2::{Digest as _, Sha256};
 use tokio_util::sync::CancellationToken;
 
-use super::{Envelopes, SpoolIndex};
+use super::spool_index::SpoolIndex;
 
 /// The spool folder of one group. Its methods do file I/O.
 #[derive(Debug)]
@@ -181,3 +181,11 @@ const FILE_BYTES_MAX: u64 = 1 << 30;
 
 const SUFFIX: &str = ".left-over";
 const NEW: &str = "new";
+
+/// The envelopes of one command, or of several that were merged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Envelopes {
+    pub(super) channel: ChannelId,
+    pub(super) sequence: u64,
+    pub(super) envelopes: Vec<Bytes>,
+}

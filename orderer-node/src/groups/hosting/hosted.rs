@@ -27,11 +27,11 @@ use crate::groups::opening::read_ahead::ReadAhead;
 /// One running group.
 #[derive(Debug)]
 pub struct HostedGroup {
-    /// Our place in it.
+    /// This node's replica number in the group.
     pub me: ReplicaId,
-    /// Its links to the other members.
+    /// The links to the other members.
     pub mesh: MeshHandle,
-    /// Its tasks.
+    /// The group's tasks.
     pub group: GroupHandle,
     /// The frontend of our own clients.
     pub frontend: Option<EmbeddedFrontend>,
@@ -72,13 +72,13 @@ impl Trials {
 }
 
 impl HostedGroup {
-    /// Its id.
+    /// The group's id.
     #[must_use]
     pub fn id(&self) -> GroupId {
         self.group.sessions.view.group()
     }
 
-    /// Does it order no channel of this node, because all have moved or were removed?
+    /// Does the group order no channel of this node, because all have moved or were removed?
     #[must_use]
     pub fn is_resting(&self) -> bool {
         self.group.sessions.channels.list().values().all(|channel| channel.moved.borrow().is_some())

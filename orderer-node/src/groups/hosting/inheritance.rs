@@ -56,7 +56,7 @@ impl Hosting {
             };
             let wanted = (self.level(), inherited);
             let signing = spawn_blocking(move || LevelMessage::inheriting(group, me, wanted, &pinned));
-            // A token that fails has logged that, and the level stays due.
+            // If signing fails, the token has logged the failure, and the announcement stays due.
             if let Ok(Ok(message)) = signing.await {
                 keyring.announce_level(me, message);
             }
@@ -90,7 +90,8 @@ impl Hosting {
     /// The level inherited before this start. If the file is lost, the others announce it again.
     pub(super) fn inherited(&self, group: GroupId) -> Level {
         let text = std::fs::read_to_string(self.inheritance_folder(group).join(FILE)).unwrap_or_default();
-        // That of a recovery rests on one operator's word, so a node with a setting waits for `f + 1` announcements.
+        // The level of a recovery rests on one operator's word, so a node with a setting waits for `f + 1`
+        // announcements.
         let recovered = self.store.notes().level(group).filter(|_| self.consent().is_none());
         text.trim().parse().ok().max(recovered).map_or(Level::FIRST, Level).clamp(Level::FIRST, Level::HIGHEST)
     }
@@ -117,7 +118,7 @@ impl Hosting {
         let level = if host.group.moves() > 0 {
             let channels = host.channels.list();
             let here = channels.values().filter(|channel| channel.moved.borrow().is_none());
-            // They may move on before this group has risen.
+            // The channels may move on before this group's level has risen.
             here.clone().for_each(|channel| channel.served.level().carry(said(host.me)));
             here.map(|channel| channel.served.level().carried()).max()?.max(vouched)
         } else {

@@ -41,7 +41,7 @@ impl Hosting {
             && (exists_in(&journal)? || exists_in(&dir.join("journal"))?))
     }
 
-    /// Has it been noted since this group started that it has decided, and that this node votes there?
+    /// Is it noted, since the group's start, that the group has decided and that this node votes there?
     pub(crate) fn is_noted(&self, group: GroupId) -> bool {
         self.groups().get(&group).is_some_and(|running| running.is_noted)
     }

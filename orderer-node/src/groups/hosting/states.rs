@@ -17,7 +17,6 @@ use tokio::time::Instant;
 use super::hosted::Trials;
 use crate::data_folder::join_block::Membership;
 use crate::execution::joined::{JoinedChannel, JoinedChannels};
-use crate::groups::group;
 
 /// Channels that come to a group.
 #[derive(Clone, Debug)]
@@ -47,7 +46,7 @@ impl Joining {
         self.left_by.extend(other.left_by);
     }
 
-    /// Only starts the group.
+    /// Starts the group without attaching a channel.
     pub(crate) const fn without_channels(config: ChannelConfig, group: OrderingGroup, membership: Membership) -> Self {
         Self {
             config,

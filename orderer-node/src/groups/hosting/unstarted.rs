@@ -41,7 +41,7 @@ impl Hosting {
     async fn retry_start(&self, joining: Joining) {
         let group = joining.group.id();
         if !self.has_worked(group) {
-            // It would start from an empty state.
+            // The group would start from an empty state.
             self.note_unstarted(joining, "its folder is gone: put it back, or restart the node".to_owned());
         } else if joining.former.is_empty() && self.find(group).is_none() && self.on_call(group).is_some() {
             self.start_again(group).await;

@@ -10,7 +10,8 @@ use tokio::sync::OwnedRwLockReadGuard;
 use super::recent::{Pruned, Recent};
 use crate::tasks::spawn_blocking;
 
-/// Those of the channels that one group was tried for. Each takes 2 MiB at most, until it moves or the group ends.
+/// What was read ahead for each channel that one group was tried for. Each takes at most 2 MiB, until the channel moves
+/// or the group ends.
 #[derive(Debug, Default)]
 pub(crate) struct ReadAhead(Mutex<BTreeMap<ChannelId, Slot>>);
 
@@ -18,14 +19,16 @@ pub(crate) struct ReadAhead(Mutex<BTreeMap<ChannelId, Slot>>);
 type Slot = Arc<tokio::sync::Mutex<Option<Recent>>>;
 
 impl ReadAhead {
-    /// For a group of so many members. Once it has begun, it goes on without its caller, and keeps the folder in place.
+    /// Reads what the opening vote needs in a group of `members`. Once begun, the reading goes on without its caller,
+    /// and `folder` keeps the ledger's folder in place.
     ///
     /// # Errors
     /// The vote would fail too, as for a damaged block.
     pub(crate) async fn read(
         &self,
         id: &ChannelId,
-        (ledger, folder): (Arc<Ledger>, OwnedRwLockReadGuard<()>),
+        ledger: Arc<Ledger>,
+        folder: OwnedRwLockReadGuard<()>,
         members: usize,
     ) -> anyhow::Result<()> {
         let slot = Arc::clone(self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(id.clone()).or_default());
@@ -74,14 +77,14 @@ mod tests {
         let ledger = world.ledger();
         let folder = || Arc::new(RwLock::new(())).try_read_owned().unwrap();
         world.grow(&ledger, 6, 6);
-        ahead.read(&channel(), (Arc::clone(&ledger), folder()), 4).await.unwrap();
+        ahead.read(&channel(), Arc::clone(&ledger), folder(), 4).await.unwrap();
         world.grow(&ledger, 8, 8);
         let read = |known| Recent::read(&ledger, ledger.tip().unwrap(), 4, known).unwrap();
         let recent = read(ahead.take(&channel()).await);
         assert_eq!((recent.blocks_read, recent.ordered()), (2, read(None).ordered()));
 
         ledger.prune(3, b"").unwrap();
-        ahead.read(&channel(), (Arc::clone(&ledger), folder()), 4).await.unwrap();
+        ahead.read(&channel(), Arc::clone(&ledger), folder(), 4).await.unwrap();
         assert!(ahead.take(&channel()).await.is_none());
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct Recent {
     /// The hash of that block's header, which covers all envelopes before it.
     header_hash: [u8; 32],
     newest_first: Vec<EnvelopeDigest>,
-    /// How many blocks were hashed for it, apart from those that were known.
+    /// How many blocks were hashed for this list, apart from the blocks that were known.
     pub(super) blocks_read: u64,
 }
 
@@ -28,7 +28,7 @@ pub(crate) struct Recent {
 pub(super) struct Pruned(u64);
 
 impl Recent {
-    /// For a group of so many members. Reads back to the block of `known`, if the chain has that.
+    /// Reads the recent envelopes for a group of `members`. Stops at the block of `known`, if the chain has that block.
     pub(crate) fn read(ledger: &Ledger, tip: Tip, members: usize, known: Option<Self>) -> anyhow::Result<Self> {
         let (mut newest_first, mut blocks_read) = (Vec::new(), 0);
         for number in (1..=tip.number).rev() {

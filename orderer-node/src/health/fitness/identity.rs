@@ -23,8 +23,8 @@ pub(super) enum Duty {
 pub(super) struct Rejection {
     msp_id: String,
     cause: Cause,
-    /// Does it spoil the blocks of this node? On type BFT their signatures name the identity that the configuration
-    /// holds, and nobody checks their expiry.
+    /// Does the flaw spoil the blocks of this node? On type BFT their signatures name the identity that the
+    /// configuration holds, and nobody checks their expiry.
     pub(super) spoils_blocks: bool,
 }
 
@@ -38,17 +38,17 @@ enum Cause {
     Unreadable(IdentityError),
     Invalid(InvalidIdentity),
     NoOrdererMsp,
-    /// It satisfies no principal of BlockValidation.
+    /// The identity satisfies no principal of BlockValidation.
     NoSigner,
     NoWriter,
     NoReader,
     /// The certificate is not on the allowlist, so members refuse the config updates that this node signs.
     Unlisted(Flaw),
-    /// With the end of the certificate, in seconds since 1970.
+    /// The certificate expired at this time, in seconds since 1970.
     Expired(i64),
 }
 
-/// None if the identity is fit for this duty now.
+/// Why the identity is not fit for this duty at present. None if it is fit.
 pub(super) fn rejection(ours: &SigningIdentity, config: &ChannelConfig, duty: Duty) -> Option<Rejection> {
     let signs_as_itself = config.consenters().iter().all(|consenter| consenter.identity.is_none());
     let (cause, works) = match config.msps().deserialise(ours.serialised()) {
@@ -112,8 +112,8 @@ impl Rejection {
         matches!(self.cause, Cause::UnknownMsp(_) | Cause::Unreadable(_))
     }
 
-    /// Is it a reason to refuse a join? A valid identity that lacks a right or has expired is none, unless it spoils
-    /// blocks. Nor is a follower's unknown authority: a later configuration may add it.
+    /// Is this rejection a reason to refuse a join? A valid identity that lacks a right or has expired may join, unless
+    /// it spoils blocks. So may a follower with an unknown authority, which a later configuration may add.
     pub(super) fn bars_join(&self, duty: Duty) -> bool {
         match duty {
             Duty::Order => self.spoils_blocks || !self.cause.is_of_valid_identity(),

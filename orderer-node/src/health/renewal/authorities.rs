@@ -4,8 +4,8 @@
 
 use fabric_channel::{Certificate, ChannelConfig};
 
-/// By the authorities of the orderer organisations, and the intermediates that are shown with it. None if they have not
-/// issued it.
+/// When the shown certificate ends, judged by the authorities of the orderer organisations and the intermediates shown
+/// with it. None if those authorities have not issued it.
 pub(super) fn end_in(config: &ChannelConfig, shown: &[Certificate]) -> Option<i64> {
     end_of_chain(shown.first()?, &[authorities_of(config), intermediates_of(shown)].concat())
 }
@@ -50,7 +50,8 @@ fn end_of_trust(shown: &[Certificate], trusted: &[&Certificate]) -> Option<i64> 
     end
 }
 
-/// From the leaf's issuer upwards. Of an authority that was issued anew, the certificate that lasts longest counts.
+/// The chain of issuers, from the leaf's issuer upwards. If an authority was issued anew, the certificate that lasts
+/// longest counts.
 fn issuers<'a>(leaf: &Certificate, authorities: &[&'a Certificate]) -> impl Iterator<Item = &'a Certificate> {
     let issuer = |child: &Certificate| {
         let has_key = |it: &Certificate| child.authority_key_id().zip(it.subject_key_id()).is_none_or(|(a, b)| a == b);

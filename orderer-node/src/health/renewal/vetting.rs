@@ -24,7 +24,7 @@ struct Change<'a> {
 /// A channel of this process.
 struct Joined {
     config: Arc<ChannelConfig>,
-    /// Set if this node orders it.
+    /// The channel's level, if this node orders the channel.
     level: Option<Level>,
 }
 
@@ -78,7 +78,7 @@ impl Renewals {
             };
             checked.map_err(|why| format!("channel {}: {why}", config.channel_id()))
         })?;
-        // Such a channel may be of type etcdraft.
+        // A channel that is neither ordered nor followed yet may be of type etcdraft.
         let is_unsettled = |entry: &Entry| !matches!(entry, Entry::Consenter { .. } | Entry::Follower { .. });
         let is_for_links =
             matches!(credential.audience(), Some(Audience::Everybody | Audience::Members | Audience::Dialled));

@@ -14,7 +14,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use replica_host::disk::{OverlayDisk, presence, private};
 
-use crate::commands::migration::{bytes_in, check_space};
+use crate::commands::migration::obstacles::{bytes_in, check_space};
 use crate::commands::stopped::{read_join_block, say};
 use crate::commands::waiting::tell;
 use crate::config::{Config, group_folders};
@@ -90,8 +90,8 @@ impl Backup {
         fs::canonicalize(&self.dir).ok() == fs::canonicalize(dir).ok()
     }
 
-    /// That of the join block if the ledger has no later one. The node repairs a ledger that cannot be read. Only a node
-    /// with the embedded frontend `collects` certificates.
+    /// The newest configuration in the ledger, or else that of the join block. The node repairs a ledger that cannot be
+    /// read. `collects` is true for a node with the embedded frontend, which alone collects certificates.
     pub(super) fn newest_config(&self, join: &JoinBlock, collects: bool) -> ChannelConfig {
         let dir = self.dir.join(LEDGER).join(join.config.channel_id().as_str());
         let read = || {
@@ -151,7 +151,7 @@ impl Groups {
         self.0.is_empty()
     }
 
-    /// Each stays within its place, which may be a mount of its own.
+    /// Sets the groups and the journals aside. Each stays within its own folder, which may be a separate mount.
     pub(super) fn set_aside(self) -> anyhow::Result<()> {
         let aside = format!("set-aside-{}", SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs());
         for group in &self.0 {
@@ -218,7 +218,7 @@ fn move_to(from: &Path, to: &Path) -> anyhow::Result<()> {
 const LEDGER: &str = "ledger";
 const LOCK: &str = "lock";
 
-/// In the data folder: what is not copied completely yet.
+/// The folder within the data folder that holds incomplete copies.
 const STAGING: &str = "restoring";
 
 #[cfg(test)]

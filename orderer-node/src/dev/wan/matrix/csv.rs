@@ -1,8 +1,18 @@
 //! Reads a matrix from the text of a table.
 
+use std::str::FromStr;
+
 use super::{Matrix, MatrixError, RoundTrip};
 
-pub(super) fn read(text: &str) -> Result<Matrix, MatrixError> {
+impl FromStr for Matrix {
+    type Err = MatrixError;
+
+    fn from_str(text: &str) -> Result<Self, MatrixError> {
+        read(text)
+    }
+}
+
+fn read(text: &str) -> Result<Matrix, MatrixError> {
     let (separator, rows) = table_in(text)?;
     let Some(((line, header), rows)) = rows.split_first() else { return Err(MatrixError::Empty) };
     let sites = read_header(header).map_err(|what| MatrixError::Line { line: *line, what })?;

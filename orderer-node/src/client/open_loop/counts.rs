@@ -1,0 +1,52 @@
+//! What the pacer and the lanes of an open loop count together.
+
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use crate::client::latency::LatencyRecorder;
+
+/// Counters of a load's envelopes by outcome.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadCounts {
+    /// Envelopes that fell due.
+    pub due: u64,
+    /// Due envelopes that were answered with SUCCESS.
+    pub acknowledged: u64,
+    /// Due envelopes that were permanently refused.
+    pub refused: u64,
+    /// Due envelopes that were skipped because too many were in flight.
+    pub left_out: u64,
+    /// How often an envelope was resent.
+    pub resent: u64,
+    /// The text of the latest error or refusal.
+    pub trouble: Option<String>,
+}
+
+#[derive(Debug)]
+pub(super) struct Shared {
+    pub(super) recorder: Arc<LatencyRecorder>,
+    pub(super) due: AtomicU64,
+    pub(super) acknowledged: AtomicU64,
+    pub(super) refused: AtomicU64,
+    pub(super) left_out: AtomicU64,
+    pub(super) resent: AtomicU64,
+    pub(super) trouble: Mutex<Option<String>>,
+}
+
+impl Shared {
+    pub(super) fn on_trouble(&self, what: &dyn std::fmt::Display) {
+        *self.trouble.lock().unwrap_or_else(PoisonError::into_inner) = Some(what.to_string());
+    }
+
+    pub(super) fn counts(&self) -> LoadCounts {
+        LoadCounts {
+            due: self.due.load(Relaxed),
+            acknowledged: self.acknowledged.load(Relaxed),
+            refused: self.refused.load(Relaxed),
+            left_out: self.left_out.load(Relaxed),
+            resent: self.resent.load(Relaxed),
+            trouble: self.trouble.lock().unwrap_or_else(PoisonError::into_inner).clone(),
+        }
+    }
+}
