@@ -65,7 +65,7 @@ fn the_documented_sample_shows_the_defaults() {
 
 #[test]
 fn the_sample_serves_osnadmin_without_tls_only_if_the_operator_turns_tls_off() {
-    let sample = include_str!("../../../configs/orderer.yaml");
+    let sample = include_str!("../../../../configs/orderer.yaml");
     let admin = |variables: &[(&str, &str)]| parse_with(sample, variables).unwrap().config.admin;
     let everywhere = ("ORDERER_ADMIN_LISTENADDRESS", "0.0.0.0:9443");
     assert_eq!((admin(&[]), admin(&[everywhere])), (None, None));
