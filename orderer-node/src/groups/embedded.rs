@@ -243,8 +243,8 @@ mod tests {
         })
         .unwrap();
         let host = world.host(0, &world.ledger());
-        let _frontend =
-            start((me, (*world.group).clone()), (&world.tls[0], &identity, directory), host, &mesh).unwrap();
+        let prepared = Prepared::new(me, (*world.group).clone(), &world.tls[0], &identity, &directory).unwrap();
+        let _frontend = prepared.start(host, &mesh);
         let end = mesh.until_closed(std::future::pending::<()>());
         drop(mesh);
         assert!(tokio::time::timeout(Duration::from_secs(60), end).await.is_ok());

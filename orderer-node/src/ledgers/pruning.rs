@@ -91,7 +91,7 @@ impl Ledgers {
             }
         }
         let freed = bytes.saturating_sub(ledger.bytes()) >> 20;
-        report.extend(too_much_kept(&ledger).map(|warning| format!("warning: {warning}\n")));
+        report.extend(too_much_kept(ledger).map(|warning| format!("warning: {warning}\n")));
         Ok(format!("{report}channel {id} begins at block {first} now; {freed} MiB are freed in its ledger"))
     }
 

@@ -86,7 +86,7 @@ impl NodeReport {
         sections.add("resting_groups", &self.resting);
         sections.add("ended_groups", &self.ended_groups);
         sections.add("left_over", &self.left_over);
-        sections.add("mesh_door", &self.mesh_door);
+        sections.add("mesh_door", self.mesh_door);
         sections.add("frontends", &self.frontends);
         sections.add("listeners", &self.listeners);
         sections.add(stages::SECTION, &self.stages);

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use frontend_shim::traces::TraceSettings;
+
 use super::*;
 
 /// A working directory, with the configuration in `config/`.
