@@ -44,8 +44,8 @@ mod sign;
 mod streams;
 mod target;
 
-pub use args::{Cli, Command, CommandLine, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
-pub use command::{run, run_all};
+pub use args::{Cli, Command, Frontends, LoadgenArgs, ReportArgs, SignArgs, Submit};
+pub use command::run;
 pub use envelopes::replay::write as write_envelopes;
 pub use metrics::percentiles::{LatencyPoint, Percentiles};
 pub use metrics::process::NamedProcess;

@@ -334,7 +334,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::loadgen::{CommandLine, LoadgenArgs};
+    use crate::loadgen::LoadgenArgs;
 
     pub(super) fn target() -> Target {
         Target {
@@ -379,8 +379,7 @@ mod tests {
         let args = parsed(&LoadPlan { submit: Some(Submit::All), expected_rate: Some(7), ..plan() });
         assert_eq!((args.submit, args.peers.map(usize::from), args.expected_rate), (Some(Submit::All), Some(4), 7));
         assert_eq!(parsed(&LoadPlan { warmup_count: Some(5), expected_rate: Some(7), ..one }).warmup_count, 5);
-        let hurried = LoadPlan { cools_down: false, ..plan() }.arguments(&target());
-        CommandLine::try_parse_from(std::iter::once("loadgen".to_owned()).chain(hurried)).unwrap();
+        assert!(parsed(&LoadPlan { cools_down: false, ..plan() }).no_cool_down);
     }
 
     #[test]

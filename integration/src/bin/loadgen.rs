@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser as _;
-use integration::loadgen::CommandLine;
+use integration::loadgen::Cli;
 use mimalloc::MiMalloc;
 use replica_host::log::output;
 
@@ -16,7 +16,7 @@ static ALLOCATOR: MiMalloc = MiMalloc;
 /// arguments make no sense.
 #[tokio::main]
 async fn main() -> ExitCode {
-    let failures = CommandLine::parse().run().await.unwrap_or_else(|error| vec![format!("{error:#}")]);
+    let failures = Cli::parse().run().await.unwrap_or_else(|error| vec![format!("{error:#}")]);
     if failures.is_empty() {
         return ExitCode::SUCCESS;
     }

@@ -27,17 +27,6 @@ pub struct Cli {
     pub load: LoadgenArgs,
 }
 
-// The released `Cli` can be written out, so it takes no further fields. Doc comments here would become help texts.
-#[derive(Clone, Debug, Parser)]
-#[command(name = "loadgen")]
-pub struct CommandLine {
-    #[command(flatten)]
-    pub(crate) cli: Cli,
-    // For `bench`, where it takes no latencies from a load.
-    #[arg(long, hide = true, conflicts_with = "rates")]
-    pub(crate) no_cool_down: bool,
-}
-
 /// What else there is.
 #[derive(Clone, Debug, Subcommand)]
 pub enum Command {
@@ -212,6 +201,9 @@ pub struct LoadgenArgs {
     /// Also write the time line to a file, as CSV
     #[arg(long, value_name = "FILE")]
     pub csv: Option<PathBuf>,
+    /// End the load with the window. `bench` does so where it takes no latencies
+    #[arg(long, hide = true, conflicts_with = "rates")]
+    pub no_cool_down: bool,
 }
 
 /// To which orderers a gateway sends an envelope.
@@ -368,6 +360,7 @@ mod tests {
             "--network n --submit all --mix signed=100",
             "--network n --submit one --streams 2",
             "--network n --rates 5,6 --rate 5",
+            "--network n --rates 5,6 --no-cool-down",
         ] {
             assert_eq!(parse(line).unwrap_err().kind(), ErrorKind::ArgumentConflict, "{line}");
         }

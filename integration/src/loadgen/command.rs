@@ -5,7 +5,7 @@ use std::time::Duration;
 use replica_host::files::console::print;
 use replica_host::log::output;
 
-use super::args::{Cli, Command, CommandLine, LoadgenArgs};
+use super::args::{Cli, Command, LoadgenArgs};
 use super::limits::COOL_DOWN_MAX;
 use super::metrics::timeline::csv;
 use super::report::Report;
@@ -15,18 +15,16 @@ use super::run::Load;
 use super::sign::sign;
 use crate::loadgen::result_files::{check_paths, write_json, write_text};
 
-impl CommandLine {
-    /// Does what it says. Returns the failures of its loads.
+impl Cli {
+    /// Runs the command. Returns the failures of its loads.
     ///
     /// # Errors
     /// It could not be done at all.
     pub async fn run(self) -> anyhow::Result<Vec<String>> {
-        let Cli { command, load } = self.cli;
-        match command {
+        match self.command {
             Some(Command::Sign(args)) => sign(&args).map(|()| Vec::new()),
             Some(Command::Report(args)) => render_report(&args).map(|()| Vec::new()),
-            None if self.no_cool_down => Ok(run_one(&load, Duration::ZERO).await?.failures),
-            None => run_all(&load).await,
+            None => run_all(&self.load).await,
         }
     }
 }
@@ -36,10 +34,7 @@ impl CommandLine {
 /// # Errors
 /// The load could not be made at all.
 pub async fn run(args: &LoadgenArgs) -> anyhow::Result<Report> {
-    run_one(args, COOL_DOWN_MAX).await
-}
-
-async fn run_one(args: &LoadgenArgs, cool_down_max: Duration) -> anyhow::Result<Report> {
+    let cool_down_max = if args.no_cool_down { Duration::ZERO } else { COOL_DOWN_MAX };
     check_paths(&[&args.json, &args.csv])?;
     let report = Load::prepare(args).await?.run(cool_down_max).await?;
     print(&report)?;
@@ -57,7 +52,7 @@ async fn run_one(args: &LoadgenArgs, cool_down_max: Duration) -> anyhow::Result<
 ///
 /// # Errors
 /// The load could not be made at all.
-pub async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
+async fn run_all(args: &LoadgenArgs) -> anyhow::Result<Vec<String>> {
     if args.rates.is_empty() {
         return Ok(run(args).await?.failures);
     }
