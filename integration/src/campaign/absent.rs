@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use anyhow::{bail, ensure};
 
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::{Reign, takes_part};
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
 use crate::material::Cutting;
 use crate::network::Network;
@@ -36,7 +36,10 @@ pub struct AbsentPlan {
 /// What is not as it should be.
 pub async fn absent(plan: &AbsentPlan) -> anyhow::Result<Figures> {
     let cutting = Cutting { message_count_max: plan.message_count_max, ..Cutting::default() };
-    conduct(&cutting, async |network, figures| drive(network, plan, figures).await).await
+    conduct(NetworkPlan { cutting, ..NetworkPlan::default() }, async |network, figures| {
+        drive(network, plan, figures).await
+    })
+    .await
 }
 
 async fn drive(network: &mut Network, plan: &AbsentPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -194,12 +194,12 @@ impl CampaignArgs {
             Campaign::StopLeader(args) => leader(&args.plan(LeaderFault::Stop)).await,
             Campaign::HandOver(HandOverArgs { rounds, load }) => {
                 let gap_max = mod_smart::Limits::default().request_timeout;
-                hand_over(&HandOverPlan { rounds, load: load.plan(), gap_max }).await
+                hand_over(&HandOverPlan { rounds, load: load.plan(), gap_max, decision_time: None }).await
             }
             Campaign::NameFlood(args) => faulty_member(&args.plan(Attack::NameFlood)).await,
             Campaign::IdleLeader(args) => faulty_member(&args.plan(Attack::IdleLeader)).await,
             Campaign::Wipe(WipeArgs { rounds, blocks, load }) => {
-                wiped(&WipedPlan { rounds, blocks_before: blocks, load: load.plan() }).await
+                wiped(&WipedPlan { rounds, blocks_before: blocks, load: load.plan(), decision_time: None }).await
             }
             Campaign::FullDisk(FullDiskArgs { rounds, load }) => {
                 full_disk(&FullDiskPlan { rounds, load: load.plan() }).await
@@ -236,7 +236,15 @@ impl LeaderArgs {
         let promise = LeaderPlan::promise();
         let away = Duration::from_secs(self.away);
         let Self { rounds, load, .. } = self;
-        LeaderPlan { fault, rounds, away, load: load.plan(), gap_max: promise, gap_median_max: promise }
+        LeaderPlan {
+            fault,
+            rounds,
+            away,
+            load: load.plan(),
+            gap_max: promise,
+            gap_median_max: promise,
+            decision_time: None,
+        }
     }
 }
 

@@ -16,12 +16,11 @@ use self::idle_leader::IdleLeader;
 use self::member::{Played, Tactic};
 use self::name_flood::NameFlood;
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::{Reign, all_linked};
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan, Outcome};
-use crate::material::Cutting;
 use crate::network::Network;
 use crate::site::{NodeId, Site, wait_until};
 
@@ -44,7 +43,7 @@ pub(super) struct FaultyMemberPlan {
 
 /// Runs it.
 pub(super) async fn faulty_member(plan: &FaultyMemberPlan) -> anyhow::Result<Figures> {
-    conduct(&Cutting::default(), async |network, figures| {
+    conduct(NetworkPlan::default(), async |network, figures| {
         let outcome = match plan.attack {
             Attack::NameFlood => drive(network, plan, NameFlood::default(), figures).await,
             Attack::IdleLeader => drive(network, plan, IdleLeader::default(), figures).await,

@@ -7,13 +7,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail, ensure};
 
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::Reign;
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::binary::orderer;
 use crate::client::{Load, LoadPlan};
-use crate::material::Cutting;
 use crate::network::Network;
 use crate::site::{NodeId, wait_until};
 
@@ -26,6 +25,8 @@ pub struct HandOverPlan {
     pub load: LoadPlan,
     /// The longest time without a block at any frontend, in any round.
     pub gap_max: Duration,
+    /// The nodes' `BFT.Ordering.DecisionTime`, if not the default.
+    pub decision_time: Option<Duration>,
 }
 
 /// Runs it.
@@ -33,7 +34,8 @@ pub struct HandOverPlan {
 /// # Errors
 /// What is not as it should be.
 pub async fn hand_over(plan: &HandOverPlan) -> anyhow::Result<Figures> {
-    conduct(&Cutting::default(), async |network, figures| drive(network, plan, figures).await).await
+    let network = NetworkPlan { decision_time: plan.decision_time, ..NetworkPlan::default() };
+    conduct(network, async |network, figures| drive(network, plan, figures).await).await
 }
 
 async fn drive(network: &Network, plan: &HandOverPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -7,12 +7,11 @@ use fastrand::Rng;
 use replica_host::settings::{GroupSettings, WrittenSettings};
 
 use super::audit::Audit;
-use super::conduct_with;
 use super::figures::Figures;
 use super::group::Reign;
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
-use crate::material::Cutting;
 use crate::network::Network;
 use crate::site::NodeId;
 
@@ -38,7 +37,7 @@ pub async fn killings(plan: &KillingsPlan) -> anyhow::Result<Figures> {
     let drive = async |network: &mut Network, figures: &mut Figures| {
         drive(network, plan, figures).await.with_context(with_seed)
     };
-    conduct_with(&Cutting::default(), &plan.settings, drive).await
+    conduct(NetworkPlan { settings: plan.settings.clone(), ..NetworkPlan::default() }, drive).await
 }
 
 async fn drive(network: &mut Network, plan: &KillingsPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -7,12 +7,11 @@ use anyhow::{Context as _, ensure};
 use mod_smart::Limits;
 
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::{Reign, catches_up, takes_part};
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
-use crate::material::Cutting;
 use crate::network::Network;
 use crate::site::{NodeId, wait_until};
 
@@ -40,6 +39,8 @@ pub struct LeaderPlan {
     pub gap_max: Duration,
     /// And in the median of all rounds.
     pub gap_median_max: Duration,
+    /// The nodes' `BFT.Ordering.DecisionTime`, if not the default.
+    pub decision_time: Option<Duration>,
 }
 
 impl LeaderPlan {
@@ -55,7 +56,8 @@ impl LeaderPlan {
 /// # Errors
 /// What is not as it should be.
 pub async fn leader(plan: &LeaderPlan) -> anyhow::Result<Figures> {
-    conduct(&Cutting::default(), async |network, figures| drive(network, plan, figures).await).await
+    let network = NetworkPlan { decision_time: plan.decision_time, ..NetworkPlan::default() };
+    conduct(network, async |network, figures| drive(network, plan, figures).await).await
 }
 
 async fn drive(network: &mut Network, plan: &LeaderPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -22,6 +22,8 @@ mod upgrade;
 mod watch;
 mod wiped;
 
+use std::time::Duration;
+
 pub use absent::{AbsentPlan, absent};
 pub use args::CampaignArgs;
 pub(crate) use audit::Audit;
@@ -40,38 +42,27 @@ pub use wiped::{WipedPlan, wiped};
 use crate::material::Cutting;
 use crate::network::Network;
 
-/// Runs a campaign on a network of its own, which says what it saw if something is not as it should be.
+/// What a campaign chooses about its network.
+#[derive(Default)]
+struct NetworkPlan {
+    cutting: Cutting,
+    settings: WrittenSettings,
+    /// `BFT.Ordering.DecisionTime`. With the default, nodes on a busy machine replace leaders as too slow.
+    decision_time: Option<Duration>,
+}
+
+/// Runs a campaign on a network of its own. If the campaign fails, the network reports what it saw.
 async fn conduct(
-    cutting: &Cutting,
+    plan: NetworkPlan,
     drive: impl AsyncFnOnce(&mut Network, &mut Figures) -> anyhow::Result<()>,
 ) -> anyhow::Result<Figures> {
-    conduct_with(cutting, &WrittenSettings::default(), drive).await
-}
-
-/// Runs a campaign with nodes that put up with decisions of this length. On a busy machine they would replace leaders
-/// as too slow. It holds for the campaigns that start their network with the default timeouts.
-pub async fn with_decision_time<T>(decision_time_ms: i64, campaign: impl Future<Output = T>) -> T {
-    DECISION_TIME_MS.scope(decision_time_ms, campaign).await
-}
-
-tokio::task_local! {
-    /// No field of the plans, because programs write those out.
-    static DECISION_TIME_MS: i64;
-}
-
-/// Like [`conduct`], with these settings of the group.
-async fn conduct_with(
-    cutting: &Cutting,
-    settings: &WrittenSettings,
-    drive: impl AsyncFnOnce(&mut Network, &mut Figures) -> anyhow::Result<()>,
-) -> anyhow::Result<Figures> {
-    let mut network = Network::prepare_with(cutting, settings).await?;
-    if let Ok(time) = DECISION_TIME_MS.try_with(|time| *time) {
-        network.set("BFT.Ordering.DecisionTime", format!("{time}ms"))?;
+    let mut network = Network::prepare_with(&plan.cutting, &plan.settings).await?;
+    if let Some(time) = plan.decision_time {
+        network.set("BFT.Ordering.DecisionTime", format!("{}ms", time.as_millis()))?;
     }
     network.start_all()?;
     network.wait_until_open().await?;
-    let mut figures = Figures::under(cutting);
+    let mut figures = Figures::under(&plan.cutting);
     let outcome = drive(&mut network, &mut figures).await;
     network.judged(outcome)?;
     Ok(figures)

@@ -13,9 +13,9 @@ use clap::Parser as _;
 use fabric_proto::ChannelId;
 
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::Reign;
+use super::{NetworkPlan, conduct};
 use crate::loadgen::{LoadgenArgs, Report, SignArgs};
 use crate::material::{self, Cutting};
 use crate::network::{CHANNEL, Network};
@@ -38,7 +38,10 @@ pub struct QuietPlan {
 /// What is not as it should be: any change of regency, or blocks that clients do not get to see.
 pub async fn quiet(plan: &QuietPlan) -> anyhow::Result<Figures> {
     let cutting = Cutting { message_count_max: 100, ..Cutting::default() };
-    conduct(&cutting, async |network, figures| drive(network, plan, figures).await).await
+    conduct(NetworkPlan { cutting, ..NetworkPlan::default() }, async |network, figures| {
+        drive(network, plan, figures).await
+    })
+    .await
 }
 
 async fn drive(network: &mut Network, plan: &QuietPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -6,12 +6,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 
 use super::audit::Audit;
-use super::conduct;
 use super::figures::Figures;
 use super::group::{Reign, catches_up, takes_part};
 use super::watch::Watch;
+use super::{NetworkPlan, conduct};
 use crate::client::{Load, LoadPlan};
-use crate::material::Cutting;
 use crate::network::Network;
 
 /// What to do.
@@ -23,6 +22,8 @@ pub struct WipedPlan {
     pub blocks_before: u64,
     /// To each node.
     pub load: LoadPlan,
+    /// The nodes' `BFT.Ordering.DecisionTime`, if not the default.
+    pub decision_time: Option<Duration>,
 }
 
 /// Runs it.
@@ -30,7 +31,8 @@ pub struct WipedPlan {
 /// # Errors
 /// What is not as it should be.
 pub async fn wiped(plan: &WipedPlan) -> anyhow::Result<Figures> {
-    conduct(&Cutting::default(), async |network, figures| drive(network, plan, figures).await).await
+    let network = NetworkPlan { decision_time: plan.decision_time, ..NetworkPlan::default() };
+    conduct(network, async |network, figures| drive(network, plan, figures).await).await
 }
 
 async fn drive(network: &mut Network, plan: &WipedPlan, figures: &mut Figures) -> anyhow::Result<()> {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use integration::campaign::{
     AbsentPlan, FullDiskPlan, HandOverPlan, KillingsPlan, LeaderFault, LeaderPlan, WipedPlan, absent, full_disk,
-    hand_over, killings, leader, wiped, with_decision_time,
+    hand_over, killings, leader, wiped,
 };
 use integration::client::{Load, LoadPlan};
 use integration::dev_network::DevNetwork;
@@ -27,14 +27,16 @@ use super::chains::chain_after;
 #[ignore = "long tier: slow"]
 async fn a_killed_leader_is_replaced_comes_back_and_votes_again() {
     let (load, plan) = (LoadPlan { rate_per_s: 8, ..LOAD }, three_leaders(LeaderFault::Kill));
-    let plan = LeaderPlan { rounds: 2, load, gap_max: PATIENCE, gap_median_max: PATIENCE, ..plan };
-    print!("{}", with_decision_time(2_000, leader(&plan)).await.unwrap());
+    let decision_time = Some(Duration::from_secs(2));
+    let plan = LeaderPlan { rounds: 2, load, gap_max: PATIENCE, gap_median_max: PATIENCE, decision_time, ..plan };
+    print!("{}", leader(&plan).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: idle-machine"]
 async fn a_stopped_leader_is_replaced_in_time_and_corrected_without_another_regency_change_when_it_goes_on() {
-    print!("{}", with_decision_time(400, leader(&three_leaders(LeaderFault::Stop))).await.unwrap());
+    let plan = LeaderPlan { decision_time: Some(Duration::from_millis(400)), ..three_leaders(LeaderFault::Stop) };
+    print!("{}", leader(&plan).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -92,17 +94,16 @@ async fn seven_nodes_pass_over_the_dead_successor_of_a_dead_leader_without_a_sec
 #[ignore = "long tier: slow"]
 async fn the_lead_is_handed_over_by_name_without_a_timeout_or_an_accusation() {
     let gap_max = Duration::from_secs(20);
-    print!(
-        "{}",
-        with_decision_time(20_000, hand_over(&HandOverPlan { rounds: 3, load: LOAD, gap_max })).await.unwrap()
-    );
+    let plan = HandOverPlan { rounds: 3, load: LOAD, gap_max, decision_time: Some(gap_max) };
+    print!("{}", hand_over(&plan).await.unwrap());
 }
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn a_node_that_lost_its_disk_catches_up_and_votes_again_for_one_regency_change() {
-    let plan = WipedPlan { rounds: 1, blocks_before: 50, load: LoadPlan { rate_per_s: 25, ..LOAD } };
-    print!("{}", with_decision_time(5_000, wiped(&plan)).await.unwrap());
+    let load = LoadPlan { rate_per_s: 25, ..LOAD };
+    let plan = WipedPlan { rounds: 1, blocks_before: 50, load, decision_time: Some(Duration::from_secs(5)) };
+    print!("{}", wiped(&plan).await.unwrap());
 }
 
 /// Both ways in which a disk can be full, once each; `campaign full-disk` does it twenty times.
@@ -182,6 +183,7 @@ fn three_leaders(fault: LeaderFault) -> LeaderPlan {
         load: LoadPlan { rate_per_s: 25, ..LOAD },
         gap_max: 3 * LeaderPlan::promise(),
         gap_median_max: 3 * LeaderPlan::promise(),
+        decision_time: None,
     }
 }
 
