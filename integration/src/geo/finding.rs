@@ -106,7 +106,7 @@ impl Finding {
 /// A chart of distributions: for each name, its values.
 #[must_use]
 pub fn distributions<'a>(title: &str, series: impl IntoIterator<Item = (&'a str, &'a [f64])>) -> Chart {
-    let share = Axis::linear("Share of requests", "0 to 1").between(0.0, 1.0);
+    let share = Axis::linear("Share of requests", "0 to 1");
     let mut chart = Chart::new(title, Axis::linear("Latency", "ms"), share);
     chart.series = series.into_iter().map(|(name, values)| Series::distribution(name, values.to_vec())).collect();
     chart

@@ -1,144 +1,123 @@
-//! Bars that are made of parts, as a cost of its stages.
+//! Stacked horizontal bars, such as a cost that is divided into stages.
 
-use super::axis::{Axis, Scale};
-use super::canvas::{Canvas, LEFT_BARE, units, words};
-use super::figure::{Entry, Figure, Sign, colour};
-use super::markup::Markup;
-use super::number;
-use super::span::{Fit, Span};
+use std::iter::once;
 
-/// One bar for each category, each of the same parts in the same order.
+use plotters::prelude::{BLACK, ChartBuilder, Color as _, Rectangle, Text, WHITE};
+use plotters::style::text_anchor::HPos;
+
+use super::axis::{Axis, number, tick_label};
+use super::figure::{Canvas, DrawResult, FONT, Figure, GRID, LegendEntry, WIDTH, colour, letter, text_style};
+use super::markup::{Markup, printable};
+use super::table::Table;
+
+/// One bar for each category. All bars have the same parts in the same order.
 #[derive(Clone, Debug, PartialEq)]
 pub struct StackedBars {
-    /// What they show.
-    pub title: String,
-    /// What the length of a part means. Parts add up, so the scale is linear whatever the axis says.
-    pub value: Axis,
-    /// A name for each bar, from above.
-    pub categories: Vec<String>,
-    /// What the bars are made of, from the left.
+    title: String,
+    axis: Axis,
+    categories: Vec<String>,
+    /// The parts, from the left.
     pub parts: Vec<BarPart>,
 }
 
 /// One part of every bar.
 #[derive(Clone, Debug, PartialEq)]
 pub struct BarPart {
-    /// In the legend.
-    pub name: String,
-    /// Its length in each category. One that is missing, negative or no finite number is nothing; the figure says how
-    /// many.
-    pub values: Vec<f64>,
+    name: String,
+    values: Vec<f64>,
 }
 
 impl StackedBars {
-    /// Bars without parts yet.
-    pub fn new(title: &str, value: Axis, categories: Vec<String>) -> Self {
-        Self { title: title.to_owned(), value, categories, parts: Vec::new() }
+    /// Bars without parts. The axis must be linear, and the categories run from top to bottom.
+    pub fn new(title: &str, axis: Axis, categories: Vec<String>) -> Self {
+        Self { title: title.to_owned(), axis, categories, parts: Vec::new() }
     }
 
     pub(super) fn write(&self, markup: &mut Markup) {
-        let axis = Axis { scale: Scale::Linear, ..self.value.clone() };
-        let totals: Vec<f64> = (0..self.categories.len()).map(|row| self.total(row)).collect();
-        let span = Span::new(&axis, totals.iter().copied(), Fit::Round);
-        let canvas = Canvas { left: LEFT_BARE, top: 6.0, height: ROW * totals.len().max(1) as f64 };
-        let legend = self
-            .parts
-            .iter()
-            .enumerate()
-            .map(|(number, part)| Entry { sign: Sign::Part(number, letter(number)), name: part.name.clone() });
-        let (title, legend) = (&*self.title, legend.collect());
-        let figure = Figure { title, legend, events: Vec::new(), notes: self.notes() };
-        figure.write(markup, |markup| {
-            canvas.image(markup, &format!("{}: {}", self.title, axis.title()), |markup| {
-                canvas.horizontal_axis(markup, &axis, &span);
-                for (row, total) in totals.iter().enumerate() {
-                    let (left, right, top) = (canvas.left, canvas.left + canvas.width(), canvas.top + ROW * row as f64);
-                    words(markup, "category", (left + 3.0, top + 15.0), "start", &self.categories[row]);
-                    let sum = format!("{} {}", number::alone(*total), axis.unit);
-                    words(markup, "sum", (right - 3.0, top + 15.0), "end", &sum);
-                    self.write_bar(markup, row, Canvas { top: top + 21.0, height: BAR, ..canvas }, &span);
-                }
-                if totals.is_empty() {
-                    words(
-                        markup,
-                        "name",
-                        (canvas.left + canvas.width() / 2.0, canvas.top + ROW / 2.0),
-                        "middle",
-                        "no values",
-                    );
-                }
+        let entry = |(index, part): (usize, &BarPart)| LegendEntry { name: part.name.clone(), index, is_dashed: false };
+        let figure = Figure {
+            title: &self.title,
+            description: format!("{}: {}", self.title, self.axis.title()),
+            height: ROW_HEIGHT * self.categories.len().max(1) as u32 + AXIS_HEIGHT,
+            legend: self.parts.iter().enumerate().map(entry).collect(),
+            events: Vec::new(),
+            notes: self.note().into_iter().collect(),
+        };
+        markup.element("figure", &[], |markup| {
+            figure.write(markup, |canvas| self.draw(canvas));
+            markup.element("details", &[], |markup| {
+                markup.phrase("summary", &[], "Values");
+                self.table().write(markup);
             });
         });
     }
 
-    fn write_bar(&self, markup: &mut Markup, row: usize, canvas: Canvas, span: &Span) {
-        let mut sum = 0.0;
-        for (number, part) in self.parts.iter().enumerate() {
-            let value = part.value(row);
-            let across = |value| canvas.left + span.place(value).clamp(0.0, 1.0) * canvas.width();
-            let (left, right) = (across(sum), across(sum + value));
-            sum += value;
-            let width = right - left;
-            if width <= 0.0 {
-                continue;
-            }
-            let attributes = [
-                ("class", &*format!("part {}", colour(number))),
-                ("x", &*units(left)),
-                ("y", &*units(canvas.top)),
-                ("width", &*units(width)),
-                ("height", &*units(canvas.height)),
-            ];
-            markup.element("rect", &attributes, |markup| {
-                let text = format!("{}: {} {}", part.name, number::alone(value), self.value.unit);
-                markup.phrase("title", &[], &text);
-            });
-            let texts = [format!("{} {}", letter(number), number::alone(value)), letter(number)];
-            if let Some(text) = texts.iter().find(|text| text.chars().count() as f64 * LETTER < width) {
-                words(markup, "on", (left + width / 2.0, canvas.top + 15.0), "middle", text);
+    /// Row `n` lies between the heights `-n` and `-n - 1`: first the name and the sum, then the bar.
+    fn draw(&self, canvas: &Canvas<'_>) -> DrawResult {
+        let sum = |row| self.parts.iter().filter_map(|part| self.value(part, row)).sum::<f64>();
+        let lengths = self.axis.range((0..self.categories.len()).map(sum));
+        let heights = -(self.categories.len().max(1) as f64)..0.0;
+        let mut builder = ChartBuilder::on(canvas);
+        builder.margin_left(12).margin_right(20).x_label_area_size(AXIS_HEIGHT);
+        let mut plot = builder.build_cartesian_2d(lengths.clone(), heights)?;
+        let mut mesh = plot.configure_mesh();
+        mesh.x_desc(self.axis.title()).x_labels(8).x_label_formatter(&tick_label).max_light_lines(0);
+        mesh.disable_y_mesh().label_style(FONT).bold_line_style(GRID).draw()?;
+
+        let area = plot.plotting_area();
+        for (row, category) in self.categories.iter().enumerate() {
+            let top = -(row as f64);
+            area.draw(&Text::new(printable(category), (0.0, top - 0.25), text_style(BLACK, HPos::Left)))?;
+            let total = printable(&self.axis.quantity(sum(row)));
+            area.draw(&Text::new(total, (lengths.end, top - 0.25), text_style(BLACK, HPos::Right)))?;
+            let mut left = 0.0;
+            for (index, part) in self.parts.iter().enumerate() {
+                let Some(value) = self.value(part, row) else { continue };
+                area.draw(&Rectangle::new([(left, top - 0.45), (left + value, top - 0.9)], colour(index).filled()))?;
+                let room = value / lengths.end * f64::from(WIDTH) / CHARACTER_WIDTH;
+                let labels = [format!("{} {}", letter(index), number(value)), letter(index)];
+                if let Some(label) = labels.into_iter().find(|label| (label.len() as f64) < room) {
+                    area.draw(&Text::new(label, (left + value / 2.0, top - 0.7), text_style(WHITE, HPos::Center)))?;
+                }
+                left += value;
             }
         }
+        Ok(())
     }
 
-    fn total(&self, row: usize) -> f64 {
-        self.parts.iter().map(|part| part.value(row)).sum()
+    /// Has every value, also those of parts that are too narrow for a label.
+    fn table(&self) -> Table {
+        let row = |part: &BarPart| {
+            let values = (0..self.categories.len()).map(|row| self.value(part, row).map(number).unwrap_or_default());
+            once(part.name.clone()).chain(values).collect()
+        };
+        let head = once(self.axis.title()).chain(self.categories.iter().cloned()).collect();
+        Table { head, rows: self.parts.iter().map(row).collect(), ..Table::default() }
     }
 
-    fn notes(&self) -> Vec<String> {
-        let rows = 0..self.categories.len();
-        let given = |part: &BarPart| rows.clone().filter(|row| part.drawable(*row).is_none()).count();
-        let left_out: usize = self.parts.iter().map(given).sum();
-        let note = || format!("Left out: {left_out} of the parts (no finite value of zero or more).");
-        (left_out > 0).then(note).into_iter().collect()
+    fn note(&self) -> Option<String> {
+        if self.categories.is_empty() {
+            return Some("There are no values.".to_owned());
+        }
+        let missing = |part| (0..self.categories.len()).filter(|row| self.value(part, *row).is_none()).count();
+        let left_out: usize = self.parts.iter().map(missing).sum();
+        (left_out > 0).then(|| format!("Left out: {left_out} of the parts (no finite value of zero or more)."))
+    }
+
+    fn value(&self, part: &BarPart, row: usize) -> Option<f64> {
+        part.values.get(row).copied().filter(|value| *value >= 0.0 && self.axis.can_show(*value))
     }
 }
 
 impl BarPart {
-    /// A part by its lengths.
+    /// A part with its length in each category. A note counts the lengths that are missing, negative or not finite.
     pub fn new(name: &str, values: Vec<f64>) -> Self {
         Self { name: name.to_owned(), values }
     }
-
-    fn drawable(&self, row: usize) -> Option<f64> {
-        self.values.get(row).copied().filter(|value| (0.0..=VALUE_MAX).contains(value))
-    }
-
-    fn value(&self, row: usize) -> f64 {
-        self.drawable(row).unwrap_or_default()
-    }
 }
 
-/// Height of a bar with its name.
-const ROW: f64 = 50.0;
-/// Height of a bar.
-const BAR: f64 = 21.0;
-/// Width of a letter in a bar, with a margin.
-const LETTER: f64 = 9.0;
-/// A longer part is no measurement.
-const VALUE_MAX: f64 = 1e14;
-
-/// A sign for a part that is read without colour.
-fn letter(number: usize) -> String {
-    let letter = u8::try_from(number).ok().filter(|number| *number < 26).map(|number| char::from(b'A' + number));
-    letter.map_or_else(|| (number + 1).to_string(), String::from)
-}
+/// In pixels, of a bar with its name.
+const ROW_HEIGHT: u32 = 50;
+const AXIS_HEIGHT: u32 = 42;
+/// In pixels, with a margin.
+const CHARACTER_WIDTH: f64 = 10.0;

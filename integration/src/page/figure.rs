@@ -1,107 +1,97 @@
-//! The frame around every drawing.
-//! The title stands above it, the legend and the notes beneath.
+//! What all charts share: the colours, the SVG canvas, and the caption, legend and notes around it.
 
-use super::canvas::straight;
-use super::marker;
+use plotters::coord::Shift;
+use plotters::drawing::DrawingAreaErrorKind;
+use plotters::prelude::{Color, DrawingArea, IntoDrawingArea as _, IntoFont as _, RGBColor, SVGBackend, TextStyle};
+use plotters::style::text_anchor::{HPos, Pos, VPos};
+
 use super::markup::Markup;
 
-/// How many colours there are.
-pub(super) const COLOURS: usize = 10;
+pub(super) type Canvas<'a> = DrawingArea<SVGBackend<'a>, Shift>;
+pub(super) type DrawResult = Result<(), DrawingAreaErrorKind<std::io::Error>>;
 
-/// Title, legend and notes of a drawing.
-#[derive(Debug, Default)]
+/// A chart with the HTML around it. The legend is HTML, so that it wraps and covers no data.
 pub(super) struct Figure<'a> {
     pub(super) title: &'a str,
-    pub(super) legend: Vec<Entry>,
-    /// Events, numbered from one as their flags are.
+    /// What a screen reader says in place of the drawing.
+    pub(super) description: String,
+    /// Of the drawing, in pixels.
+    pub(super) height: u32,
+    pub(super) legend: Vec<LegendEntry>,
+    /// Numbered from one, as their flags in the drawing are.
     pub(super) events: Vec<String>,
-    /// What a reader must know: what is left out.
+    /// What the drawing leaves out.
     pub(super) notes: Vec<String>,
 }
 
-/// What a sign in the drawing stands for.
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) sign: Sign,
+pub(super) struct LegendEntry {
     pub(super) name: String,
-}
-
-/// How a thing looks in the drawing.
-#[derive(Debug)]
-pub(super) enum Sign {
-    /// A line with marks.
-    Line(usize),
-    /// Marks.
-    Marks(usize),
-    /// A dashed line of these classes.
-    Bound(String),
-    /// A part of a bar, with its letter.
-    Part(usize, String),
+    /// The index of the series or part, which gives the colour and the letter.
+    pub(super) index: usize,
+    pub(super) is_dashed: bool,
 }
 
 impl Figure<'_> {
-    /// Writes the figure around a drawing.
-    pub(super) fn write(&self, markup: &mut Markup, drawing: impl FnOnce(&mut Markup)) {
-        markup.element("figure", &[], |markup| {
-            markup.phrase("figcaption", &[], self.title);
-            self.write_legend(markup);
-            drawing(markup);
-            if !self.events.is_empty() {
-                markup.element("ol", &[("class", "events")], |markup| {
-                    self.events.iter().for_each(|event| markup.phrase("li", &[], event));
-                });
-            }
-            self.notes.iter().for_each(|note| markup.phrase("p", &[("class", "note")], note));
-        });
-        markup.feed();
-    }
-
-    fn write_legend(&self, markup: &mut Markup) {
-        if self.legend.is_empty() {
-            return;
+    /// Writes the figure around what `draw` draws.
+    pub(super) fn write(&self, markup: &mut Markup, draw: impl FnOnce(&Canvas<'_>) -> DrawResult) {
+        let mut svg = String::new();
+        draw(&SVGBackend::with_string(&mut svg, (WIDTH, self.height)).into_drawing_area())
+            .expect("drawing into a string opens no file and loads no font");
+        markup.phrase("figcaption", &[], self.title);
+        markup.element("ul", &[("class", "legend")], |markup| self.legend.iter().for_each(|it| it.write(markup)));
+        markup.element("div", &[("role", "img"), ("aria-label", &self.description)], |markup| markup.svg(&svg));
+        if !self.events.is_empty() {
+            markup.element("ol", &[("class", "events")], |markup| {
+                self.events.iter().for_each(|event| markup.phrase("li", &[], event));
+            });
         }
-        markup.element("ul", &[("class", "legend")], |markup| {
-            for entry in &self.legend {
-                markup.element("li", &[], |markup| {
-                    entry.sign.write(markup);
-                    markup.phrase("span", &[], &entry.name);
-                });
-            }
-        });
+        self.notes.iter().for_each(|note| markup.phrase("p", &[("class", "note")], note));
     }
 }
 
-impl Sign {
+impl LegendEntry {
     fn write(&self, markup: &mut Markup) {
-        let frame = [("viewBox", "0 0 30 14"), ("width", "30"), ("height", "14"), ("aria-hidden", "true")];
-        markup.element("svg", &frame, |markup| match self {
-            Self::Line(number) => {
-                straight(markup, &format!("line {}", colour(*number)), (1.0, 7.0), (29.0, 7.0));
-                mark(markup, *number, &[(15.0, 7.0)]);
-            }
-            Self::Marks(number) => mark(markup, *number, &[(9.0, 7.0), (21.0, 7.0)]),
-            Self::Bound(classes) => straight(markup, classes, (1.0, 7.0), (29.0, 7.0)),
-            Self::Part(number, letter) => {
-                let class = format!("part {}", colour(*number));
-                markup.leaf("rect", &[("class", &class), ("width", "30"), ("height", "14")]);
-                super::canvas::words(markup, "on", (15.0, 11.0), "middle", letter);
-            }
+        let RGBColor(red, green, blue) = colour(self.index);
+        let style = format!("--series: rgb({red} {green} {blue})");
+        let (class, sign) = if self.is_dashed { ("dashed", String::new()) } else { ("solid", letter(self.index)) };
+        markup.element("li", &[], |markup| {
+            markup.phrase("b", &[("class", class), ("style", &style)], &sign);
+            markup.phrase("span", &[], &self.name);
         });
     }
 }
 
-/// Draws the marks of a series at these places.
-pub(super) fn mark(markup: &mut Markup, number: usize, places: &[(f64, f64)]) {
-    if places.is_empty() {
-        return;
-    }
-    // When colours come round again, shapes do not come round with them.
-    let shape = number + number / COLOURS;
-    let path: String = places.iter().map(|place| marker::path(shape, *place)).collect();
-    markup.leaf("path", &[("class", &format!("mark {}", colour(number))), ("d", &path)]);
+pub(super) fn colour(index: usize) -> RGBColor {
+    COLOURS[index % COLOURS.len()]
 }
 
-/// The class of the colour of that number.
-pub(super) fn colour(number: usize) -> String {
-    format!("c{}", number % COLOURS)
+/// Tells series apart without colour: A to Z, then A2 to Z2, and so on.
+pub(super) fn letter(index: usize) -> String {
+    let letter = char::from(b'A' + (index % 26) as u8);
+    if index < 26 { letter.to_string() } else { format!("{letter}{}", index / 26 + 1) }
 }
+
+/// The style of a text that is centred vertically on its position.
+pub(super) fn text_style(colour: impl Color, alignment: HPos) -> TextStyle<'static> {
+    FONT.into_font().color(&colour).pos(Pos::new(alignment, VPos::Center))
+}
+
+/// Of every drawing, in pixels. The page scales it to its column.
+pub(super) const WIDTH: u32 = 520;
+/// The browser picks the font.
+pub(super) const FONT: (&str, u32) = ("sans-serif", 15);
+pub(super) const GRID: RGBColor = RGBColor(0xdd, 0xe1, 0xe5);
+
+/// Each is dark enough for a white letter.
+const COLOURS: [RGBColor; 10] = [
+    RGBColor(0x00, 0x72, 0xb2),
+    RGBColor(0xd5, 0x5e, 0x00),
+    RGBColor(0x00, 0x80, 0x5f),
+    RGBColor(0xb0, 0x41, 0x8a),
+    RGBColor(0x8a, 0x6a, 0x00),
+    RGBColor(0x3a, 0x3f, 0x45),
+    RGBColor(0x3f, 0x9f, 0xd8),
+    RGBColor(0x8c, 0x5a, 0x3c),
+    RGBColor(0x6a, 0x4f, 0xc0),
+    RGBColor(0xa1, 0x1f, 0x3f),
+];

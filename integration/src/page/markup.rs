@@ -1,4 +1,4 @@
-//! Writing elements. Every element that is opened is closed and every text is escaped, because there is no other way to write.
+//! Writes HTML. Every element is closed, and every text is escaped.
 
 /// Elements written so far.
 #[derive(Debug, Default)]
@@ -30,16 +30,13 @@ impl Markup {
 
     /// What somebody wrote, as it is to be read.
     pub(super) fn text(&mut self, text: &str) {
-        for character in text.chars() {
+        for character in printable(text).chars() {
             match character {
                 '&' => self.text.push_str("&amp;"),
                 '<' => self.text.push_str("&lt;"),
                 '>' => self.text.push_str("&gt;"),
                 '"' => self.text.push_str("&quot;"),
                 '\'' => self.text.push_str("&#39;"),
-                '\n' | '\t' => self.text.push(character),
-                // Not allowed in a document, not even escaped.
-                _ if character.is_control() => self.text.push(char::REPLACEMENT_CHARACTER),
                 _ => self.text.push(character),
             }
         }
@@ -55,6 +52,11 @@ impl Markup {
         self.text.push_str("<style>\n");
         self.text.push_str(sheet);
         self.text.push_str("</style>\n");
+    }
+
+    /// A drawing of `plotters`, which has escaped its texts.
+    pub(super) fn svg(&mut self, drawing: &str) {
+        self.text.push_str(drawing);
     }
 
     /// The whole document.
@@ -73,4 +75,9 @@ impl Markup {
             self.text.push('"');
         }
     }
+}
+
+/// Replaces the control characters that a document may not hold, even escaped. `plotters` passes them through.
+pub(super) fn printable(text: &str) -> String {
+    text.replace(|character: char| character.is_control() && !matches!(character, '\n' | '\t'), "\u{fffd}")
 }

@@ -1,7 +1,7 @@
 //! The HTML page of `bench lan`.
 
 use super::{LanReport, SigningPoint, ThroughputPoint};
-use crate::page::{Axis, Chart, Line as Bound, Page, Section, Series};
+use crate::page::{Axis, Bound, Chart, Page, Section, Series};
 
 /// Figures 6.12 and 6.13.
 pub(super) fn page(report: &LanReport) -> String {
@@ -43,7 +43,8 @@ fn throughput(title: &str, points: &[&ThroughputPoint]) -> Chart {
         chart.series.push(Series::line(&name, pairs.collect()));
         let bound: Vec<_> = of_size().filter_map(|point| Some((point.receivers as f64, point.bound_per_s?))).collect();
         if !bound.is_empty() {
-            chart.bounds.push(Bound::through(&format!("bound of {name}"), bound).of(&name));
+            let series = chart.series.len() - 1;
+            chart.bounds.push(Bound { name: format!("bound of {name}"), series, points: bound });
         }
     }
     chart

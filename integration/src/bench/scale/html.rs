@@ -1,7 +1,7 @@
 //! The HTML page of `bench scale`.
 
 use super::{Curve, ScaleReport, describe};
-use crate::page::{Axis, Chart, Line as Bound, Page, Part, Section, Series};
+use crate::page::{Axis, Bound, Chart, Page, Part, Section, Series};
 
 /// The curves, each with its line.
 pub(super) fn page(report: &ScaleReport) -> String {
@@ -16,7 +16,7 @@ pub(super) fn page(report: &ScaleReport) -> String {
         let measured: Vec<_> = points.iter().filter_map(|point| Some((point.x, point.cpu_us_per_envelope?))).collect();
         if let (Some(line), Some(first), Some(last)) = (line, measured.first(), measured.last()) {
             let ends = [first.0, last.0].map(|x| (x, line.at(x)));
-            chart.bounds.push(Bound::through("fitted line", ends.to_vec()).of("measured"));
+            chart.bounds.push(Bound { name: "fitted line".to_owned(), series: 0, points: ends.to_vec() });
         }
         chart.series.push(Series::line("measured", measured));
         section.parts.push(chart.into());
