@@ -47,7 +47,7 @@ pub fn deb(programs: &Path, out: &Path) -> anyhow::Result<PathBuf> {
         copy(&tree().join("configs").join(name), &unit)?;
         replace(&unit, &[("/usr/local/bin/", "/usr/bin/")])?;
     }
-    copy(&tree().join("packaging/debian"), &at("DEBIAN"))?;
+    copy(&tree().join("orderer-node/debian"), &at("DEBIAN"))?;
     let own = |_| run(Command::new("dpkg").arg("--print-architecture"));
     let architecture = Architecture::of(programs).map(|it| it.debian.to_owned()).or_else(own)?;
     let libc = run(Command::new("getconf").arg("GNU_LIBC_VERSION"))?.replace("glibc ", "");
