@@ -13,15 +13,15 @@ permissions:
 jobs:
   long:
     name: ${{ matrix.part }}
-    # The image's C library is older than that of 24.04.
-    runs-on: ${{ contains(fromJSON('["packages", "image", "arm64"]'), matrix.part) && 'ubuntu-22.04' || 'ubuntu-24.04' }}
+    # The workflow `release` builds the packages on 22.04.
+    runs-on: ${{ matrix.part == 'packages' && 'ubuntu-22.04' || 'ubuntu-24.04' }}
     timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
         part:
           [suite, slow, serving, idle-machine, optimised, campaigns, recovery, upgrade, seeds, mutants, lives, odd-updates, fuzz,
-           install, packages, image, arm64, generated, doc, oldest-rust, advisories]
+           install, packages, newest, image, arm64, generated, doc, oldest-rust, advisories]
     env:
       PART: ${{ matrix.part }}
     steps:
@@ -54,16 +54,25 @@ jobs:
         with:
           node-version: 26
 
-      - if: contains(fromJSON('["packages", "image", "arm64"]'), matrix.part)
-        uses: ./.github/actions/image-tools
-
-      - name: Install the tools for arm64, and let tests run as root
-        if: contains(fromJSON('["image", "arm64"]'), matrix.part)
+      - name: Install the tools for packages
+        if: matrix.part == 'packages'
         run: |
-          sudo apt-get install --yes --no-install-recommends qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
-          rustup target add aarch64-unknown-linux-gnu
+          sudo apt-get update && sudo apt-get install --yes dpkg-dev podman
+          cargo install --locked cargo-deb --version 3.8.0
+
+      - name: Install the tools for the image, and let tests run as root
+        if: matrix.part == 'image'
+        run: |
+          sudo apt-get update && sudo apt-get install --yes podman umoci
           # Only root can become the image's user.
           echo "CARGO_TARGET_X86_64_UNKNOWN_LINUX_GNU_RUNNER=sudo --preserve-env env PATH=$PATH" >>"$GITHUB_ENV"
+
+      - name: Install the tools for arm64
+        if: matrix.part == 'arm64'
+        run: |
+          sudo apt-get update
+          sudo apt-get install --yes --no-install-recommends qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          rustup target add aarch64-unknown-linux-gnu
 
       - name: Install the oldest Rust
         if: matrix.part == 'oldest-rust'

@@ -36,13 +36,14 @@ jobs:
         # The programs need a C library at least as new as that of this machine.
         machine: [ubuntu-22.04, ubuntu-22.04-arm]
     runs-on: ${{ matrix.machine }}
-    timeout-minutes: 90
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: ./.github/actions/image-tools
-      - run: cargo run --locked -p packaging
+      - run: sudo apt-get update && sudo apt-get install --yes dpkg-dev podman
+      - run: cargo install --locked cargo-deb --version 3.8.0
+      - run: .ci/package
       - uses: actions/upload-artifact@v7
         with:
           name: packages-${{ matrix.machine }}

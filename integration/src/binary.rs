@@ -9,6 +9,9 @@ use std::sync::OnceLock;
 
 use anyhow::{Context as _, bail, ensure};
 
+/// The programs of a release.
+pub const PROGRAMS: [&str; 3] = ["orderer", "frontend-shim", "channel"];
+
 /// The `orderer` program.
 ///
 /// # Errors
@@ -46,10 +49,7 @@ fn build() -> anyhow::Result<PathBuf> {
     let target = profile.parent().context("the profile's folder is in a target folder")?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command
-        .args(["build", "--quiet", "--bin", "orderer", "--bin", "frontend-shim"])
-        .args(["--bin", "channel"])
-        .current_dir(workspace());
+    command.args(["build", "--quiet"]).args(PROGRAMS.map(|name| format!("--bin={name}"))).current_dir(workspace());
     // The variable could be relative to where cargo was started.
     command.env("CARGO_TARGET_DIR", target);
     if let Some(name) = profile.file_name().filter(|name| *name != "debug") {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -193,6 +193,17 @@ pub(crate) async fn wait_until_ready<F: Future<Output = bool>>(
         tokio::time::sleep(POLL).await;
     }
     Ok(true)
+}
+
+/// Runs a command to its end, and returns its standard output without surrounding white space.
+///
+/// # Errors
+/// The command cannot be started, or fails.
+pub fn run(command: &mut Command) -> anyhow::Result<String> {
+    let output = command.stderr(Stdio::inherit()).output().with_context(|| format!("cannot run {command:?}"))?;
+    let printed = String::from_utf8_lossy(&output.stdout).trim().to_owned();
+    ensure!(output.status.success(), "{command:?} ended with {}\n{printed}", output.status);
+    Ok(printed)
 }
 
 /// The text of a log file; empty if there is none.

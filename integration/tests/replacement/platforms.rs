@@ -1,16 +1,17 @@
 //! Nodes run from the unpacked image, and on another kind of processor.
 //!
-//! `ARM64_BIN` names a folder with programs for arm64. `.ci/long arm64` builds them.
+//! `OCI_ARCHIVE` names the file of the image, and `ARM64_BIN` a folder with programs for arm64. The parts `image` and
+//! `arm64` of `.ci/long` build them.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use integration::binary::programs;
+use integration::binary::PROGRAMS;
 use integration::folder;
+use integration::process::run;
 use nix::sys::signal::Signal;
-use packaging::{PROGRAMS, has_image_tools, image, run};
 use serde_json::Value;
 
 use crate::admin::join;
@@ -19,11 +20,12 @@ use crate::orderers::{CHANNEL, Orderers};
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: image"]
 async fn a_node_orders_from_the_image_as_its_user_by_its_own_command_and_by_a_start_script() {
-    if !has_image_tools() || !nix::unistd::geteuid().is_root() {
-        return skips::missing("a node from the image needs root, mmdebstrap and umoci");
-    }
+    let can_unpack = nix::unistd::geteuid().is_root() && run(Command::new("umoci").arg("--version")).is_ok();
+    let Some(archive) = std::env::var_os("OCI_ARCHIVE").filter(|_| can_unpack) else {
+        return skips::missing("a node from the image needs root, umoci, and the image's file in OCI_ARCHIVE");
+    };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
-    let (root, process) = unpack(programs().unwrap(), orderers.file("image").as_ref());
+    let (root, process) = unpack(archive.as_ref(), orderers.file("image").as_ref());
     let keys = root.join("var/hyperledger/orderer");
     for part in ["msp", "tls"] {
         folder::copy(&orderers.keys.orderer(4).join(part), &keys.join(part)).unwrap();
@@ -64,15 +66,15 @@ async fn a_node_orders_from_the_image_as_its_user_by_its_own_command_and_by_a_st
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: arm64"]
-async fn two_nodes_from_the_image_for_arm64_order_equal_blocks_with_two_others_and_data_moves_between_them() {
-    let Some(programs) = std::env::var_os("ARM64_BIN").filter(|_| has_image_tools()) else {
-        return skips::missing("ARM64_BIN names no folder with programs for arm64, or mmdebstrap or umoci is missing");
+async fn two_nodes_for_arm64_order_equal_blocks_with_two_others_and_data_moves_between_them() {
+    let Some(programs) = std::env::var_os("ARM64_BIN").map(PathBuf::from) else {
+        return skips::missing("ARM64_BIN names no folder with programs for arm64");
     };
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
-    let (root, _) = unpack(programs.as_ref(), orderers.file("image").as_ref());
     let emulated = || {
         let mut command = Command::new("/usr/bin/qemu-aarch64");
-        command.arg("-L").arg(&root).arg(root.join("usr/local/bin/orderer"));
+        // Debian and Ubuntu keep the libraries of their cross compiler there.
+        command.args(["-L", "/usr/aarch64-linux-gnu"]).arg(programs.join("orderer"));
         command
     };
     orderers.start_and_join(&[1, 2]).await;
@@ -98,14 +100,13 @@ async fn two_nodes_from_the_image_for_arm64_order_equal_blocks_with_two_others_a
     (1..=4).for_each(|id| assert!(!orderers.said(id).contains("state that is not the quorum's")));
 }
 
-/// Builds the image of these programs and unpacks it. Returns its root, and the process that an engine would start.
-fn unpack(programs: &Path, dir: &Path) -> (PathBuf, Value) {
+/// Unpacks an image. Returns its root, and the process that an engine would start.
+fn unpack(archive: &Path, dir: &Path) -> (PathBuf, Value) {
     fs::create_dir_all(dir.join("layout")).unwrap();
-    let archive = tokio::task::block_in_place(|| image(programs, dir)).unwrap();
     run(Command::new("tar").arg("-xf").arg(archive).current_dir(dir.join("layout"))).unwrap();
     let mut umoci = Command::new("umoci");
-    umoci.arg("unpack").args((!nix::unistd::geteuid().is_root()).then_some("--rootless"));
-    run(umoci.args([concat!("--image=layout:", env!("CARGO_PKG_VERSION")), "bundle"]).current_dir(dir)).unwrap();
+    umoci.args(["unpack", concat!("--image=layout:", env!("CARGO_PKG_VERSION")), "bundle"]);
+    run(umoci.current_dir(dir)).unwrap();
     let mut bundle: Value = serde_json::from_slice(&fs::read(dir.join("bundle/config.json")).unwrap()).unwrap();
     (dir.join("bundle/rootfs"), bundle["process"].take())
 }

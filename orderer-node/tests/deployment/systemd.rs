@@ -5,8 +5,8 @@ use std::process::Command;
 
 use skips::deadline::InTime as _;
 
-use super::understood;
 use super::unit::Unit;
+use super::{config, tree, understood};
 
 #[test]
 fn it_calls_a_command_that_the_program_has() {
@@ -75,4 +75,12 @@ fn it_is_started_again_however_long_a_fault_lasts() {
     assert_eq!(unit.all("Install", "WantedBy"), ["multi-user.target"]);
     // Its clients alone may be this many.
     assert!(number("Service", "LimitNOFILE") > replica_host::net::listener::GRPC_CONNECTIONS_MAX as u32);
+}
+
+#[test]
+fn the_units_of_the_debian_package_differ_only_in_the_folder_of_the_programs() {
+    for name in ["orderer.service", "frontend-shim.service"] {
+        let packaged = std::fs::read_to_string(tree().join("orderer-node/debian").join(name)).unwrap();
+        assert_eq!(packaged, config(name).replace("/usr/local/bin/", "/usr/bin/"), "orderer-node/debian/{name}");
+    }
 }

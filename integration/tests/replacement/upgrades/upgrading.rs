@@ -7,6 +7,7 @@ use std::fs;
 use std::process::Command;
 
 use integration::binary::{programs, workspace};
+use integration::process::run;
 use nix::sys::signal::Signal;
 
 use crate::orderers::Orderers;
@@ -34,7 +35,7 @@ pub async fn follow(orderers: &mut Orderers, procedure: &str, id: u16) -> String
                 assert!(!line.contains(" /"), "this would leave the node's folder: {line}");
                 let mut shell = Command::new("sh");
                 shell.arg("-uc").arg(format!("PATH=$PWD/bin:$PATH; release=release; {line}"));
-                printed += &packaging::run(shell.current_dir(&root).envs(orderers.environment(id))).unwrap();
+                printed += &run(shell.current_dir(&root).envs(orderers.environment(id))).unwrap();
             }
         }
     }

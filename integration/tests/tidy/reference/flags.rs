@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::process::Command;
 
-use integration::binary::programs;
-use packaging::PROGRAMS;
+use integration::binary::{PROGRAMS, programs};
 use skips::deadline::InTime as _;
 use skips::reference::{check, quoted, table};
 
