@@ -47,7 +47,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Resul
     check_effect(&current, next, report).context("would be refused whoever signs it")?;
     let change = ConfigChange::evaluate(&current, &envelope, expiry).context("would be refused now")?;
     let next = change.check_orderable().context("would be refused now")?;
-    describe_authors(&current, &next, (&change.proposed().signers(), outcome.changed()), report);
+    describe_authors(&current, &next, &change.proposed().signers(), outcome.changed(), report);
     check_consenters(&current, &next, report);
     check_members(&current, &next, report);
     describe_sender(&current, &bytes, report)?;
@@ -55,7 +55,7 @@ pub(crate) fn run(arguments: &ExplainArgs, report: &mut Report) -> anyhow::Resul
     Ok(())
 }
 
-/// Whether the file as it is could be sent: its outer envelope needs the signature of a writer.
+/// Reports whether the file could be sent as it is: its outer envelope needs the signature of a writer.
 fn describe_sender(current: &Bundle, bytes: &bytes::Bytes, report: &mut Report) -> anyhow::Result<()> {
     let envelope = Envelope::decode(bytes.clone()).ok().filter(|envelope| !envelope.signature().is_empty());
     let Some(envelope) = envelope else {

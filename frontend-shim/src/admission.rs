@@ -57,14 +57,13 @@ pub struct Admitted {
     pub what: Admissible,
 }
 
-/// The kinds of admitted envelopes.
 #[derive(Clone, Debug)]
 pub enum Admissible {
     /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
     Ordinary(Order),
     /// A configuration update, with the CONFIG envelope that is ordered in its place.
     Update(Box<WrappedUpdate>),
-    /// A copy of a configuration update that is in force. Nothing is ordered for it.
+    /// A copy of a configuration update that is already in force. The client gets SUCCESS, and nothing is ordered.
     UpdateInForce,
 }
 
@@ -122,7 +121,7 @@ pub struct Rules<'a> {
 
 /// The result of validating an envelope.
 #[derive(Debug)]
-pub struct Judged {
+pub struct ValidationResult {
     /// The channel that the envelope names, if this process has it.
     pub channel: Option<Arc<Channel>>,
     /// The envelope's header type; `None` if the envelope does not parse.
@@ -131,19 +130,20 @@ pub struct Judged {
     pub verdict: Result<Admitted, Refusal>,
 }
 
-/// Validates these envelopes in order, and verifies their signatures as one batch. It blocks for that long, and for
-/// milliseconds on a configuration update.
+/// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread for the
+/// verification, and for milliseconds on a configuration update.
 #[must_use]
-pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<Judged> {
+pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
     let mut validations: Vec<Validation> =
         envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
     Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
-    let judged = validations.into_iter().map(Validation::close).collect();
+    let results = validations.into_iter().map(Validation::close).collect();
     report_disagreement();
-    judged
+    results
 }
 
-/// Logs one error if the precomputed tables and the library have disagreed about a signature.
+/// Logs an error, once per process, if the precomputed P-256 tables and the crypto library have disagreed about a
+/// signature.
 pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
@@ -196,7 +196,7 @@ impl Validation {
         let header_type = Some(envelope.header_type());
         let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
         let contents = match &channel {
-            // Anybody may get this answer, so it leaves the details to the operator's status report.
+            // Anybody may get this answer, so it gives no details. The operator finds them in the status report.
             None if channels.is_expected(envelope.channel_id()) => {
                 Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
             }
@@ -216,15 +216,15 @@ impl Validation {
         }
     }
 
-    fn close(self) -> Judged {
+    fn close(self) -> ValidationResult {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
                 Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
                 Contents::Update(update) => update,
             };
             if let Err(refusal) = check_ready(&channel, what.is_update()) {
-                // Another orderer may accept the envelope, which then arrives again in a request. Remember it, so that
-                // this node need not verify it again while it tries to catch up.
+                // Another orderer may accept the envelope, which then reaches this node again in a request. Cache the
+                // envelope, so that this node need not verify it twice while it catches up.
                 copies::keep(&channel, &what);
                 return Err(refusal);
             }
@@ -234,7 +234,7 @@ impl Validation {
             Some(channel) => final_only_if_served(channel, refusal),
             None => refusal,
         });
-        Judged { channel: self.channel, header_type: self.header_type, verdict }
+        ValidationResult { channel: self.channel, header_type: self.header_type, verdict }
     }
 }
 
@@ -336,15 +336,16 @@ fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     }
 }
 
-/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. It keeps the verdict's code,
-/// which `orderer restore` reads, but leaves out the verdict's cause, because anybody may get this answer.
+/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. If the channel is not served,
+/// the text carries the reason's code, which `orderer restore` reads. The reason's details are left out, because
+/// anybody may get this answer.
 fn reject_paused(channel: &Channel, info: &str) -> Refusal {
     let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
     Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
 }
 
-/// The refusal for a failed submission. [`SubmitError`] is released and has no variant for a blocked channel, so the
-/// cause and the remedy come from the channel's verdict.
+/// The refusal for a failed submission. [`SubmitError`] is a published interface, and has no variant for a channel
+/// whose nodes ignore our requests. So that cause and its remedy come from the channel's serving verdict.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
         Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
@@ -352,8 +353,9 @@ pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal
     }
 }
 
-/// Checks that this process can take an envelope for the channel. The channel's verdict decides first. A program that
-/// builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked too.
+/// Checks that this process can take an envelope for the channel. The channel's serving verdict decides first. A
+/// program that builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked
+/// too.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(verdict) = channel.refusal(is_update) {
         return Err(reject_unserved(channel, &verdict));
@@ -514,7 +516,7 @@ mod tests {
         Timing { authentication, ..Timing::default() }
     }
 
-    fn judge(channels: &Channels, envelope: &[u8]) -> Judged {
+    fn judge(channels: &Channels, envelope: &[u8]) -> ValidationResult {
         let rules = Rules { signer: None, moment: without_expiry().moment() };
         judge_all(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
     }
@@ -526,7 +528,7 @@ mod tests {
         channel.known().enable();
         channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
         let mut forged = PERMITTED.to_vec();
-        // The signature is the last field.
+        // Corrupt the signature, which is the envelope's last field.
         *forged.last_mut().unwrap() ^= 1;
         let digest_after_refusal = |envelope: &[u8]| {
             assert_eq!(judge(&channels, envelope).verdict.unwrap_err().status, Status::ServiceUnavailable);

@@ -17,8 +17,8 @@ pub use value::{Lines, value_lines};
 
 use crate::report::time;
 
-/// Where a report goes. It can be far longer than the file that it describes, so it is written line by line. A writer
-/// that can fail keeps its own error.
+/// The destination of a report. A report can be far longer than the file that it describes, so it is written line by
+/// line. Write errors are ignored, so a writer that can fail must remember its error.
 pub type Report<'a> = dyn fmt::Write + 'a;
 
 /// Appends a line to a report.
@@ -30,7 +30,7 @@ macro_rules! report_line {
 }
 pub use report_line as line;
 
-/// `OrdererMSP/o1.orderer.example.com` out of a marshalled `SerializedIdentity`.
+/// Names the identity in a marshalled `SerializedIdentity`, such as `OrdererMSP/o1.orderer.example.com`.
 pub fn identity(serialised: &[u8]) -> String {
     match SerializedIdentity::decode(serialised) {
         _ if serialised.is_empty() => "nobody".to_owned(),
@@ -49,13 +49,13 @@ pub fn name(certificate: &Certificate) -> &str {
     parts.last().unwrap_or(subject)
 }
 
-/// The first octets of SHA-256 over the public key.
+/// A short fingerprint of a certificate's public key: the first octets of its SHA-256, in hexadecimal.
 pub fn fingerprint(certificate: &Certificate) -> String {
     let hash = Sha256::digest(certificate.spki_der());
     hex::encode(&hash[..FINGERPRINT_OCTETS])
 }
 
-/// `until 2036-11-18`, or that it has expired.
+/// A certificate's expiry in words: `until 2036-11-18`, or `EXPIRED on` that date.
 pub fn expiry(certificate: &Certificate) -> String {
     let end = certificate.not_after_unix_s();
     let date = time::date(end);

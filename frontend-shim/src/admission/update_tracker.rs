@@ -31,7 +31,7 @@ pub(crate) struct UpdateTracker {
     quota: Arc<Semaphore>,
 }
 
-/// An update whose outcome is awaited.
+/// A submitted update whose client waits for the outcome, with all that is needed to wrap the update again.
 #[derive(Clone)]
 struct Tracked {
     channel: Arc<Channel>,
@@ -42,14 +42,14 @@ struct Tracked {
 }
 
 /// What has become of an update, now that the configuration that it was wrapped for has been replaced.
-enum Fate {
+enum UpdateOutcome {
     /// The config block with this number holds the update.
     InForce(u64),
     /// The ledger does not show the outcome yet.
     Unknown,
-    /// Another update came first, and this one is still valid.
+    /// Another update came first, but the tracked update is still valid and has been wrapped again.
     Overtaken(Box<WrappedUpdate>),
-    /// Another update came first, and this one is refused under the new configuration.
+    /// Another update came first, and the tracked update is invalid under the new configuration.
     Refused(Refusal),
 }
 
@@ -67,8 +67,8 @@ impl UpdateTracker {
         timing: Timing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        // Both envelopes are kept, so both are charged. No update exceeds the whole quota: nothing above 4 MiB is
-        // wrapped.
+        // The update and its CONFIG envelope are both kept, so both are charged. No update exceeds the whole quota:
+        // nothing above 4 MiB is wrapped.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are in progress, try again later";
@@ -86,23 +86,24 @@ impl UpdateTracker {
 }
 
 impl Tracked {
-    /// Returns the number of the config block that holds the update.
+    /// Submits the update, and again whenever another update overtakes it. Returns the number of the config block that
+    /// holds the update.
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {
         self.submit_and_wait().await?;
         loop {
             // Read the state before the ledger, so that the last look at a closed channel sees all its blocks.
             let is_closed = self.channel.state() == ChannelState::Closed;
             let tracked = self.clone();
-            match tokio::task::spawn_blocking(move || tracked.fate()).await.map_err(|_| unknown_outcome())? {
-                Fate::InForce(block) => return Ok(block),
-                Fate::Unknown if is_closed => return Err(unknown_outcome()),
-                Fate::Unknown => sleep(LEDGER_CHECKED_AFTER).await,
-                Fate::Overtaken(_) | Fate::Refused(_) if is_closed => {
+            match tokio::task::spawn_blocking(move || tracked.outcome()).await.map_err(|_| unknown_outcome())? {
+                UpdateOutcome::InForce(block) => return Ok(block),
+                UpdateOutcome::Unknown if is_closed => return Err(unknown_outcome()),
+                UpdateOutcome::Unknown => sleep(LEDGER_CHECKED_AFTER).await,
+                UpdateOutcome::Overtaken(_) | UpdateOutcome::Refused(_) if is_closed => {
                     let why = "another config update came first, and this orderer has left the channel";
                     return Err(reject_here(self.channel.id().as_str(), why));
                 }
-                Fate::Refused(refusal) => return Err(final_only_if_served(&self.channel, refusal)),
-                Fate::Overtaken(update) => {
+                UpdateOutcome::Refused(refusal) => return Err(final_only_if_served(&self.channel, refusal)),
+                UpdateOutcome::Overtaken(update) => {
                     self.update = *update;
                     self.log_resubmission();
                     self.submit_and_wait().await?;
@@ -111,8 +112,8 @@ impl Tracked {
         }
     }
 
-    /// Succeeds when the channel has a newer configuration or is closed. The nodes need not confirm the submission for
-    /// that: an update that removes a node may be decided before that node has answered.
+    /// Submits the update, and waits until the channel has a newer configuration or is closed. The nodes need not
+    /// confirm the submission: an update that removes a node may be decided before that node has answered.
     async fn submit_and_wait(&self) -> Result<(), Refusal> {
         let error = tokio::select! {
             biased;
@@ -126,8 +127,8 @@ impl Tracked {
         })
     }
 
-    /// Submits the update. One that changes the consenters first gets a trial, so that a channel moves only to a group
-    /// that can decide.
+    /// Submits the update. An update that changes the consenters first gets a trial, so that a channel moves only to a
+    /// group that can decide.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
         if let Some(next) = &self.update.moves_to {
@@ -153,20 +154,22 @@ impl Tracked {
 
     /// Finds out what became of the update. Reads the ledger and evaluates the update, which is too slow for an async
     /// task.
-    fn fate(&self) -> Fate {
+    fn outcome(&self) -> UpdateOutcome {
         let (config, first_new) = (self.channel.config(), self.update.sequence.saturating_add(1));
         let recent = self.channel.recent_updates(config.sequence().max(first_new));
-        let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else { return Fate::Unknown };
-        // Another frontend may have wrapped the same update.
+        let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else {
+            return UpdateOutcome::Unknown;
+        };
+        // Match by the content of the change, because another frontend may have wrapped the same update.
         if let Some(applied) = recent.iter().find(|it| it.sequence >= first_new && it.is_same_change(&digests)) {
-            return Fate::InForce(applied.block);
+            return UpdateOutcome::InForce(applied.block);
         }
         if recent.iter().all(|applied| applied.sequence != first_new) {
-            return Fate::Unknown;
+            return UpdateOutcome::Unknown;
         }
         match wrap_update_at(&self.channel, &config, &self.update.update, &*self.signer, self.timing.moment()) {
-            Ok(again) => Fate::Overtaken(Box::new(again)),
-            Err(refusal) => Fate::Refused(refusal),
+            Ok(again) => UpdateOutcome::Overtaken(Box::new(again)),
+            Err(refusal) => UpdateOutcome::Refused(refusal),
         }
     }
 

@@ -8,7 +8,7 @@
 //! read its answers. An envelope that waits for capacity is validated as soon as it gets it, even if the client reads
 //! no answers, so no client can hold quota that others need.
 //!
-//! Each envelope has one deadline, from its arrival, for all of these steps. That of a configuration update is later,
+//! Each envelope has one deadline, from its arrival, for all of these steps. For a configuration update it is later,
 //! because its answer waits for its block.
 //!
 //! The first answer other than SUCCESS ends the stream. Nothing after a refused envelope is submitted, but envelopes
@@ -45,9 +45,10 @@ pub use crate::admission::order::{Order, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{
-    Admissible, Admitted, Judged, Refusal, Signer, check_ready, copies, reject_submitted, reject_without_signer,
+    Admissible, Admitted, Refusal, Signer, ValidationResult, check_ready, copies, reject_submitted,
+    reject_without_signer,
 };
-use crate::api::received::{Authorisation, Received, UnderWay};
+use crate::api::received::{Authorisation, InFlightShare, Received};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
@@ -74,7 +75,7 @@ pub struct BroadcastHandler {
     client: Arc<str>,
 }
 
-/// A pool with the queue of one handler, whose envelopes are all validated by the same rules.
+/// A validation pool with one handler's queue. All envelopes in a queue are validated by the same rules.
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
@@ -109,7 +110,7 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Validates creators by these rules.
+    /// Sets whether creators with expired certificates are refused (Fabric's `General.Authentication`).
     #[must_use]
     pub fn authenticating(mut self, authentication: Authentication) -> Self {
         self.timing.authentication = authentication;
@@ -123,19 +124,20 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Changed rules need a new queue, because a batch is validated by one set of rules.
+    /// Gives the handler new validation queues. Changed rules need that, because a whole batch is validated by one set
+    /// of rules.
     fn with_own_queue(mut self) -> Self {
         (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
         self
     }
 
-    /// The pool that validates for all streams.
+    /// The validation pool for envelopes of ordinary length, which Deliver uses too.
     pub(crate) const fn pool(&self) -> &ValidationPool {
         &self.ordinary.pool
     }
 
-    /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s; an error is passed on from the
-    /// client's side.
+    /// Answers the envelopes of one stream. Items are encoded `BroadcastResponse`s. An error in `envelopes` is passed
+    /// on after the last answer.
     pub fn answer<R, E>(&self, envelopes: R) -> Answers<R, E>
     where
         R: Stream<Item = Result<Bytes, E>> + Unpin,
@@ -143,7 +145,8 @@ impl BroadcastHandler {
         Arc::new(self.clone()).answer_received(envelopes, Authorisation::default())
     }
 
-    /// Like `answer`, for messages from a connection.
+    /// Answers the envelopes of one stream of a client connection. `authorisation` records when the connection's first
+    /// envelope is accepted.
     pub(crate) fn answer_received<R, E>(self: Arc<Self>, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self,
@@ -151,7 +154,7 @@ impl BroadcastHandler {
             caller: None,
             tracer: None,
             envelopes: Some(envelopes),
-            entering: None,
+            awaiting_capacity: None,
             validated: InOrder::Empty,
             waiting: InOrder::Empty,
             broken: VecDeque::new(),
@@ -172,13 +175,20 @@ impl BroadcastHandler {
     fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
         self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
         let with = CountedWith::Unknown(self.counters.clone());
-        let handling = Handling { with, header_type: None, times: BroadcastTimes::default(), trace };
-        Box::pin(std::future::ready(Validated { verdict: Err(refusal), handling, entry: None, digest: None }))
+        let telemetry = Telemetry { with, header_type: None, times: BroadcastTimes::default(), trace };
+        Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
 
-    /// Validates an envelope as soon as there is capacity, or refuses it while its client can still try another
-    /// orderer. Until then it counts as in flight.
-    fn validate_in_turn(&self, bytes: Bytes, in_flight: UnderWay, deadline: Instant, trace: Traced) -> Entering {
+    /// Validates an envelope as soon as the pool has capacity. At `deadline` the envelope is refused as overloaded,
+    /// while its client can still try another orderer. The envelope holds its share of the message quota while it
+    /// waits.
+    fn validate_in_turn(
+        &self,
+        bytes: Bytes,
+        in_flight: InFlightShare,
+        deadline: Instant,
+        trace: Traced,
+    ) -> AwaitingCapacity {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
             let permit = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
@@ -199,11 +209,11 @@ impl BroadcastHandler {
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
         let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        // Admitting a copy of a known envelope here costs less than the trip to the pool.
+        // Admitting a copy of an already validated envelope in this task costs less than the trip to the pool.
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
         let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
         // Leave refusals to the pool: logging one may need a signature verification.
-        let validating = match copy.filter(|(judged, _)| judged.verdict.is_ok()) {
+        let validating = match copy.filter(|(validation, _)| validation.verdict.is_ok()) {
             Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
         };
@@ -215,13 +225,14 @@ impl BroadcastHandler {
                     Validation::Deferred(result) => result.await,
                 }
             };
-            let refused = |refusal| Verdict::from(Judged { channel: None, header_type: None, verdict: Err(refusal) });
-            let Verdict { judged, entry, digest } = match timeout_at(deadline, finishing).await {
+            let refused =
+                |refusal| Verdict::from(ValidationResult { channel: None, header_type: None, verdict: Err(refusal) });
+            let Verdict { validation, entry, digest } = match timeout_at(deadline, finishing).await {
                 Ok(Some(result)) => result,
                 Ok(None) => refused(Refusal::new(Status::InternalServerError, "the message could not be judged")),
                 Err(_) => refused(SubmitError::Overloaded.into()),
             };
-            let Judged { channel, header_type, verdict } = judged;
+            let ValidationResult { channel, header_type, verdict } = validation;
             let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
@@ -232,7 +243,7 @@ impl BroadcastHandler {
                 }
             }
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, handling: Handling { with, header_type, times, trace }, entry, digest }
+            Validated { verdict, telemetry: Telemetry { with, header_type, times, trace }, entry, digest }
         })
     }
 
@@ -249,13 +260,15 @@ impl BroadcastHandler {
 
     fn submit(
         &self,
-        source: (u64, Option<EnvelopeDigest>),
+        connection: u64,
+        digest: Option<EnvelopeDigest>,
         admitted: Admitted,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
-                // Allow time for the trial: its refusal names the remedy, so the client must get it.
+                // A change of consenters gets extra time for its trial. The trial's refusal names the remedy, so the
+                // client must get that refusal instead of a timeout.
                 let trial = if update.moves_to.is_some() { trial::TIME_MAX } else { Duration::ZERO };
                 let deadline = deadline + trial + UPDATE_DECISION_WAIT;
                 return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
@@ -265,13 +278,13 @@ impl BroadcastHandler {
             (Admissible::Ordinary(order), _) => order,
         };
         let channel = admitted.channel;
-        let submitted = self.submit.submit_digested(source, (channel.id(), order), deadline);
+        let submitted = self.submit.submit_digested(connection, digest, channel.id(), order, deadline);
         Box::pin(async move { submitted.await.map_err(|error| reject_submitted(&channel, error)) })
     }
 }
 
 /// The labels and times for an envelope's metrics, and its trace.
-struct Handling {
+struct Telemetry {
     with: CountedWith,
     header_type: Option<i32>,
     times: BroadcastTimes,
@@ -283,7 +296,7 @@ type Traced = Option<Box<OpenTrace>>;
 struct Validated {
     /// The admitted envelope with the deadline of its answer, or the refusal.
     verdict: Result<(Admitted, Instant), Refusal>,
-    handling: Handling,
+    telemetry: Telemetry,
     /// The entry for the audit log, if the envelope is a config update.
     entry: Option<Box<Entry>>,
     digest: Option<EnvelopeDigest>,
@@ -292,31 +305,33 @@ struct Validated {
 /// The final result for an envelope.
 struct Outcome {
     result: Result<(), Refusal>,
-    handling: Handling,
+    telemetry: Telemetry,
     call: Option<Box<Call>>,
-    /// Whether the envelope is a valid update that was not in force yet. Anybody can send a copy of an update that is.
+    /// Whether the envelope is a valid update that was not in force yet. The audit log needs this, because anybody can
+    /// replay an update that is in force.
     is_new_update: bool,
 }
 
 /// A task that waits for pool capacity for an envelope, and then returns the future of its validation.
-type Entering = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
+type AwaitingCapacity = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
 pub struct Answers<R, E> {
     handler: Arc<BroadcastHandler>,
     authorisation: Authorisation,
-    /// The caller that the audit log names for the stream's config updates. Without a caller they get no entry here.
+    /// The caller that the audit log names for the stream's config updates. Without a caller the stream writes no audit
+    /// entries.
     caller: Option<Arc<Caller>>,
     tracer: Option<CallTracer>,
     /// The client's envelopes. `None` once nothing more is read.
     envelopes: Option<R>,
-    /// The last envelope that was read, if there was no capacity for it.
-    entering: Option<Entering>,
+    /// The task that waits for pool capacity for the last envelope read. The stream is not read meanwhile.
+    awaiting_capacity: Option<AwaitingCapacity>,
     /// The envelopes in validation, in order of arrival.
     validated: InOrder<Validated>,
     /// The submitted envelopes, then any refusal that ends the stream.
     waiting: InOrder<Outcome>,
-    /// The error of the client's side, passed on after the last answer.
+    /// The error with which the client's stream broke. It is passed on after the last answer.
     broken: VecDeque<E>,
 }
 
@@ -340,9 +355,10 @@ where
     R: Stream<Item = Result<M, E>> + Unpin,
     M: Into<Received>,
 {
-    /// Reads as many envelopes as are there and as the bounds allow.
+    /// Reads the envelopes that have arrived and starts their validation, until the pool is full or too many are
+    /// unanswered.
     fn read(&mut self, cx: &mut Context<'_>) {
-        while self.poll_entering(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
+        while self.poll_capacity(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
         {
             let Some(received) = self.poll_envelope(cx) else { return };
             let trace = self.tracer.as_ref().and_then(CallTracer::begin);
@@ -356,20 +372,20 @@ where
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
-                None => self.entering = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
+                None => self.awaiting_capacity = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
             }
         }
     }
 
     /// Ready when no envelope waits for capacity any more.
-    fn poll_entering(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if let Some(entering) = &mut self.entering {
-            match std::task::ready!(entering.poll_unpin(cx)) {
+    fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(awaiting_capacity) = &mut self.awaiting_capacity {
+            match std::task::ready!(awaiting_capacity.poll_unpin(cx)) {
                 Ok(Some(validating)) => self.validated.push_back(validating),
-                // The runtime is going down.
+                // The task fails only when the tokio runtime is shutting down.
                 _ => self.stop_reading(),
             }
-            self.entering = None;
+            self.awaiting_capacity = None;
         }
         Poll::Ready(())
     }
@@ -392,27 +408,30 @@ where
 
     /// Submits validated envelopes in order of arrival, up to the first refusal.
     fn submit_validated(&mut self, cx: &mut Context<'_>) {
-        while let Poll::Ready(Some(Validated { verdict, mut handling, entry, digest })) = self.validated.poll_next(cx) {
+        while let Poll::Ready(Some(Validated { verdict, mut telemetry, entry, digest })) = self.validated.poll_next(cx)
+        {
             let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
             let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
-            // Check again, because a client that reads no answers can delay this step at will. By now the channel's
-            // name may stand for another chain, in which the nodes would take the envelope as admitted.
+            // Check again that the channel is ready, because a client that reads no answers can delay its submission at
+            // will. By then the channel's name may stand for another chain, in which the nodes would take the envelope
+            // as admitted.
             let is_still_ready = |Admitted { channel, what }: &Admitted| check_ready(channel, what.is_update());
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let source = (self.authorisation.connection(), digest);
-                    let (began, submitted) = (Instant::now(), self.handler.submit(source, admitted, deadline));
+                    let connection = self.authorisation.connection();
+                    let (began, submitted) =
+                        (Instant::now(), self.handler.submit(connection, digest, admitted, deadline));
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
-                        handling.times.enqueue = Some(began.elapsed());
-                        Outcome { result, handling, call, is_new_update }
+                        telemetry.times.enqueue = Some(began.elapsed());
+                        Outcome { result, telemetry, call, is_new_update }
                     }));
                 }
                 Err(refusal) => {
                     // The refusal will end the stream, so no later envelope may be ordered.
                     self.stop_reading();
-                    let outcome = Outcome { result: Err(refusal), handling, call, is_new_update };
+                    let outcome = Outcome { result: Err(refusal), telemetry, call, is_new_update };
                     self.waiting.push_back(Box::pin(std::future::ready(outcome)));
                 }
             }
@@ -421,20 +440,20 @@ where
 
     fn stop_reading(&mut self) {
         self.envelopes = None;
-        self.entering = None;
+        self.awaiting_capacity = None;
         self.validated = InOrder::Empty;
     }
 
     /// Has an envelope been read that is not answered yet?
     pub(crate) fn owes_answer(&self) -> bool {
-        self.entering.is_some() || !self.validated.is_empty() || !self.waiting.is_empty()
+        self.awaiting_capacity.is_some() || !self.validated.is_empty() || !self.waiting.is_empty()
     }
 
     fn is_over(&self) -> bool {
-        self.envelopes.is_none() && self.entering.is_none() && self.validated.is_empty()
+        self.envelopes.is_none() && self.awaiting_capacity.is_none() && self.validated.is_empty()
     }
 
-    fn on_answer(&mut self, Outcome { result, handling, call, is_new_update }: Outcome) -> Bytes {
+    fn on_answer(&mut self, Outcome { result, telemetry, call, is_new_update }: Outcome) -> Bytes {
         let (status, info) = match result {
             Ok(()) => (Status::Success, String::new()),
             Err(refusal) => {
@@ -447,11 +466,11 @@ where
         if let Some(mut call) = call {
             call.answered(Answer::new(status.as_str_name(), &info), is_new_update && status == Status::Success);
         }
-        if let Some(mut trace) = handling.trace {
+        if let Some(mut trace) = telemetry.trace {
             trace.on_answered(status);
         }
         self.handler.counters.on_broadcast_answered(status);
-        handling.with.on_broadcast_answered(handling.header_type, status, handling.times);
+        telemetry.with.on_broadcast_answered(telemetry.header_type, status, telemetry.times);
         if status == Status::Success {
             return Bytes::from_static(SUCCESS);
         }
@@ -473,7 +492,7 @@ where
         this.submit_validated(cx);
         match this.waiting.poll_next(cx) {
             Poll::Ready(Some(outcome)) => Poll::Ready(Some(Ok(this.on_answer(outcome)))),
-            // No envelope awaits its answer: either more may come, or the client is done.
+            // No submitted envelope awaits its answer. The stream ends only if no more can come.
             Poll::Ready(None) if !this.is_over() => Poll::Pending,
             Poll::Ready(None) => Poll::Ready(this.broken.pop_front().map(Err)),
             Poll::Pending => Poll::Pending,
@@ -481,7 +500,8 @@ where
     }
 }
 
-/// The longest envelope that the stream's own task compares with the known envelopes. Longer ones go to the pool.
+/// The longest envelope that the stream's own task looks up in the cache of validated envelopes. Longer ones go to the
+/// pool.
 const COPY_IN_TASK_BYTES_MAX: usize = 64 << 10;
 
 /// `BroadcastResponse{status: SUCCESS}`.

@@ -5,8 +5,9 @@
 //! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
 //! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
 //!
-//! Blocks are stored on a blocking thread. On a busy machine the way there and back takes longer than the work, so the
-//! collector goes there itself, and stays while further blocks are ready. It never waits for one there.
+//! Blocks are stored on a blocking thread. On a busy machine the trip to that thread and back takes longer than the
+//! work. So the whole collector moves there, and stays while further blocks are ready. It never waits for a block on
+//! that thread.
 
 mod assembly;
 mod error;
@@ -51,11 +52,11 @@ pub(crate) struct Collector {
     number: u64,
     phase: Phase,
     silence: Silence,
-    /// What had come from each node when the search for a body began, or at its last deadline.
+    /// The bytes received from each node when the search for a body began, or at the search's last deadline.
     received_bytes: Vec<u64>,
-    /// Size of recent bodies, leaning towards the large ones.
+    /// An estimate of the size of block bodies: the recent maximum, decaying by an eighth with each pushed body.
     usual_body_bytes: usize,
-    /// When to look again whether nodes need credit.
+    /// When the collector next offers the nodes credit to push more blocks.
     credit_due: Instant,
     error_pace: LogPace,
     stats: Arc<CollectorStats>,
@@ -69,7 +70,7 @@ pub(crate) struct CollectorStats {
     pub(crate) stopped: std::sync::OnceLock<String>,
 }
 
-/// What the block is waiting for.
+/// What the lowest uncertified block is waiting for.
 enum Phase {
     /// The block waits for signatures.
     Tallying(Tally<Signed>),
@@ -77,7 +78,7 @@ enum Phase {
     Certified(Arc<Certified<Signed>>, Option<BodySearch>),
 }
 
-/// Everything a collector begins with.
+/// The arguments of [`Collector::new`].
 pub(crate) struct CollectorSetup {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) group: Arc<OrderingGroup>,
@@ -92,13 +93,13 @@ struct Ready {
     body: Body,
 }
 
-/// Where the body of a block is. It has not been compared with the certified header yet.
+/// Where the body of a block is. The body has not been compared with the certified header yet.
 enum Body {
-    /// In the ledger, from the node that shares it or from before a restart.
+    /// The block is in the ledger already, stored by the node that shares the ledger or before a restart.
     Stored,
-    /// The node that shares the ledger has signed it, and not decided it yet.
+    /// The node that shares the ledger has signed the block, but not decided it yet.
     Tentative(Bytes),
-    /// A node has pushed it.
+    /// A node has pushed the body.
     Pushed { replica: ReplicaId, body: Bytes, found: Instant },
 }
 
@@ -109,7 +110,8 @@ impl Collector {
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
         let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
-        // The channel may have been added with an older one: its first.
+        // Install the ledger's configuration, because the channel may have been added with an older one, that of its
+        // first block.
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
@@ -133,7 +135,7 @@ impl Collector {
         })
     }
 
-    /// Runs until `stop`, or until it cannot go on: the channel is marked as errored then.
+    /// Collects blocks until `stop`. A lasting failure ends the collector, and marks the channel as errored.
     pub(crate) async fn run(self, stop: CancellationToken) {
         let (channel, stats) = (self.channel.clone(), self.stats.clone());
         tokio::select! {
@@ -141,13 +143,13 @@ impl Collector {
             ended = self.collect(&stop) => if let Err(error) = ended {
                 tracing::error!("channel {}: no more blocks are collected: {error}", channel.id());
                 channel.enter_state(ChannelState::Errored);
-                // The first reason is the one that counts.
+                // Keep the first error as the reason why the collector stopped.
                 let _ = stats.stopped.set(error.to_string());
             }
         }
     }
 
-    /// Ends when the channel moves.
+    /// Collects and stores blocks until the channel moves to another group.
     async fn collect(mut self, stop: &CancellationToken) -> Result<(), CollectorError> {
         let mut heights = self.channel.ledger().watch();
         let last = loop {
@@ -172,24 +174,25 @@ impl Collector {
             match outcome {
                 Ok(()) => {}
                 Err(CollectorError::PushVerifier(VerifierError::Moved(number))) => break number,
-                Err(error) => self.outlast(error).await?,
+                Err(error) => self.pause_if_transient(error).await?,
             }
         };
         tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
-        // The channel's host learns that from the new configuration alone.
+        // Install the configuration of the last block, because the channel's host learns of the move only from that
+        // configuration.
         let config = loop {
             match config_of(self.channel.ledger(), last) {
                 Ok(config) => break config,
-                Err(error) => self.outlast(error.into()).await?,
+                Err(error) => self.pause_if_transient(error.into()).await?,
             }
         };
         on_config(&self.channel, self.bodies, config);
         Ok(())
     }
 
-    /// Pauses after an error that may pass, and returns any other.
-    async fn outlast(&mut self, error: CollectorError) -> Result<(), CollectorError> {
-        if !error.may_pass() {
+    /// Logs a transient error and pauses. Returns any other error.
+    async fn pause_if_transient(&mut self, error: CollectorError) -> Result<(), CollectorError> {
+        if !error.is_transient() {
             return Err(error);
         }
         replica_host::paced!(self.error_pace, error!("channel {}: {error}; trying again", self.channel.id()));
@@ -207,7 +210,8 @@ impl Collector {
             _ = heights.changed() => {}
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
-        // Credit that could not be given to a node that lags is tried again, however much else happens meanwhile.
+        // Offer credit again at regular times, however often the collector is woken: a node that lags may not have
+        // taken the last offer.
         let now = Instant::now();
         if now >= self.credit_due {
             self.inbox.extend_credit();
@@ -215,8 +219,8 @@ impl Collector {
         }
     }
 
-    /// A node that fetches blocks into the shared ledger stores their certificates too: nothing is left to collect
-    /// then.
+    /// Skips the blocks that are certified already. A node that fetches blocks into the shared ledger stores their
+    /// certificates too.
     fn skip_certified(&mut self) -> Result<(), CollectorError> {
         let number = self.channel.ledger().certified_height();
         if number <= self.number {
@@ -233,7 +237,7 @@ impl Collector {
         Ok(())
     }
 
-    /// Counts the signatures of the next block, and looks for its body.
+    /// Counts the signatures of the next block, and looks for its body. Returns the block once it has both.
     fn next_ready(&mut self) -> Result<Option<Ready>, CollectorError> {
         self.skip_certified()?;
         let pushes = self.inbox.of_next();
@@ -246,7 +250,7 @@ impl Collector {
             let pushed = pushes.iter().map(|(replica, push)| (*replica, push));
             let Some(certified) = tally.count(pushed, &self.verifier, report) else { return Ok(None) };
             self.phase = Phase::Certified(Arc::new(certified), None);
-            signers::learn(&self.channel, (&self.group, &self.verifier), self.number, &pushes);
+            signers::learn(&self.channel, &self.group, &self.verifier, self.number, &pushes);
         }
         let Phase::Certified(certified, _) = &self.phase else { return Ok(None) };
         let certified = certified.clone();
@@ -260,8 +264,8 @@ impl Collector {
         Ok(body.map(|body| Ready { certified, body }))
     }
 
-    /// Where a node shares the ledger the block comes with its decision. If it is final before that, its body is what
-    /// the node has signed.
+    /// The body of the block as the node that shares the ledger has signed it tentatively. This is needed only if the
+    /// block is certified before that node has decided and stored it.
     fn tentative_body(&self, certified: &Certified<Signed>) -> Option<Body> {
         let hash = certified.header_hash(self.number);
         let blocks = self.channel.tentative().from(self.number);
@@ -269,7 +273,7 @@ impl Collector {
         Some(Body::Tentative(block.data.clone()))
     }
 
-    /// Finds a body that a node pushed, or asks for one.
+    /// Finds a pushed body that claims the certified data hash. If there is none, asks a node for the body.
     fn pushed_body(&mut self, certified: &Certified<Signed>, pushes: &[(ReplicaId, Push)]) -> Option<Body> {
         let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
         if let Phase::Certified(_, seeking @ None) = &mut self.phase {
@@ -285,8 +289,8 @@ impl Collector {
         body
     }
 
-    /// The work of one trip to a blocking thread. Clients see each block as soon as it is stored, and after an error the
-    /// collector stands at the block that has failed.
+    /// Stores ready blocks, in one trip to a blocking thread. Clients see each block as soon as it is stored. After an
+    /// error, the collector's next block is the one that has failed.
     fn store_while_ready(&mut self, mut ready: Ready, stop: &CancellationToken) -> Result<(), CollectorError> {
         let (until, mut bytes) = (self.number + TRIP_BLOCKS_MAX, 0);
         while self.store(&ready)? {
@@ -321,7 +325,7 @@ impl Collector {
 
     fn certify_stored(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
         let (ledger, number) = (self.channel.ledger(), self.number);
-        // The node may just have gone on at the start of a pruned ledger.
+        // The block may be gone: the node may just have fast-forwarded to the start of a pruned ledger.
         if ledger.read_unless_pruned(number)?.is_some_and(|it| it.header.hash() != certified.header_hash(number)) {
             return Err(CollectorError::Diverged(number));
         }
@@ -369,7 +373,7 @@ impl Collector {
         }
     }
 
-    /// Moves past the block, and returns it unless it is pruned.
+    /// Moves on to the next block. Returns the block that was just certified, unless it is pruned.
     fn advance(&mut self, certified: &Certified<Signed>) -> Result<Option<Arc<StoredBlock>>, CollectorError> {
         let stored = self.channel.ledger().read_unless_pruned(self.number)?;
         if stored.as_ref().is_some_and(|stored| stored.config) {
@@ -383,7 +387,7 @@ impl Collector {
         Ok(stored)
     }
 
-    /// A config block governs the blocks after it.
+    /// Switches to the configuration of config block `number`, which governs the blocks after it.
     fn enter_config(&mut self, number: u64) -> Result<(), CollectorError> {
         let (verifier, config) = PushVerifier::after(self.channel.ledger(), number, &self.group)?;
         self.verifier = verifier;
@@ -420,7 +424,7 @@ fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehav
     inbox.complain(&inbox.nodes()[replica.index()], number, misbehaviour, what);
 }
 
-/// The nodes from which much has come since these counts, which are brought up to date.
+/// The nodes that have sent at least `BUSY_BYTES_MIN` since the counts in `received_bytes`. Updates those counts.
 fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     let counted = inbox.nodes().iter().zip(received_bytes).filter_map(|(node, bytes)| {
         let before = std::mem::replace(bytes, node.received_bytes());
@@ -429,11 +433,12 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     counted.collect()
 }
 
-/// What the slowest usable link carries in the shortest timeout.
+/// A node counts as busy sending if this many bytes have come from it. The slowest usable link carries this much within
+/// the shortest timeout.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
 
-/// A trip ends after so many blocks, or with the block that reaches so many bytes. Nodes get their credit between
-/// trips, so both are a small part of the window.
+/// A trip to the blocking thread ends after `TRIP_BLOCKS_MAX` blocks, or with the block that reaches `TRIP_BYTES`.
+/// Nodes get their credit between trips, so both are a small part of the window.
 const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
 const TRIP_BYTES: usize = WINDOW_BYTES / 8;
 

@@ -22,7 +22,7 @@ pub(crate) struct Inbox {
     channel: Arc<Channel>,
     genesis: [u8; 32],
     nodes: Vec<Arc<NodeHandle>>,
-    /// For each node, whether it says that its channel of this name began with another block.
+    /// For each node, whether its channel of this name has another genesis block than ours.
     has_other_chain: Vec<AtomicBool>,
     other_chain_log: LogPace,
     state: Mutex<State>,
@@ -32,7 +32,7 @@ pub(crate) struct Inbox {
 #[derive(Debug)]
 struct State {
     blocks: PushedBlocks,
-    /// How far each node has been told that it may push.
+    /// For each node, the block number below which it has been allowed to push.
     credited: Vec<u64>,
 }
 
@@ -42,7 +42,8 @@ impl Inbox {
         genesis: [u8; 32],
         frontend: FrontendId,
         bodies: Bodies,
-        (view, nodes): (View, Vec<Arc<NodeHandle>>),
+        view: View,
+        nodes: Vec<Arc<NodeHandle>>,
     ) -> Self {
         let blocks = PushedBlocks::new(channel.ledger().certified_height(), (frontend, bodies), view);
         let state = Mutex::new(State { blocks, credited: vec![0; nodes.len()] });
@@ -62,7 +63,7 @@ impl Inbox {
         &self.channel
     }
 
-    /// Header hash of block 0 as it is here.
+    /// The header hash of block 0 in the local ledger.
     pub(crate) const fn genesis(&self) -> [u8; 32] {
         self.genesis
     }
@@ -86,7 +87,8 @@ impl Inbox {
         }
     }
 
-    /// Notes the header hash of block 0 at a node, if the channel is open there.
+    /// Records the genesis hash that a node reports for the channel, and warns if it differs from ours. `None` if the
+    /// channel is not open at that node.
     pub(crate) fn note_genesis(&self, node: &NodeHandle, genesis: Option<[u8; 32]>) {
         let is_other = genesis.is_some_and(|theirs| theirs != self.genesis);
         let was_other = self.has_other_chain[node.replica.index()].swap(is_other, Ordering::Relaxed);
@@ -103,7 +105,8 @@ impl Inbox {
         }
     }
 
-    /// Holds a block against its node. One of another chain is no fault for not fitting: ours may be the old one.
+    /// Reports a node's misbehaviour with a block. A wrong header is not held against a node that has another chain of
+    /// this name, because ours may be the old chain.
     pub(crate) fn complain(&self, node: &NodeHandle, number: u64, misbehaviour: Misbehaviour, what: &str) {
         let has_other_chain = self.has_other_chain[node.replica.index()].load(Ordering::Relaxed);
         if !(has_other_chain && matches!(misbehaviour, Misbehaviour::WrongHeader)) {
@@ -116,7 +119,7 @@ impl Inbox {
         self.changed.notified().await;
     }
 
-    /// The pushes of the next block.
+    /// Each node's push of the lowest uncertified block.
     pub(crate) fn of_next(&self) -> Vec<(ReplicaId, Push)> {
         self.lock().blocks.of_next().map(|(replica, push)| (replica, push.clone())).collect()
     }
@@ -150,7 +153,7 @@ impl Inbox {
         }
     }
 
-    /// Tells the nodes how far they may push, if it is worth a frame.
+    /// Extends the credit of each node that has used a quarter of the window or more.
     pub(crate) fn extend_credit(&self) {
         let mut state = self.lock();
         let (next, until) = (state.blocks.next(), state.blocks.until());
@@ -162,7 +165,8 @@ impl Inbox {
         }
     }
 
-    /// Subscribes again: a new session has no subscriptions, nor has a node that just joined the channel.
+    /// Subscribes to the channel at a node. This must be repeated for a new session, and for a node that has just
+    /// joined the channel.
     pub(crate) fn on_connected(&self, node: &NodeHandle) {
         let mut state = self.lock();
         self.credit(&mut state, node);

@@ -1,7 +1,7 @@
 //! The handle through which the frontend sends to one node.
 //!
-//! Frames are accepted only during a session. So frames for an old session never leak into the next, which begins with
-//! what its node lacks.
+//! Frames are accepted only during a session. So frames for an old session never leak into the next one. A new session
+//! begins by sending the node whatever it lacks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -25,23 +25,23 @@ pub(crate) struct NodeHandle {
     pub(crate) replica: ReplicaId,
     pub(crate) record: NodeRecord,
     outbox: ArcSwapOption<Outbox>,
-    shown_up: Notify,
+    up_signal: Notify,
     /// Rate-limits the log lines about a session that begins.
     pub(crate) session_pace: LogPace,
     is_heard: AtomicBool,
-    /// Of all its sessions.
+    /// The bytes received from the node in all sessions.
     received_bytes: AtomicU64,
-    /// Has this session been asked for heartbeats, and has one come?
+    /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether the first has come.
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
-    /// Have its heartbeats failed to come for some seconds?
+    /// Whether the node's heartbeats have been missing for some seconds.
     pub(crate) is_mute: AtomicBool,
     /// Does the node take dispatch messages in this session?
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
-    /// Was its last session one of a release that sends no reports and takes no delegates?
+    /// Whether the node's last session showed a release that sends no reports and accepts no delegated TLS keys.
     is_of_earlier_release: AtomicBool,
-    /// The TLS key with which the node says that it dials.
+    /// The TLS client key that the node has reported as its own.
     client_key: ArcSwapOption<Bytes>,
 }
 
@@ -51,14 +51,14 @@ pub(crate) struct NodeHandle {
 pub(crate) struct NotSent;
 
 impl NodeHandle {
-    /// A node without a session.
+    /// Creates the handle of a node, initially without a session.
     #[must_use]
     pub(crate) fn new(replica: ReplicaId, name: String) -> Self {
         Self {
             replica,
             record: NodeRecord::new(replica, name),
             outbox: ArcSwapOption::empty(),
-            shown_up: Notify::new(),
+            up_signal: Notify::new(),
             session_pace: LogPace::default(),
             is_heard: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
@@ -78,11 +78,9 @@ impl NodeHandle {
     }
 
     /// Puts a frame into the session's outbox.
-    ///
-    /// # Errors
-    /// There is no session, or the outbox is full.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
-        // Pings wait behind it, and on a slow link the node would seem silent meanwhile.
+        // Ask for heartbeats before sending a large frame. Pings queue behind it, so on a slow link the node would seem
+        // silent.
         if frame.len() > LARGE_FRAME_BYTES {
             self.ask_for_heartbeats();
         }
@@ -90,7 +88,7 @@ impl NodeHandle {
         outbox.as_ref().ok_or(NotSent)?.push(frame).map_err(|_| NotSent)
     }
 
-    /// Notes that bytes of a session have come.
+    /// Records that bytes have arrived from the node, which is a sign of life.
     pub(crate) fn on_heard(&self, bytes: usize) {
         self.is_heard.store(true, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
@@ -124,7 +122,7 @@ impl NodeHandle {
         self.is_of_earlier_release.load(Ordering::Relaxed)
     }
 
-    /// An empty key is that of a node which does not say.
+    /// Records the TLS client key that the node reports. An empty key means that it reports none.
     pub(crate) fn note_client_key(&self, key: &Bytes) {
         self.client_key.store((!key.is_empty()).then(|| Arc::new(key.clone())));
     }
@@ -145,19 +143,21 @@ impl NodeHandle {
         }
     }
 
-    /// Has a node that sends heartbeats been silent since the last call? The silence of any other may be due to load.
+    /// Whether a node that sends heartbeats has been silent since the last call. False for any other node, whose
+    /// silence may be due to load.
     pub(crate) fn take_silence(&self) -> bool {
         !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
     }
 
-    /// Signals that the node is up. One signal is kept until it is needed, so a stale one can cause one early attempt.
-    pub(crate) fn show_up(&self) {
-        self.shown_up.notify_one();
+    /// Signals that the node is up, so that its link reconnects at once. One signal is stored until the link waits, so
+    /// a stale signal can cause one early attempt.
+    pub(crate) fn signal_up(&self) {
+        self.up_signal.notify_one();
     }
 
     /// Waits for a sign that the node is up.
-    pub(crate) async fn shown_up(&self) {
-        self.shown_up.notified().await;
+    pub(crate) async fn wait_until_up(&self) {
+        self.up_signal.notified().await;
     }
 
     /// Starts a session, and returns the outbox that its writer drains.
@@ -198,5 +198,6 @@ impl Link for NodeHandle {
     }
 }
 
-/// Four seconds on the slowest usable link.
+/// Frames above this size make the frontend ask for heartbeats: they need more than four seconds on the slowest usable
+/// link.
 const LARGE_FRAME_BYTES: usize = 256 << 10;

@@ -15,32 +15,33 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
-use super::Portions;
+use super::BlockChunking;
 use super::access::Access;
 use super::in_force::{config_block_of, governing_sequence};
-use super::tolerance::Tolerance;
+use super::tolerance::OutageTolerance;
 use crate::channels::traffic::CountedRequest;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::DELIVER_READS_MAX;
 
 /// A block that is ready to be sent.
 pub(super) enum Block {
-    /// The block's whole message, and the stored block if the message shares its memory. While that is held, other
-    /// streams find it in the cache.
+    /// The block's whole message, and the stored block if the message shares its memory. While the stored block is
+    /// held, other streams find it in the cache.
     Whole(Bytes, Option<Arc<StoredBlock>>),
     InPieces(BlockPieces),
 }
 
-/// A request that is being served.
+/// The range of blocks that one Deliver request asks for, and the progress in serving it.
 pub(super) struct BlockRange {
     channel: Arc<Channel>,
     next: u64,
     stop: u64,
-    /// Has the newest configuration of the ledger been in force since the range began?
+    /// Whether the ledger's newest configuration has been seen in force. A range waits for that once, before its first
+    /// block.
     is_current: bool,
     is_done: bool,
     behavior: Behavior,
-    tolerance: Tolerance,
+    tolerance: OutageTolerance,
     is_header_only: bool,
     certified: watch::Receiver<u64>,
     state: watch::Receiver<ChannelState>,
@@ -57,13 +58,14 @@ enum Behavior {
 }
 
 impl BlockRange {
-    /// Turns positions into numbers, or says why there is nothing to serve.
+    /// Turns the request's start and stop positions into block numbers, or returns the status that refuses the request.
     ///
     /// In a pruned ledger `oldest` is the first block of the unbroken chain. From `oldest` to `oldest` still means the
     /// genesis block, because scripts fetch it in that way.
     pub(super) fn resolve(
         channel: Arc<Channel>,
-        (seek, tolerance): (&SeekInfo, Tolerance),
+        seek: &SeekInfo,
+        tolerance: OutageTolerance,
         access: Access,
         counted: CountedRequest,
         peer: Option<PeerRequest>,
@@ -111,14 +113,15 @@ impl BlockRange {
     }
 
     /// The next block, or the status that ends the range.
-    pub(super) async fn next(&mut self, portions: Portions, send_bytes_max: usize) -> Result<Block, Status> {
+    pub(super) async fn next(&mut self, chunking: BlockChunking, send_bytes_max: usize) -> Result<Block, Status> {
         if self.is_done {
             self.counted.succeed();
             return Err(Status::Success);
         }
         self.wait_for_next().await?;
         if !self.is_current {
-            // A reader that a later config block has removed gets no earlier blocks either.
+            // Wait for the ledger's newest configuration, so that a reader whom a later config block has removed gets
+            // no earlier blocks either.
             let height = *self.certified.borrow();
             if !self.channel.governed().covers_height(height) {
                 let newest = self.read(height.saturating_sub(1)).await?;
@@ -145,22 +148,22 @@ impl BlockRange {
         if self.is_header_only && !stored.config {
             return Ok(Block::Whole(stored.header_message(), None));
         }
-        // The block is the one field of its message, after a tag and a length.
+        // The size of the response: the block is its only field, after a tag and a length.
         let bytes = 1 + prost::length_delimiter_len(stored.encoded_len()) + stored.encoded_len();
         if bytes > send_bytes_max && self.channel.traffic().on_block_unsent(bytes) {
             error!(channel = %self.channel.id(), bytes,
                 "a block is not sent, so no peer gets past it: raise General.MaxSendMsgSize");
         }
-        if portions == Portions::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
+        if chunking == BlockChunking::PiecesUnderPressure && stored.encoded_len() > PIECE_BYTES && is_too_much_held() {
             return Ok(Block::InPieces(BlockPieces::of(Arc::clone(self.channel.ledger()), &stored)));
         }
         Ok(Block::Whole(stored.message(), Some(stored)))
     }
 
-    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a follower may look like a
-    /// peer, but fast-forwards by itself.
+    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a following orderer may look
+    /// like a peer, but skips pruned blocks by itself.
     fn note_pruned(&self) {
-        if let (Some(peer), Tolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
+        if let (Some(peer), OutageTolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
             let pruned_below = Some(self.channel.ledger().first());
             self.channel.on_peer_request(PeerRequest { block: self.next, pruned_below, ..peer.clone() });
         }
@@ -197,8 +200,9 @@ impl BlockRange {
         }
     }
 
-    /// Waits until the configuration that governs this block is in force here, so that a reader that it removes is not
-    /// checked against the older one. Blocks may reach the ledger earlier, for example after a restart.
+    /// Waits until the configuration that governs this block is in force here. Otherwise a reader whom that
+    /// configuration removes would be checked against the older one. A block may be in the ledger before its
+    /// configuration is in force, for example after a restart.
     async fn wait_for_config(&mut self, block: &StoredBlock) -> Result<(), Status> {
         let unusable = |why: String| {
             replica_host::paced!(
@@ -273,14 +277,15 @@ impl BlockRange {
                 self.channel.read_pace(),
                 error!(channel = %self.channel.id(), number, %error, "a block cannot be read")
             ),
-            // The runtime is going down.
+            // The task fails only when the tokio runtime is shutting down, or by a panic.
             Err(_) => {}
         }
         Err(Status::ServiceUnavailable)
     }
 }
 
-/// Permits to read a block from the disk. A block is read whole before it is known whether it may stay in memory.
+/// Bounds how many blocks are read from the disk at a time. A block is read whole before it is known whether it may
+/// stay in memory.
 static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
 /// How long a reader waits for a configuration before a warning is logged.
