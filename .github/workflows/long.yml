@@ -96,4 +96,4 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: fuzz-failures
-          path: fuzz/failures
+          path: integration/fuzz/failures
