@@ -10,9 +10,9 @@
 mod collector;
 mod context;
 mod exporter;
-mod otlp;
 mod sampler;
 mod settings;
+mod spans;
 mod table;
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

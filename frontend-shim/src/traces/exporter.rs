@@ -9,7 +9,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::collector::{Collector, Connection};
-use super::{Tracer, otlp};
+use super::{Tracer, spans};
 
 /// Ends the exporter when it is dropped, and waits a moment for the last traces to leave.
 #[derive(Debug)]
@@ -76,14 +76,14 @@ impl Exporter {
                 expire_due = now + INTERVAL;
             }
             let traces = self.tracer.table().take_finished(BATCH_TRACES_MAX);
-            let spans: Vec<_> = traces.iter().flat_map(|trace| otlp::spans(trace, || self.tracer.random())).collect();
+            let spans: Vec<_> = traces.iter().flat_map(|trace| spans::spans(trace, || self.tracer.random())).collect();
             let count = spans.len() as u64;
             if count == 0 {
                 return;
             }
-            match self.collector.export(&mut self.connection, otlp::request(&self.resource, spans)).await {
+            match self.collector.export(&mut self.connection, spans::request(&self.resource, spans)).await {
                 Ok(response) => {
-                    let (rejected, mut counts) = (otlp::rejected(&response).min(count), self.tracer.counts());
+                    let (rejected, mut counts) = (spans::rejected(&response).min(count), self.tracer.counts());
                     counts.exported += count - rejected;
                     counts.dropped += rejected;
                     counts.failure = None;
