@@ -9,6 +9,8 @@ use axum::Router;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::routing::get;
+use prometheus::core::Collector as _;
+use prometheus::{IntCounter, TextEncoder};
 use replica_host::log::panics;
 use replicated_service::{Node, NodeStatus};
 use tokio::net::TcpListener;
@@ -18,11 +20,6 @@ const LOOK_PAUSE: Duration = Duration::from_millis(250);
 
 const STARTING: &str =
     "it is starting; if its tables were lost, they are first filled from the other members, so keep those running";
-
-/// The family of the panics, up to its value.
-const PANICS: &str = "# HELP steeldb_panics Times that this process has met a bug and gone on.\n\
-                      # TYPE steeldb_panics counter\n\
-                      steeldb_panics";
 
 /// The log leaves out a trouble that ends within so many looks, as those of a start do.
 const LOOKS_MIN: u32 = 40;
@@ -74,9 +71,16 @@ async fn health(State(shown): State<Shown>) -> (StatusCode, String) {
 }
 
 async fn metrics(State(shown): State<Shown>) -> Result<String, StatusCode> {
-    let panics = panics::so_far().unwrap_or_default().count;
-    let metrics = shown.borrow().as_ref().map(|status| format!("{}{PANICS} {panics}\n", status.metrics()));
-    metrics.filter(|_| !is_stopping(&shown)).ok_or(StatusCode::SERVICE_UNAVAILABLE)
+    let replica = shown.borrow().as_ref().map(NodeStatus::metrics);
+    let replica = replica.filter(|_| !is_stopping(&shown)).ok_or(StatusCode::SERVICE_UNAVAILABLE)?;
+    let panics = panics_metric().map_err(|_| StatusCode::INTERNAL_SERVER_ERROR)?;
+    Ok([replica, panics].concat())
+}
+
+fn panics_metric() -> prometheus::Result<String> {
+    let counter = IntCounter::new("steeldb_panics", "Times that this process has met a bug and gone on.")?;
+    counter.inc_by(panics::so_far().unwrap_or_default().count);
+    TextEncoder.encode_to_string(&counter.collect())
 }
 
 fn is_stopping(shown: &Shown) -> bool {

@@ -7,12 +7,13 @@
 
 use std::collections::BTreeMap;
 
+use prometheus::proto::{Metric, MetricType};
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UdpSocket};
 use tokio::time::{MissedTickBehavior, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::metrics::families::{COUNT, Families, Family, Kind, SUM, Sample};
+use super::metrics::families::Families;
 use super::{Operations, metrics};
 use crate::config::{Statsd, StatsdNetwork};
 
@@ -110,34 +111,34 @@ impl Told {
         let prefix = dotted(prefix);
         let (mut lines, mut now, mut assurances) = (Vec::new(), BTreeMap::new(), BTreeMap::<String, u8>::new());
         for family in families.list() {
-            let name = |sample: &Sample| format!("{prefix}{}", name_of(&family.name, sample));
-            match family.kind {
-                Kind::Gauge => {
-                    let each =
-                        family.samples.iter().map(|(_, sample)| format!("{}:{}|g\n", name(sample), sample.value));
-                    lines.extend(each);
-                    if let Some((_, last)) = ASSURANCES.iter().find(|(assurance, _)| *assurance == family.name) {
-                        assurances.extend(family.samples.iter().map(|(_, sample)| (name(sample), *last)));
+            let metrics = family.get_metric();
+            let name = |metric: &Metric| format!("{prefix}{}", name_of(family.name(), metric));
+            match family.get_field_type() {
+                MetricType::GAUGE | MetricType::UNTYPED => {
+                    lines.extend(metrics.iter().map(|it| format!("{}:{}|g\n", name(it), it.get_gauge().get_value())));
+                    if let Some((_, last)) = ASSURANCES.iter().find(|(assurance, _)| *assurance == family.name()) {
+                        assurances.extend(metrics.iter().map(|metric| (name(metric), *last)));
                     }
-                    if family.name == VERSION {
+                    if family.name() == VERSION {
                         // Fabric's name has no namespace. The first release gave it one, so both are sent.
-                        let each = family.samples.iter().map(|(_, sample)| with_labels(VERSION.to_owned(), sample));
+                        let each = metrics.iter().map(|metric| with_labels(VERSION.to_owned(), metric));
                         lines.extend(each.map(|name| format!("{prefix}{name}:1|g\n")));
                     }
                 }
-                Kind::Counter => {
-                    for (_, sample) in &family.samples {
-                        let grown = self.grown(&mut now, name(sample), number(sample));
-                        lines.extend((grown > 0.0).then(|| format!("{}:{grown}|c\n", name(sample))));
+                MetricType::COUNTER => {
+                    for metric in metrics {
+                        let grown = self.grown(&mut now, name(metric), metric.get_counter().get_value());
+                        lines.extend((grown > 0.0).then(|| format!("{}:{grown}|c\n", name(metric))));
                     }
                 }
-                Kind::Summary | Kind::Histogram => {
-                    for (sum, count) in distributions(family) {
-                        let seconds = self.grown(&mut now, format!("{}{SUM}", name(sum)), number(sum));
-                        let times = self.grown(&mut now, format!("{}{COUNT}", name(count)), number(count));
+                kind @ (MetricType::SUMMARY | MetricType::HISTOGRAM) => {
+                    for metric in metrics {
+                        let (sum, count) = sum_and_count(kind, metric);
+                        let seconds = self.grown(&mut now, format!("{}_sum", name(metric)), sum);
+                        let times = self.grown(&mut now, format!("{}_count", name(metric)), count as f64);
                         if times > 0.0 {
                             let rate = if times > 1.0 { format!("|@{:.9}", 1.0 / times) } else { String::new() };
-                            lines.push(format!("{}:{:.9}|ms{rate}\n", name(sum), seconds / times));
+                            lines.push(format!("{}:{:.9}|ms{rate}\n", name(metric), seconds / times));
                         }
                     }
                 }
@@ -164,30 +165,28 @@ impl Told {
     }
 }
 
-/// Sums with their counts, which are in the same order.
-fn distributions(family: &Family) -> impl Iterator<Item = (&Sample, &Sample)> {
-    let with_end = |wanted| family.samples.iter().filter(move |(end, _)| *end == wanted).map(|(_, sample)| sample);
-    with_end(SUM).zip(with_end(COUNT))
-}
-
-fn number(sample: &Sample) -> f64 {
-    // Every sample is made of a number.
-    sample.value.parse().unwrap_or_default()
+/// The sum and the number of the observations of a summary or a histogram.
+fn sum_and_count(kind: MetricType, metric: &Metric) -> (f64, u64) {
+    if kind == MetricType::SUMMARY {
+        (metric.get_summary().sample_sum(), metric.get_summary().sample_count())
+    } else {
+        (metric.get_histogram().get_sample_sum(), metric.get_histogram().get_sample_count())
+    }
 }
 
 /// Fabric writes the parts of a name with dots, and the values of labels behind it.
-fn name_of(family: &str, sample: &Sample) -> String {
+fn name_of(family: &str, metric: &Metric) -> String {
     let found = NAMESPACES.iter().find_map(|namespace| {
         let rest = family.strip_prefix(namespace)?.strip_prefix('_')?;
         Some(format!("{}.{rest}", namespace.replace('_', ".")))
     });
-    with_labels(found.unwrap_or_else(|| family.replacen('_', ".", 1)), sample)
+    with_labels(found.unwrap_or_else(|| family.replacen('_', ".", 1)), metric)
 }
 
-fn with_labels(mut name: String, sample: &Sample) -> String {
-    for (_, value) in &sample.labels {
+fn with_labels(mut name: String, metric: &Metric) -> String {
+    for label in metric.get_label() {
         name.push('.');
-        name.push_str(&value.replace(|c: char| matches!(c, '.' | '|' | ':') || c.is_whitespace(), "_"));
+        name.push_str(&label.value().replace(|c: char| matches!(c, '.' | '|' | ':') || c.is_whitespace(), "_"));
     }
     name
 }
@@ -210,12 +209,15 @@ const DATAGRAM_BYTES_MAX: usize = 1432;
 #[allow(clippy::unwrap_used)]
 mod tests {
     use super::*;
+    use crate::operations::metrics::families::Sample;
 
     #[test]
     fn names_are_those_of_fabrics_reference() {
         let name = |family, labels: &[(&str, &str)]| {
-            let labels = labels.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-            name_of(family, &Sample { labels, value: "1".to_owned() })
+            let sample = labels.iter().fold(Sample::new(1), |sample, (name, value)| sample.label(name, value));
+            let mut families = Families::default();
+            families.gauge(family, "", [sample]);
+            name_of(family, &families.list()[0].get_metric()[0])
         };
         let channel = ("channel", "my.channel");
         assert_eq!(name("ledger_blockchain_height", &[channel]), "ledger.blockchain_height.my_channel");

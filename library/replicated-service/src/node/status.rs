@@ -1,8 +1,10 @@
 //! A node's health for its operator: votes, leader, lag and what is wrong, as fields and as metrics.
 
-use std::fmt::Write as _;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
+
+use prometheus::core::Collector as _;
+use prometheus::{Gauge, TextEncoder};
 
 use super::census::{HealthReport, LATE, Occupant, Pace, Shortages};
 use super::divergence::UNCONFIRMED_MAX;
@@ -199,7 +201,7 @@ impl NodeStatus {
     #[must_use]
     pub fn metrics(&self) -> String {
         let flag = |is_set: bool| Some(f64::from(u8::from(is_set)));
-        let mut text = String::new();
+        let mut families = Vec::new();
         for (name, help, value) in [
             ("healthy", "1 if the group orders, and this member votes and keeps up.", flag(self.trouble().is_none())),
             ("voting", "1 if this member votes.", flag(self.is_voting)),
@@ -214,10 +216,12 @@ impl NodeStatus {
                 Some(self.unconfirmed_checkpoints as f64),
             ),
         ] {
-            let (name, Some(value)) = (format!("replicated_service_{name}"), value) else { continue };
-            _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} gauge\n{name} {value}");
+            let Some(value) = value else { continue };
+            let gauge = Gauge::new(format!("replicated_service_{name}"), help).expect("the names above are valid");
+            gauge.set(value);
+            families.extend(gauge.collect());
         }
-        text
+        TextEncoder.encode_to_string(&families).expect("each family has a name and a sample")
     }
 }
 

@@ -26,7 +26,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     families.gauge(
         "ledger_blockchain_height",
         "Blocks stored.",
-        heights.iter().map(|(name, height)| Sample::new(height).label("channel", name)),
+        heights.iter().map(|(name, height)| Sample::new(*height).label("channel", name)),
     );
     families.gauge(
         "ordering_certified_height",
@@ -79,7 +79,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
 }
 
 fn blocks(families: &mut Families, channels: &[ChannelMeasurements]) {
-    let labelled = || channels.iter().map(|it| (Sample::new("").label("channel", &it.channel), it));
+    let labelled = || channels.iter().map(|it| (Sample::default().label("channel", &it.channel), it));
     families.distribution(
         "blockcutter_block_fill_duration",
         "Seconds from the ordering of the first envelope of a block to its cut.",

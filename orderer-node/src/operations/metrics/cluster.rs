@@ -45,7 +45,7 @@ pub(super) fn render(families: &mut Families, channels: &[Ordered<'_>]) {
         "cluster_comm_msg_send_time",
         "Seconds of each write to the link. One write may carry several messages. Per group.",
         DEFAULT_BUCKETS,
-        links().map(|(it, host, peer)| (it.label(Sample::new("").label("host", host)), peer.write_time)),
+        links().map(|(it, host, peer)| (it.label(Sample::default().label("host", host)), peer.write_time)),
     );
 }
 

@@ -1,50 +1,23 @@
-//! The data model of metric families, with its Prometheus text format.
+//! Collects the figures of a snapshot as metric families of the crate `prometheus`.
 
 use std::fmt::{Display, Write as _};
 
 use frontend_shim::channels::traffic::{BOUNDS_MICROS, HistogramSnapshot};
+use num_traits::AsPrimitive;
+use prometheus::TextEncoder;
+use prometheus::proto::{Bucket, Counter, Gauge, Histogram, LabelPair, Metric, MetricFamily, MetricType, Summary};
 use replica_host::histogram::Distribution;
 
 /// Families, in the order in which they were added. Each is there once, with all its samples.
 #[derive(Default)]
-pub(in crate::operations) struct Families(Vec<Family>);
+pub(in crate::operations) struct Families(Vec<MetricFamily>);
 
-pub(in crate::operations) struct Family {
-    /// Its name, in the form of Prometheus.
-    pub(in crate::operations) name: String,
-    /// What its samples are.
-    pub(in crate::operations) kind: Kind,
-    help: String,
-    /// The samples, each with what its name has behind that of the family.
-    pub(in crate::operations) samples: Vec<(&'static str, Sample)>,
-}
-
-/// What the samples of a family are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::operations) enum Kind {
-    /// It goes up and down.
-    Gauge,
-    /// It only grows while the node runs.
-    Counter,
-    /// Samples end in [`SUM`] and [`COUNT`].
-    Summary,
-    /// There are samples that end in [`BUCKET`] besides.
-    Histogram,
-}
-
-/// One sample: labels and a value.
+/// Labels and a value. A histogram takes only the labels.
+#[derive(Default)]
 pub(in crate::operations) struct Sample {
-    /// Names and values, as they are.
-    pub(in crate::operations) labels: Vec<(String, String)>,
-    /// A number.
-    pub(in crate::operations) value: String,
+    labels: Vec<LabelPair>,
+    value: f64,
 }
-
-/// Behind the name of a family: the sum of everything seen.
-pub(in crate::operations) const SUM: &str = "_sum";
-/// Behind the name of a family: how often something was seen.
-pub(in crate::operations) const COUNT: &str = "_count";
-const BUCKET: &str = "_bucket";
 
 /// The buckets of most of Fabric's histograms, in microseconds.
 pub(super) const DEFAULT_BUCKETS: &[u64] = &BOUNDS_MICROS;
@@ -53,8 +26,8 @@ pub(super) const STORE_BUCKETS: &[u64] = &[5_000, 10_000, 15_000, 50_000, 100_00
 
 impl Sample {
     /// A sample without labels yet.
-    pub(in crate::operations) fn new(value: impl Display) -> Self {
-        Self { labels: Vec::new(), value: value.to_string() }
+    pub(in crate::operations) fn new(value: impl AsPrimitive<f64>) -> Self {
+        Self { labels: Vec::new(), value: value.as_() }
     }
 
     /// A sample that says yes or no.
@@ -64,59 +37,60 @@ impl Sample {
 
     /// Adds a label. The value may hold any character.
     pub(in crate::operations) fn label(mut self, name: &str, value: impl Display) -> Self {
-        self.labels.push((name.to_owned(), value.to_string()));
+        let mut label = LabelPair::default();
+        label.set_name(name.to_owned());
+        label.set_value(value.to_string());
+        self.labels.push(label);
         self
     }
 
-    /// The series of a histogram with these labels. Each bucket is a bound in microseconds with its cumulative count.
-    fn into_histogram(
-        self,
-        buckets: impl Iterator<Item = (u64, u64)>,
-        count: u64,
-        sum_s: f64,
-    ) -> Vec<(&'static str, Self)> {
-        let with = |value: String| Self { labels: self.labels.clone(), value };
-        let buckets = buckets.map(|(micros, count)| ((micros as f64 / 1e6).to_string(), count));
-        let buckets = buckets.chain([("+Inf".to_owned(), count)]);
-        let buckets = buckets.map(|(bound, count)| (BUCKET, with(count.to_string()).label("le", bound)));
-        buckets.chain([(SUM, with(sum_s.to_string())), (COUNT, with(count.to_string()))]).collect()
+    fn into_gauge(self) -> Metric {
+        let (mut metric, mut gauge) = (Metric::from_label(self.labels), Gauge::default());
+        gauge.set_value(self.value);
+        metric.set_gauge(gauge);
+        metric
     }
 
-    /// The labels as Prometheus reads them.
-    fn labels_text(&self) -> String {
-        let escaped = |value: &str| value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
-        let each = self.labels.iter().map(|(name, value)| format!("{name}=\"{}\"", escaped(value)));
-        each.collect::<Vec<_>>().join(",")
+    fn into_counter(self) -> Metric {
+        let (mut metric, mut counter) = (Metric::from_label(self.labels), Counter::default());
+        counter.set_value(self.value);
+        metric.set_counter(counter);
+        metric
     }
-}
 
-impl Kind {
-    const fn as_str(self) -> &'static str {
-        match self {
-            Self::Gauge => "gauge",
-            Self::Counter => "counter",
-            Self::Summary => "summary",
-            Self::Histogram => "histogram",
-        }
+    fn into_summary(self, count: u64) -> Metric {
+        let (mut metric, mut summary) = (Metric::from_label(self.labels), Summary::default());
+        summary.set_sample_sum(self.value);
+        summary.set_sample_count(count);
+        metric.set_summary(summary);
+        metric
+    }
+
+    fn into_histogram(self, buckets: Vec<Bucket>, count: u64, sum_s: f64) -> Metric {
+        let (mut metric, mut histogram) = (Metric::from_label(self.labels), Histogram::default());
+        histogram.set_bucket(buckets);
+        histogram.set_sample_sum(sum_s);
+        histogram.set_sample_count(count);
+        metric.set_histogram(histogram);
+        metric
     }
 }
 
 impl Families {
     /// A value that goes up and down.
     pub(in crate::operations) fn gauge(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
-        self.add(Kind::Gauge, name, help, samples.into_iter().map(|sample| ("", sample)));
+        self.add(MetricType::GAUGE, name, help, samples.into_iter().map(Sample::into_gauge).collect());
     }
 
     /// A value that only grows while the node runs.
     pub(super) fn counter(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = Sample>) {
-        self.add(Kind::Counter, name, help, samples.into_iter().map(|sample| ("", sample)));
+        self.add(MetricType::COUNTER, name, help, samples.into_iter().map(Sample::into_counter).collect());
     }
 
-    /// How often something happened, and how many seconds that took in all; without quantiles.
-    pub(super) fn summary(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (Sample, Sample)>) {
-        let (sums, counts): (Vec<_>, Vec<_>) = samples.into_iter().unzip();
-        let sums = sums.into_iter().map(|sample| (SUM, sample));
-        self.add(Kind::Summary, name, help, sums.chain(counts.into_iter().map(|sample| (COUNT, sample))));
+    /// How many seconds something took in all, and how often it happened; without quantiles.
+    pub(super) fn summary(&mut self, name: &str, help: &str, samples: impl IntoIterator<Item = (Sample, u64)>) {
+        let metrics = samples.into_iter().map(|(seconds, count)| seconds.into_summary(count));
+        self.add(MetricType::SUMMARY, name, help, metrics.collect());
     }
 
     /// How often something took how long, in seconds.
@@ -126,10 +100,11 @@ impl Families {
         help: &str,
         samples: impl IntoIterator<Item = (Sample, &'a HistogramSnapshot)>,
     ) {
-        let samples = samples.into_iter().flat_map(|(labelled, seen)| {
-            labelled.into_histogram(BOUNDS_MICROS.into_iter().zip(seen.cumulative), seen.count, seen.sum_s)
+        let metrics = samples.into_iter().map(|(labelled, seen)| {
+            let buckets = BOUNDS_MICROS.into_iter().zip(seen.cumulative).map(|(bound, count)| bucket(bound, count));
+            labelled.into_histogram(buckets.collect(), seen.count, seen.sum_s)
         });
-        self.add(Kind::Histogram, name, help, samples);
+        self.add(MetricType::HISTOGRAM, name, help, metrics.collect());
     }
 
     /// The same in these buckets, whose bounds are in microseconds.
@@ -140,37 +115,47 @@ impl Families {
         bounds: &[u64],
         samples: impl IntoIterator<Item = (Sample, Distribution)>,
     ) {
-        let samples = samples.into_iter().flat_map(|(labelled, seen)| {
-            let buckets = bounds.iter().map(|bound| (*bound, seen.count_up_to(*bound)));
-            labelled.into_histogram(buckets, seen.count(), seen.sum_s())
+        let metrics = samples.into_iter().map(|(labelled, seen)| {
+            let buckets = bounds.iter().map(|bound| bucket(*bound, seen.count_up_to(*bound)));
+            labelled.into_histogram(buckets.collect(), seen.count(), seen.sum_s())
         });
-        self.add(Kind::Histogram, name, help, samples);
+        self.add(MetricType::HISTOGRAM, name, help, metrics.collect());
     }
 
-    pub(in crate::operations) fn list(&self) -> &[Family] {
+    pub(in crate::operations) fn list(&self) -> &[MetricFamily] {
         &self.0
     }
 
     /// All families as Prometheus reads them.
     pub(super) fn into_text(self) -> String {
         let mut text = String::new();
-        for Family { name, kind, help, samples } in self.0 {
-            // Writing to a string cannot fail.
-            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} {}", kind.as_str());
-            for (end, sample) in samples {
-                let _ = match sample.labels.is_empty() {
-                    true => writeln!(text, "{name}{end} {}", sample.value),
-                    false => writeln!(text, "{name}{end}{{{}}} {}", sample.labels_text(), sample.value),
-                };
+        for family in self.0 {
+            if family.get_metric().is_empty() {
+                // The encoder refuses a family without samples, but every node lists all families.
+                let (name, kind) = (family.name(), format!("{:?}", family.get_field_type()).to_lowercase());
+                _ = writeln!(text, "# HELP {name} {}\n# TYPE {name} {kind}", family.help());
+            } else {
+                TextEncoder.encode_utf8(&[family], &mut text).expect("the family has a name and samples");
             }
         }
         text
     }
 
-    fn add(&mut self, kind: Kind, name: &str, help: &str, samples: impl IntoIterator<Item = (&'static str, Sample)>) {
-        let (name, help) = (name.to_owned(), help.to_owned());
-        self.0.push(Family { name, kind, help, samples: samples.into_iter().collect() });
+    fn add(&mut self, kind: MetricType, name: &str, help: &str, metrics: Vec<Metric>) {
+        let mut family = MetricFamily::default();
+        family.set_name(name.to_owned());
+        family.set_help(help.to_owned());
+        family.set_field_type(kind);
+        family.set_metric(metrics);
+        self.0.push(family);
     }
+}
+
+fn bucket(bound_micros: u64, cumulative_count: u64) -> Bucket {
+    let mut bucket = Bucket::default();
+    bucket.set_upper_bound(bound_micros as f64 / 1e6);
+    bucket.set_cumulative_count(cumulative_count);
+    bucket
 }
 
 #[cfg(test)]
@@ -182,9 +167,11 @@ mod tests {
         let mut families = Families::default();
         families.gauge("height", "Blocks.", [Sample::new(7).label("channel", "a").label("b", "x\"y\\z\n")]);
         families.counter("seen", "Seen.", [Sample::holds(true)]);
-        families.summary("took_seconds", "Time.", [(Sample::new(1.5), Sample::new(3))]);
+        families.counter("unseen", "None.", []);
+        families.summary("took_seconds", "Time.", [(Sample::new(1.5), 3)]);
         let expected = "# HELP height Blocks.\n# TYPE height gauge\nheight{channel=\"a\",b=\"x\\\"y\\\\z\\n\"} 7\n\
                         # HELP seen Seen.\n# TYPE seen counter\nseen 1\n\
+                        # HELP unseen None.\n# TYPE unseen counter\n\
                         # HELP took_seconds Time.\n# TYPE took_seconds summary\ntook_seconds_sum 1.5\ntook_seconds_count 3\n";
         assert_eq!(families.into_text(), expected);
     }
@@ -201,7 +188,7 @@ mod tests {
         cumulative[0] = 1;
         let seen = HistogramSnapshot { cumulative, count: 3, sum_s: 30.5 };
         let mut families = Families::default();
-        families.histogram("took", "Time.", [(Sample::new("").label("channel", "a"), &seen)]);
+        families.histogram("took", "Time.", [(Sample::default().label("channel", "a"), &seen)]);
         let text = families.into_text();
         assert!(
             text.contains("took_bucket{channel=\"a\",le=\"0.005\"} 1\ntook_bucket{channel=\"a\",le=\"0.01\"} 2\n"),

@@ -47,7 +47,7 @@ fn replica_status(families: &mut Families, groups: &[GroupReport]) {
         groups.iter().flat_map(|group| {
             let ordering = &group.ordering;
             let reasons = ordering.regency_changes.iter();
-            reasons.map(|(reason, count)| of_group(Sample::new(count), ordering).label("reason", reason))
+            reasons.map(|(reason, count)| of_group(Sample::new(*count), ordering).label("reason", reason))
         }),
     );
     families.gauge(
@@ -123,8 +123,8 @@ fn votes(families: &mut Families, groups: &[GroupReport]) {
         "ordering_vote_delay_seconds",
         "How long after the first vote of its kind in an instance the votes of each node arrived here.",
         members.map(|(ordering, member)| {
-            let labelled = |sample| of_group(sample, ordering).label("node", member.id);
-            (labelled(Sample::new(member.vote_delay_us as f64 / 1e6)), labelled(Sample::new(member.votes)))
+            let delay = of_group(Sample::new(member.vote_delay_us as f64 / 1e6), ordering);
+            (delay.label("node", member.id), member.votes)
         }),
     );
 }
@@ -161,7 +161,7 @@ fn journal(families: &mut Families, groups: &[GroupReport]) {
         groups.iter().map(|group| {
             let (ordering, journal) = (&group.ordering, &group.journal);
             let total = of_group(Sample::new(journal.sync_total_us as f64 / 1e6), ordering);
-            (total, of_group(Sample::new(journal.syncs), ordering))
+            (total, journal.syncs)
         }),
     );
     families.gauge(

@@ -74,7 +74,7 @@ fn by_peer(families: &mut Families, report: &NodeReport) {
         let peers =
             group.mesh.iter().flat_map(|peer| peer.rejects.iter().map(move |(reason, count)| (peer, reason, count)));
         peers.map(|(peer, reason, count)| {
-            let sample = of_group(Sample::new(count), &group.ordering);
+            let sample = of_group(Sample::new(*count), &group.ordering);
             node(sample, &group.ordering, peer.replica).label("reason", reason)
         })
     });

@@ -49,5 +49,5 @@ pub(super) fn distributions(
     channels: &[Ordered<'_>],
     seen: impl Fn(&Ordered<'_>) -> Distribution,
 ) -> Vec<(Sample, Distribution)> {
-    channels.iter().map(|it| (it.label(Sample::new("")), seen(it))).collect()
+    channels.iter().map(|it| (it.label(Sample::default()), seen(it))).collect()
 }

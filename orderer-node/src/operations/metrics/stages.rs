@@ -15,9 +15,9 @@ pub(super) fn render(families: &mut Families, report: &StageReport) {
     families.summary(
         "ordering_stage_processor_seconds",
         "Processor time, user and system, in each stage of the pipeline, and how often the stage was entered.",
-        report.stages.iter().map(|used| {
-            let labelled = |sample: Sample| sample.label("stage", &used.stage);
-            (labelled(Sample::new(seconds(used.processor_ns))), labelled(Sample::new(used.entries)))
-        }),
+        report
+            .stages
+            .iter()
+            .map(|used| (Sample::new(seconds(used.processor_ns)).label("stage", &used.stage), used.entries)),
     );
 }

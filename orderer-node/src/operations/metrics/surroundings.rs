@@ -43,7 +43,7 @@ pub(super) fn render(families: &mut Families, snapshot: &Snapshot) {
     );
     // Fabric's own checks of an endpoint look for these two.
     let never = "Always 0, for scripts that look for it: this program has no garbage collector.";
-    families.summary("go_gc_duration_seconds", never, [(Sample::new(0), Sample::new(0))]);
+    families.summary("go_gc_duration_seconds", never, [(Sample::new(0), 0)]);
     families.gauge("go_mem_gc_completed_count", never, [Sample::new(0)]);
     families.gauge("ordering_healthy", "1 if /healthz answers 200.", [Sample::holds(health(snapshot).is_empty())]);
     // Fabric's usual policy on etcdraft is weak, and an alert that never ends would hide all others. The
