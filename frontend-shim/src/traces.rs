@@ -10,7 +10,6 @@
 mod collector;
 mod context;
 mod exporter;
-mod sampler;
 mod settings;
 mod spans;
 mod table;
@@ -18,24 +17,27 @@ mod table;
 #[allow(clippy::unwrap_used)]
 mod tests;
 mod trace;
+mod transport;
 mod trust;
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
 use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use hyper::HeaderMap;
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanKind, TraceId};
+use opentelemetry_sdk::trace::{IdGenerator as _, RandomIdGenerator, Sampler, SamplingDecision, ShouldSample as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
+use self::collector::Client;
 use self::context::Parent;
 pub(crate) use self::exporter::ExporterGuard;
-use self::sampler::Sampler;
 use self::settings::Resolved;
 pub use self::settings::TraceSettings;
 use self::table::{BlockKey, EnvelopeKey, Table};
@@ -52,9 +54,8 @@ struct Shared {
     /// A permit for each trace.
     quota: Arc<Semaphore>,
     table: Mutex<Table>,
-    /// Has a secret key, so clients can predict no id and make no two envelopes collide.
+    /// Has a secret key, so clients cannot make two envelopes collide.
     hasher: RandomState,
-    draws: AtomicU64,
     report: Mutex<TraceReport>,
     closed: CancellationToken,
 }
@@ -89,7 +90,7 @@ impl Tracer {
         };
         tracing::info!(collector = collector.address, "exporting traces");
         let tracer = Self::new(sampler);
-        let guard = exporter::start(tracer.clone(), collector, resource)?;
+        let guard = exporter::start(tracer.clone(), Client::new(collector, &resource).map_err(io::Error::other)?)?;
         Ok(Some((tracer, guard)))
     }
 
@@ -99,7 +100,6 @@ impl Tracer {
             quota: Arc::new(Semaphore::new(TRACES_MAX)),
             table: Mutex::default(),
             hasher: RandomState::new(),
-            draws: AtomicU64::new(0),
             report: Mutex::default(),
             closed: CancellationToken::new(),
         }))
@@ -107,7 +107,8 @@ impl Tracer {
 
     /// The tracer of a Broadcast call with this metadata.
     pub(crate) fn of_call(&self, metadata: &HeaderMap) -> CallTracer {
-        CallTracer { tracer: self.clone(), parent: Parent::of(metadata) }
+        let parent = Parent::of(metadata);
+        CallTracer { tracer: self.clone(), context: parent.as_ref().map(Parent::context), parent }
     }
 
     /// Notes that a block is decided or delivered. Only the first time counts.
@@ -146,9 +147,10 @@ impl Tracer {
         EnvelopeKey(self.0.hasher.hash_one((channel.as_str(), mark.len(), end)))
     }
 
-    /// Never 0, which is no valid id.
-    fn random(&self) -> u64 {
-        self.0.hasher.hash_one(self.0.draws.fetch_add(1, Ordering::Relaxed)).max(1)
+    /// The decision depends only on the arguments, so orderers with one ratio trace the same transactions.
+    fn samples(&self, id: TraceId, parent: Option<&Context>) -> bool {
+        let sampling = self.0.sampler.should_sample(parent, id, spans::CALL_NAME, &SpanKind::Server, &[], &[]);
+        sampling.decision == SamplingDecision::RecordAndSample
     }
 
     fn table(&self) -> MutexGuard<'_, Table> {
@@ -164,15 +166,16 @@ impl Tracer {
 pub(crate) struct CallTracer {
     tracer: Tracer,
     parent: Option<Parent>,
+    /// The parent in the form that the sampler reads.
+    context: Option<Context>,
 }
 
 impl CallTracer {
     /// The trace of an envelope that arrives now, if it is sampled and there is capacity.
     pub(crate) fn begin(&self) -> Option<Box<OpenTrace>> {
-        let Self { tracer, parent } = self;
-        let fresh = || (u128::from(tracer.random()) << 64) | u128::from(tracer.random());
-        let id = parent.as_ref().map_or_else(fresh, |parent| parent.trace_id);
-        if !tracer.0.sampler.samples(id, parent.as_ref().map(|parent| parent.is_sampled)) {
+        let Self { tracer, parent, context } = self;
+        let id = parent.as_ref().map_or_else(|| RandomIdGenerator::default().new_trace_id(), |it| it.trace_id.into());
+        if !tracer.samples(id, context.as_ref()) {
             return None;
         }
         let Ok(permit) = Arc::clone(&tracer.0.quota).try_acquire_owned() else {

@@ -1,27 +1,20 @@
-//! The client of a collector: OTLP over HTTP/1.1 or gRPC, with or without TLS. It follows no redirect and uses no
-//! proxy.
-//!
-//! A `Retry-After` in seconds is honoured within the timeout. A longer one drops the batch, and does not delay the
-//! next. gRPC's `RetryInfo` is not read.
+//! The client of a collector: `opentelemetry-otlp` encodes the spans and repeats a request, over our [`Transport`].
 
-use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, anyhow, ensure};
-use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::{http1, http2};
-use hyper::header::{CONTENT_TYPE, HOST, HeaderValue, RETRY_AFTER, TE, USER_AGENT};
-use hyper::rt::Executor;
-use hyper::{HeaderMap, Request, StatusCode, Uri};
-use hyper_util::rt::TokioIo;
-use replica_host::net::byte_stream::ByteStream;
+use anyhow::anyhow;
+use futures::FutureExt as _;
+use hyper::{HeaderMap, Uri};
+use opentelemetry_otlp::{ExporterBuildError, RetryPolicy, WithExportConfig as _, WithHttpConfig as _};
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::{SpanData, SpanExporter as _};
 use replica_host::net::tcp;
 use replica_host::tls;
 use rustls::ClientConfig;
-use tokio::time::{Instant, sleep, timeout_at};
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio::time::timeout;
+
+use super::transport::{Connector, Protocol, Stream, Transport};
 
 /// Where spans go, and how.
 pub(super) struct Collector {
@@ -37,256 +30,150 @@ pub(super) struct Collector {
     pub(super) timeout: Duration,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Protocol {
-    Http,
-    Grpc,
+pub(super) struct Client {
+    /// `host:port`.
+    pub(super) address: String,
+    exporter: opentelemetry_otlp::SpanExporter,
+    transport: Arc<Transport>,
+    timeout: Duration,
 }
 
-pub(super) struct Connection {
-    sender: Sender,
-    _tasks: DropGuard,
+impl Client {
+    /// Connects only at the first export.
+    pub(super) fn new(collector: Collector, resource: &Resource) -> Result<Self, ExporterBuildError> {
+        let Collector { address, url, protocol, tls, headers, timeout } = collector;
+        let transport = Arc::new(Transport::new(connector(address.clone(), tls), protocol, headers));
+        // Only the timeout ends the repeats.
+        let retries = RetryPolicy::recommended()
+            .with_max_retries(usize::MAX)
+            .with_initial_delay(FIRST_PAUSE)
+            .with_max_delay(timeout);
+        let mut exporter = opentelemetry_otlp::SpanExporter::builder()
+            .with_http()
+            .with_shared_http_client(transport.clone())
+            .with_protocol(opentelemetry_otlp::Protocol::HttpBinary)
+            .with_endpoint(url.to_string())
+            .with_timeout(timeout)
+            .with_retry_policy(retries)
+            .build()?;
+        exporter.set_resource(resource);
+        Ok(Self { address, exporter, transport, timeout })
+    }
+
+    /// Sends the spans in one request. Returns how many of them the collector has rejected.
+    pub(super) async fn export(&self, spans: Vec<SpanData>) -> anyhow::Result<u64> {
+        // The library looks at its own timeout only between attempts.
+        let exported = timeout(self.timeout, self.exporter.export(spans)).await;
+        match (exported, self.transport.take_outcome()) {
+            (Err(_), _) => Err(anyhow!("no answer within {:?}", self.timeout)),
+            (Ok(_), Some(outcome)) => outcome.map_err(anyhow::Error::msg),
+            (Ok(unsent), None) => Ok(unsent.map(|()| 0)?),
+        }
+    }
 }
 
-/// Runs the tasks of one connection until that is dropped. Left alone, those of HTTP/2 keep the socket and its buffers
-/// until their last frames are written, and a collector may never read them.
-#[derive(Clone, Default)]
-struct Tasks(CancellationToken);
-
-enum Sender {
-    Http(http1::SendRequest<Full<Bytes>>),
-    Grpc(http2::SendRequest<Full<Bytes>>),
-}
-
-impl Collector {
-    /// Sends an encoded request, and gives the encoded response. A connection is kept only after a success.
-    /// As OTLP demands, it is sent again after a failure that may pass, with growing pauses, until the timeout.
-    pub(super) async fn export(&self, kept: &mut Option<Connection>, message: Vec<u8>) -> anyhow::Result<Bytes> {
-        let body = Bytes::from(match self.protocol {
-            Protocol::Http => message,
-            Protocol::Grpc => [&[0][..], &(message.len() as u32).to_be_bytes(), &message].concat(),
-        });
-        let (deadline, mut pause) = (Instant::now() + self.timeout, FIRST_PAUSE);
-        loop {
-            let attempt = timeout_at(deadline, self.attempt(kept, body.clone())).await;
-            let error = match attempt.map_err(|_| anyhow!("no answer within {:?}", self.timeout))? {
-                Ok(response) => return Ok(response),
-                Err(error) => error,
+fn connector(address: String, config: Option<Arc<ClientConfig>>) -> Connector {
+    Arc::new(move || {
+        let (address, config) = (address.clone(), config.clone());
+        async move {
+            let stream: Box<dyn Stream> = match config {
+                Some(config) => Box::new(tls::dial(&address, config).await?),
+                None => Box::new(tcp::connect(&address).await?),
             };
-            // The jitter keeps the nodes from coming back together.
-            let jittered = pause.mul_f64(1.0 + f64::from(RandomState::new().hash_one(()) as u8) / 512.0);
-            let wait = match error.downcast_ref() {
-                Some(Refusal { retry: Retry::Never, .. }) => return Err(error),
-                Some(Refusal { retry: Retry::After(asked), .. }) => jittered.max(*asked),
-                _ => jittered,
-            };
-            if wait >= deadline.saturating_duration_since(Instant::now()) {
-                return Err(error);
-            }
-            sleep(wait).await;
-            pause *= 2;
+            Ok(stream)
         }
-    }
-
-    async fn attempt(&self, kept: &mut Option<Connection>, body: Bytes) -> anyhow::Result<Bytes> {
-        let mut open = kept.take();
-        // The collector may have closed it while it was idle.
-        if let Some(connection) = &mut open
-            && connection.sender.ready().await.is_err()
-        {
-            open = None;
-        }
-        let mut connection = match open {
-            Some(connection) => connection,
-            None => self.connect().await?,
-        };
-        let response = self.call(&mut connection.sender, body).await?;
-        *kept = Some(connection);
-        Ok(response)
-    }
-
-    async fn connect(&self) -> anyhow::Result<Connection> {
-        if let Some(config) = &self.tls {
-            return self.shake_hands(Box::new(tls::dial(&self.address, Arc::clone(config)).await?)).await;
-        }
-        self.shake_hands(Box::new(tcp::connect(&self.address).await?)).await
-    }
-
-    async fn shake_hands(&self, stream: Box<dyn ByteStream>) -> anyhow::Result<Connection> {
-        let io = TokioIo::new(stream);
-        let tasks = Tasks::default();
-        let _tasks = tasks.0.clone().drop_guard();
-        let sender = match self.protocol {
-            Protocol::Http => {
-                let (sender, driver) = http1::handshake(io).await?;
-                tasks.execute(driver);
-                Sender::Http(sender)
-            }
-            Protocol::Grpc => {
-                let (sender, driver) = http2::handshake(tasks.clone(), io).await?;
-                tasks.execute(driver);
-                Sender::Grpc(sender)
-            }
-        };
-        Ok(Connection { sender, _tasks })
-    }
-
-    async fn call(&self, sender: &mut Sender, body: Bytes) -> anyhow::Result<Bytes> {
-        let mut request = Request::post(self.url.clone()).body(Full::new(body))?;
-        let headers = request.headers_mut();
-        headers.clone_from(&self.headers);
-        headers
-            .entry(USER_AGENT)
-            .or_insert(HeaderValue::from_static(concat!("fabric-orderer/", env!("CARGO_PKG_VERSION"))));
-        let response = match sender {
-            Sender::Http(sender) => {
-                headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-protobuf"));
-                headers.entry(HOST).or_insert(self.url.authority().context("no host")?.as_str().parse()?);
-                *request.uri_mut() = self.url.path_and_query().context("no path")?.clone().into();
-                sender.send_request(request).await?
-            }
-            Sender::Grpc(sender) => {
-                headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
-                headers.insert(TE, HeaderValue::from_static("trailers"));
-                sender.send_request(request).await?
-            }
-        };
-        let (head, body) = response.into_parts();
-        ensure!(head.status.is_success(), Refusal::of_http(head.status, &head.headers));
-        // The collector has taken the spans, or may have.
-        let unreadable = |error| Refusal { what: format!("unreadable: {error}"), retry: Retry::Never };
-        let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(unreadable)?;
-        if self.protocol == Protocol::Http {
-            return Ok(body.to_bytes());
-        }
-        // A refusal may come in the headers. Only the code is read: tonic panics at details that are no base64.
-        let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
-        let code = tonic::Code::from_bytes(
-            status.ok_or(Refusal { what: "not gRPC".to_owned(), retry: Retry::Never })?.as_bytes(),
-        );
-        ensure!(code == tonic::Code::Ok, Refusal::of_grpc(code));
-        let framed = body.to_bytes();
-        Ok(framed.slice(GRPC_PREFIX_BYTES.min(framed.len())..))
-    }
-}
-
-/// An answer that is no success.
-#[derive(Debug, thiserror::Error)]
-#[error("the answer is {what}")]
-struct Refusal {
-    what: String,
-    retry: Retry,
-}
-
-#[derive(Debug)]
-enum Retry {
-    Never,
-    After(Duration),
-}
-
-impl Refusal {
-    fn of_http(status: StatusCode, headers: &HeaderMap) -> Self {
-        let asked = headers.get(RETRY_AFTER).and_then(|seconds| seconds.to_str().ok()?.parse().ok());
-        let retry = match status.as_u16() {
-            429 | 502..=504 => Retry::After(Duration::from_secs(asked.unwrap_or(0))),
-            _ => Retry::Never,
-        };
-        Self { what: format!("HTTP {status}"), retry }
-    }
-
-    fn of_grpc(code: tonic::Code) -> Self {
-        use tonic::Code::{Aborted, Cancelled, DataLoss, DeadlineExceeded, OutOfRange, Unavailable};
-        let may_pass = matches!(code, Cancelled | DeadlineExceeded | Aborted | OutOfRange | Unavailable | DataLoss);
-        let retry = if may_pass { Retry::After(Duration::ZERO) } else { Retry::Never };
-        Self { what: format!("gRPC status {code:?}"), retry }
-    }
-}
-
-impl Sender {
-    async fn ready(&mut self) -> hyper::Result<()> {
-        match self {
-            Self::Http(sender) => sender.ready().await,
-            Self::Grpc(sender) => sender.ready().await,
-        }
-    }
-}
-
-impl<F: Future<Output: Send> + Send + 'static> Executor<F> for Tasks {
-    fn execute(&self, task: F) {
-        tokio::spawn(self.0.clone().run_until_cancelled_owned(task));
-    }
+        .boxed()
+    })
 }
 
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const GRPC_PREFIX_BYTES: usize = 5;
-const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use hyper::Response;
+    use std::sync::Mutex;
+    use std::time::Instant;
+
+    use bytes::Bytes;
+    use http_body_util::{BodyExt as _, Full};
+    use hyper::body::Incoming;
+    use hyper::server::conn::{http1, http2};
     use hyper::service::service_fn;
-    use hyper_util::rt::TokioExecutor;
-    use tokio::io::{AsyncWriteExt as _, duplex};
+    use hyper::{Request, Response};
+    use hyper_util::rt::{TokioExecutor, TokioIo};
+    use tokio::net::TcpListener;
 
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_refusal_with_unreadable_details_is_a_failure_like_any_other() {
-        let (collector, (ours, theirs)) = (grpc_collector(), duplex(1 << 16));
-        let refuse = service_fn(|_| async {
-            let response = Response::builder().header("grpc-status", 14).header("grpc-status-details-bin", "?");
-            response.body(Full::<Bytes>::default())
+    type Answer = Response<Full<Bytes>>;
+
+    /// The client of a collector on loopback that gives these answers, one for each request.
+    async fn client_of(protocol: Protocol, answers: Vec<Answer>) -> Client {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let answers = Arc::new(Mutex::new(answers.into_iter()));
+        let service = service_fn(move |request: Request<Incoming>| {
+            let answer = answers.lock().unwrap().next().unwrap();
+            async move { request.into_body().collect().await.map(|_| answer) }
         });
-        let server = hyper::server::conn::http2::Builder::new(TokioExecutor::new());
-        tokio::spawn(server.serve_connection(TokioIo::new(theirs), refuse));
-        let mut connection = collector.shake_hands(Box::new(ours)).await.unwrap();
-        let error = collector.call(&mut connection.sender, Bytes::new()).await.unwrap_err();
-        assert_eq!(error.to_string(), "the answer is gRPC status Unavailable");
+        tokio::spawn(async move {
+            loop {
+                let (io, service) = (TokioIo::new(listener.accept().await.unwrap().0), service.clone());
+                match protocol {
+                    Protocol::Http => tokio::spawn(http1::Builder::new().serve_connection(io, service)),
+                    Protocol::Grpc => {
+                        tokio::spawn(http2::Builder::new(TokioExecutor::new()).serve_connection(io, service))
+                    }
+                };
+            }
+        });
+        let (url, timeout) = (format!("http://{address}/export").parse().unwrap(), Duration::from_secs(20));
+        let collector = Collector { address, url, protocol, tls: None, headers: HeaderMap::new(), timeout };
+        Client::new(collector, &Resource::builder_empty().build()).unwrap()
     }
 
-    #[tokio::test]
-    async fn a_connection_that_is_given_up_closes_although_the_collector_reads_nothing() {
-        // Space for the preface of HTTP/2, and not for its first frame.
-        let (ours, mut theirs) = duplex(25);
-        drop(grpc_collector().shake_hands(Box::new(ours)).await.unwrap());
-        let closing = async {
-            while theirs.write(&[]).await.is_ok() {
-                tokio::task::yield_now().await;
-            }
-        };
-        tokio::time::timeout(Duration::from_secs(10), closing).await.unwrap();
+    fn answer(status: u16, headers: &[(&str, &str)], body: &'static [u8]) -> Answer {
+        let head = headers.iter().fold(Response::builder(), |head, (name, value)| head.header(*name, *value));
+        head.status(status).body(Full::new(Bytes::from_static(body))).unwrap()
+    }
+
+    async fn failure(client: &Client) -> String {
+        client.export(Vec::new()).await.unwrap_err().to_string()
     }
 
     #[tokio::test]
     async fn an_export_is_repeated_after_503_and_not_after_400() {
-        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, timeout) = (listener.local_addr().unwrap().to_string(), Duration::from_secs(60));
-        let collector = Collector { address, protocol: Protocol::Http, timeout, ..grpc_collector() };
-        tokio::spawn(async move {
-            for status in [503, 200, 400, 200] {
-                let answer =
-                    service_fn(
-                        move |_| async move { Response::builder().status(status).body(Full::<Bytes>::default()) },
-                    );
-                let connection = TokioIo::new(listener.accept().await.unwrap().0);
-                tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(connection, answer));
-            }
-        });
-        collector.export(&mut None, Vec::new()).await.unwrap();
-        let error = collector.export(&mut None, Vec::new()).await.unwrap_err();
-        assert_eq!(error.to_string(), "the answer is HTTP 400 Bad Request");
+        let client = client_of(Protocol::Http, [503, 200, 400, 200].map(|it| answer(it, &[], b"")).into()).await;
+        client.export(Vec::new()).await.unwrap();
+        assert_eq!(failure(&client).await, "the answer is HTTP 400 Bad Request");
     }
 
-    /// It is never dialled.
-    fn grpc_collector() -> Collector {
-        Collector {
-            address: String::new(),
-            url: Uri::from_static("http://collector.invalid/export"),
-            protocol: Protocol::Grpc,
-            tls: None,
-            headers: HeaderMap::new(),
-            timeout: Duration::ZERO,
+    #[tokio::test]
+    async fn a_retry_after_is_honoured_within_the_timeout_and_a_longer_one_drops_the_batch() {
+        let after = |status, seconds| answer(status, &[("retry-after", seconds)], b"");
+        let answers = vec![after(502, "1"), answer(200, &[], b""), after(429, "25"), answer(200, &[], b"")];
+        let (client, began) = (client_of(Protocol::Http, answers).await, Instant::now());
+        client.export(Vec::new()).await.unwrap();
+        assert!(began.elapsed() >= Duration::from_secs(1));
+        assert_eq!(failure(&client).await, "the answer is HTTP 429 Too Many Requests");
+        client.export(Vec::new()).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn a_refusal_with_unreadable_details_is_a_failure_like_any_other() {
+        let refusal = |code| answer(200, &[("grpc-status", code), ("grpc-status-details-bin", "?")], b"");
+        let client = client_of(Protocol::Grpc, vec![refusal("14"), refusal("3"), refusal("0")]).await;
+        // The first refusal, Unavailable, is repeated.
+        assert_eq!(failure(&client).await, "the answer is gRPC status InvalidArgument");
+    }
+
+    #[tokio::test]
+    async fn the_spans_that_a_successful_answer_rejects_are_counted() {
+        // The prefix of gRPC, and then `partial_success { rejected_spans: 3 }`.
+        const FRAMED: &[u8] = &[0, 0, 0, 0, 4, 0x0a, 2, 0x08, 3];
+        for (protocol, body) in [(Protocol::Http, &FRAMED[5..]), (Protocol::Grpc, FRAMED)] {
+            let client = client_of(protocol, vec![answer(200, &[("grpc-status", "0")], body)]).await;
+            assert_eq!(client.export(Vec::new()).await.unwrap(), 3, "{protocol:?}");
         }
     }
 }

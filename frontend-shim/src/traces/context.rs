@@ -1,8 +1,12 @@
 //! The client's place in its trace, from the headers `traceparent` and `tracestate` of W3C Trace Context.
+//!
+//! The propagator of `opentelemetry_sdk` accepts ids of a wrong length, and has no bound in bytes that fits the quota.
 
 use std::sync::Arc;
 
 use hyper::HeaderMap;
+use opentelemetry::Context;
+use opentelemetry::trace::{SpanContext, TraceContextExt as _, TraceFlags, TraceState};
 
 /// The span of the client that a call belongs to.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -10,7 +14,7 @@ pub(super) struct Parent {
     pub(super) trace_id: u128,
     pub(super) span_id: u64,
     pub(super) is_sampled: bool,
-    /// Opaque here.
+    /// Parsed only for the export, because the parsed form is larger.
     pub(super) state: Option<Arc<str>>,
 }
 
@@ -20,6 +24,13 @@ impl Parent {
         let mut values = metadata.get_all("traceparent").iter();
         let (Some(value), None) = (values.next(), values.next()) else { return None };
         Some(Self { state: state(metadata), ..Self::parse(value.as_bytes())? })
+    }
+
+    /// This span as the parent that a sampler reads. Samplers do not read the state.
+    pub(super) fn context(&self) -> Context {
+        let flags = TraceFlags::default().with_sampled(self.is_sampled);
+        let span = SpanContext::new(self.trace_id.into(), self.span_id.into(), flags, true, TraceState::NONE);
+        Context::new().with_remote_span_context(span)
     }
 
     /// Reads `version-trace-span-flags`. A later version may append fields, which are not looked at.

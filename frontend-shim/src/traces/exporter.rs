@@ -1,4 +1,7 @@
 //! The thread that sends finished traces to the collector, one request at a time.
+//!
+//! The SDK's batch processor does not fit: it bounds its queue in spans and not in bytes, splits a trace between
+//! requests, and does not report what it drops.
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -8,7 +11,7 @@ use replica_host::log::pace::LogPace;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::collector::{Collector, Connection};
+use super::collector::Client;
 use super::{Tracer, spans};
 
 /// Ends the exporter when it is dropped, and waits a moment for the last traces to leave.
@@ -27,13 +30,9 @@ impl Drop for ExporterGuard {
 }
 
 /// The thread has its own runtime, so it takes no turn from ordering, and outlasts the runtime of the process.
-pub(super) fn start(
-    tracer: Tracer,
-    collector: Collector,
-    resource: Vec<(String, String)>,
-) -> io::Result<ExporterGuard> {
+pub(super) fn start(tracer: Tracer, client: Client) -> io::Result<ExporterGuard> {
     let ((running, ended), closed) = (mpsc::channel(), tracer.closed().clone());
-    let mut exporter = Exporter { tracer, collector, resource, connection: None, pace: LogPace::default() };
+    let exporter = Exporter { tracer, client, pace: LogPace::default() };
     thread::Builder::new().name("traces".into()).spawn(move || {
         let _running = running;
         match tokio::runtime::Builder::new_current_thread().enable_all().build() {
@@ -50,14 +49,12 @@ pub(super) fn start(
 
 struct Exporter {
     tracer: Tracer,
-    collector: Collector,
-    resource: Vec<(String, String)>,
-    connection: Option<Connection>,
+    client: Client,
     pace: LogPace,
 }
 
 impl Exporter {
-    async fn run(&mut self) {
+    async fn run(&self) {
         let closed = self.tracer.closed().clone();
         while closed.run_until_cancelled(sleep(INTERVAL)).await.is_some() {
             self.export_finished().await;
@@ -67,7 +64,7 @@ impl Exporter {
     }
 
     /// Goes on while whole batches wait, and the collector takes them.
-    async fn export_finished(&mut self) {
+    async fn export_finished(&self) {
         let mut expire_due = Instant::now();
         loop {
             let now = Instant::now();
@@ -76,21 +73,21 @@ impl Exporter {
                 expire_due = now + INTERVAL;
             }
             let traces = self.tracer.table().take_finished(BATCH_TRACES_MAX);
-            let spans: Vec<_> = traces.iter().flat_map(|trace| spans::spans(trace, || self.tracer.random())).collect();
+            let spans: Vec<_> = traces.iter().flat_map(|trace| spans::of(trace)).collect();
             let count = spans.len() as u64;
             if count == 0 {
                 return;
             }
-            match self.collector.export(&mut self.connection, spans::request(&self.resource, spans)).await {
-                Ok(response) => {
-                    let (rejected, mut counts) = (spans::rejected(&response).min(count), self.tracer.counts());
+            match self.client.export(spans).await {
+                Ok(rejected) => {
+                    let (rejected, mut counts) = (rejected.min(count), self.tracer.counts());
                     counts.exported += count - rejected;
                     counts.dropped += rejected;
                     counts.failure = None;
                 }
                 Err(error) => {
                     self.tracer.counts().dropped += count;
-                    return self.on_failure(format!("{}: {error:#}", self.collector.address));
+                    return self.on_failure(format!("{}: {error:#}", self.client.address));
                 }
             }
             if traces.len() < BATCH_TRACES_MAX {

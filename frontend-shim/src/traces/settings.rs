@@ -1,5 +1,8 @@
 //! The standard variables `OTEL_*`: what was written, and what it means.
 //!
+//! The libraries of OpenTelemetry can read most of them, but they ignore an unusable value without a word, do not decode
+//! the attributes, and lack the three variables for TLS.
+//!
 //! The section below becomes a part of docs/reference/settings.md.
 //!
 //! # Traces
@@ -33,13 +36,16 @@ use std::time::Duration;
 
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::{HeaderMap, Uri};
+use opentelemetry::KeyValue;
+use opentelemetry_sdk::Resource;
+use opentelemetry_sdk::trace::Sampler;
 use percent_encoding::percent_decode_str;
 use replica_host::tls::identity::{TlsIdentity, load_certificates};
 use replica_host::tls::{self, ServerTrust};
 use rustls::ClientConfig;
 
-use super::collector::{Collector, Protocol};
-use super::sampler::Sampler;
+use super::collector::Collector;
+use super::transport::Protocol;
 use super::trust;
 
 /// The variables `OTEL_*` of a process. Without an endpoint among them, there are no traces.
@@ -50,7 +56,7 @@ pub(super) struct Resolved {
     pub(super) collector: Collector,
     pub(super) sampler: Sampler,
     /// The attributes that describe this process.
-    pub(super) resource: Vec<(String, String)>,
+    pub(super) resource: Resource,
 }
 
 /// A variable that is set.
@@ -152,32 +158,37 @@ impl TraceSettings {
 
     fn sampler(&self) -> Result<Sampler, String> {
         let Some(sampler) = self.variable("OTEL_TRACES_SAMPLER") else {
-            return Ok(Sampler { is_parent_based: true, ratio: 1.0 });
+            return Ok(Sampler::ParentBased(Box::new(Sampler::AlwaysOn)));
         };
         let name = sampler.value.to_ascii_lowercase();
-        let root = name.strip_prefix("parentbased_");
-        let ratio = match (root.unwrap_or(&name), self.variable("OTEL_TRACES_SAMPLER_ARG")) {
-            ("always_on", _) | ("traceidratio", None) => 1.0,
-            ("always_off", _) => 0.0,
+        let root_name = name.strip_prefix("parentbased_");
+        let root = match (root_name.unwrap_or(&name), self.variable("OTEL_TRACES_SAMPLER_ARG")) {
+            ("always_on", _) | ("traceidratio", None) => Sampler::AlwaysOn,
+            ("always_off", _) => Sampler::AlwaysOff,
             ("traceidratio", Some(it)) => {
                 let ratio = it.value.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio));
-                ratio.ok_or_else(|| it.must_be("a number from 0 to 1"))?
+                Sampler::TraceIdRatioBased(ratio.ok_or_else(|| it.must_be("a number from 0 to 1"))?)
             }
             _ => return Err(sampler.must_be("always_on, always_off or traceidratio, with or without parentbased_")),
         };
-        Ok(Sampler { is_parent_based: root.is_some(), ratio })
+        Ok(if root_name.is_some() { Sampler::ParentBased(Box::new(root)) } else { root })
     }
 
-    fn resource(&self) -> Result<Vec<(String, String)>, String> {
+    fn resource(&self) -> Result<Resource, String> {
         let host =
             nix::sys::utsname::uname().map(|it| it.nodename().to_string_lossy().into_owned()).unwrap_or_default();
-        let usual =
-            [("service.name", SERVICE_NAME), ("service.version", env!("CARGO_PKG_VERSION")), ("host.name", &host)];
-        let mut resource = BTreeMap::from(usual.map(|(key, value)| (key.to_owned(), value.to_owned())));
-        resource.insert("process.executable.name".to_owned(), program());
-        resource.extend(self.variable("OTEL_RESOURCE_ATTRIBUTES").map(pairs).transpose()?.unwrap_or_default());
-        resource.extend(self.variable("OTEL_SERVICE_NAME").map(|it| ("service.name".to_owned(), it.value.to_owned())));
-        Ok(resource.into_iter().collect())
+        let written = self.variable("OTEL_RESOURCE_ATTRIBUTES").map(pairs).transpose()?.unwrap_or_default();
+        // A later attribute replaces an earlier one.
+        let resource = Resource::builder_empty()
+            .with_service_name(SERVICE_NAME)
+            .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
+            .with_attribute(KeyValue::new("host.name", host))
+            .with_attribute(KeyValue::new("process.executable.name", program()))
+            .with_attributes(written.into_iter().map(|(key, value)| KeyValue::new(key, value)))
+            .with_attributes(
+                self.variable("OTEL_SERVICE_NAME").map(|it| KeyValue::new("service.name", it.value.to_owned())),
+            );
+        Ok(resource.build())
     }
 
     /// The variable for traces, or else that for all signals.

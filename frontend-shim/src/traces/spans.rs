@@ -1,4 +1,4 @@
-//! Turns traces into spans, and writes them as an `ExportTraceServiceRequest` of OTLP.
+//! Turns a finished trace into the spans of OpenTelemetry.
 //!
 //! `docs/monitoring.md#traces` lists the spans and their attributes.
 //!
@@ -9,67 +9,76 @@
 //! for Fabric: <https://github.com/hyperledger/fabric/pull/5535>. A trace context inside a signed transaction is
 //! ignored.
 
-use std::time::{Instant, UNIX_EPOCH};
+use std::time::Instant;
 
-use fabric_proto::common::{HeaderType, Status};
-use prost::{Message, Oneof};
+use fabric_proto::common::{self, HeaderType};
+use opentelemetry::trace::{SpanContext, SpanId, SpanKind, Status, TraceFlags, TraceState};
+use opentelemetry::{InstrumentationScope, KeyValue};
+use opentelemetry_sdk::trace::{IdGenerator as _, RandomIdGenerator, SpanData, SpanEvents, SpanLinks};
 
 use super::trace::{Stage, Trace};
 
-/// The encoded request for the spans of one process.
-pub(super) fn request(resource: &[(String, String)], spans: Vec<Span>) -> Vec<u8> {
-    let resource = Resource { attributes: resource.iter().map(|(key, value)| text(key, value)).collect() };
-    let scope = Scope { name: "frontend-shim".to_owned(), version: env!("CARGO_PKG_VERSION").to_owned() };
-    let scope_spans = ScopeSpans { scope, spans };
-    Request { resource_spans: ResourceSpans { resource, scope_spans } }.encode_to_vec()
-}
-
-/// How many spans a collector says that it has refused, in an answer that is otherwise a success.
-pub(super) fn rejected(response: &[u8]) -> u64 {
-    Response::decode(response).ok().and_then(|it| it.partial_success).map_or(0, |it| it.rejected_spans)
-}
-
 /// The span of the call, and then those of its stages.
-pub(super) fn spans(trace: &Trace, mut new_id: impl FnMut() -> u64) -> Vec<Span> {
-    let subject = trace.subject.get();
-    let mut attributes = Vec::new();
-    if let Some(subject) = subject {
-        attributes.extend([text("fabric.channel_id", &subject.channel), text("fabric.tx_id", &subject.tx_id)]);
-        attributes.extend(subject.header_type.map(|it| text("fabric.tx_type", it.as_str_name())));
-    }
-    attributes.extend(trace.block.map(|number| attribute("fabric.block.number", Value::Number(number))));
-    attributes.extend(trace.is_duplicate.then(|| attribute("ordering.duplicate", Value::Flag(true))));
-    let since_1970 = trace.arrived_at.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let unix_ns = |at: Instant| (since_1970 + at.duration_since(trace.arrived)).as_nanos() as u64;
-    let mut span = |name: &str, parent: Option<u64>, (start, end), failure: Option<&str>| Span {
-        trace_id: trace.id.to_be_bytes().into(),
-        span_id: new_id().to_be_bytes().into(),
-        trace_state: trace.parent.as_ref().and_then(|it| it.state.as_deref()).unwrap_or_default().to_owned(),
-        parent_span_id: parent.map(|id| id.to_be_bytes().into()).unwrap_or_default(),
-        name: name.to_owned(),
-        kind: KIND_INTERNAL,
-        start_unix_ns: unix_ns(start),
-        end_unix_ns: unix_ns(end),
-        attributes: attributes.clone(),
-        status: failure.map(|why| SpanStatus { message: why.to_owned(), code: STATUS_ERROR }),
+pub(super) fn of(trace: &Trace) -> Vec<SpanData> {
+    let wall_time = |at: Instant| trace.arrived_at + at.duration_since(trace.arrived);
+    let state = trace.parent.as_ref().and_then(|it| it.state.as_deref()?.parse().ok()).unwrap_or(TraceState::NONE);
+    let new_context = || {
+        let id = RandomIdGenerator::default().new_span_id();
+        SpanContext::new(trace.id, id, TraceFlags::SAMPLED, false, state.clone())
+    };
+    let answered = trace.ends.get(Stage::Held as usize).copied().unwrap_or(trace.last_end());
+    let refusal = trace.failure.filter(|_| trace.answer != Some(common::Status::Success));
+    let mut call = SpanData {
+        span_context: new_context(),
+        parent_span_id: trace.parent.as_ref().map_or(SpanId::INVALID, |parent| parent.span_id.into()),
+        parent_span_is_remote: trace.parent.is_some(),
+        span_kind: SpanKind::Server,
+        name: CALL_NAME.into(),
+        start_time: trace.arrived_at,
+        end_time: wall_time(answered),
+        attributes: attributes(trace),
+        dropped_attributes_count: 0,
+        events: SpanEvents::default(),
+        links: SpanLinks::default(),
+        status: refusal.map_or(Status::Unset, Status::error),
+        instrumentation_scope: InstrumentationScope::builder("frontend-shim")
+            .with_version(env!("CARGO_PKG_VERSION"))
+            .build(),
     };
 
-    let answered = trace.ends.get(Stage::Held as usize).copied().unwrap_or(trace.last_end());
-    let refusal = trace.failure.filter(|_| trace.answer != Some(Status::Success));
-    let client = trace.parent.as_ref().map(|parent| parent.span_id);
-    let mut call = span("Broadcast.ProcessMessage", client, (trace.arrived, answered), refusal);
-    call.kind = KIND_SERVER;
-    call.attributes.extend(trace.answer.map(|status| text("fabric.response.status", status.as_str_name())));
-
-    let is_update = subject.is_some_and(|subject| subject.header_type == Some(HeaderType::ConfigUpdate));
-    let (mut spans, mut start) = (vec![call], trace.arrived);
+    let is_update = trace.subject.get().is_some_and(|subject| subject.header_type == Some(HeaderType::ConfigUpdate));
+    let (mut spans, mut start) = (Vec::new(), trace.arrived);
     for (stage, end) in Stage::ALL.into_iter().zip(&trace.ends) {
         let failure = trace.failure.filter(|_| stage as usize + 1 == trace.ends.len());
-        let name = if is_update { name_for_update(stage) } else { name(stage) };
-        spans.push(Span { parent_span_id: spans[0].span_id.clone(), ..span(name, None, (start, *end), failure) });
+        spans.push(SpanData {
+            span_context: new_context(),
+            parent_span_id: call.span_context.span_id(),
+            parent_span_is_remote: false,
+            span_kind: SpanKind::Internal,
+            name: if is_update { name_for_update(stage) } else { name(stage) }.into(),
+            start_time: wall_time(start),
+            end_time: wall_time(*end),
+            status: failure.map_or(Status::Unset, Status::error),
+            ..call.clone()
+        });
         start = *end;
     }
+    call.attributes.extend(trace.answer.map(|status| KeyValue::new("fabric.response.status", status.as_str_name())));
+    spans.insert(0, call);
     spans
+}
+
+/// The attributes that all spans of a trace have.
+fn attributes(trace: &Trace) -> Vec<KeyValue> {
+    let mut attributes = Vec::new();
+    if let Some(subject) = trace.subject.get() {
+        attributes.push(KeyValue::new("fabric.channel_id", subject.channel.to_string()));
+        attributes.push(KeyValue::new("fabric.tx_id", subject.tx_id.to_string()));
+        attributes.extend(subject.header_type.map(|it| KeyValue::new("fabric.tx_type", it.as_str_name())));
+    }
+    attributes.extend(trace.block.map(|number| KeyValue::new("fabric.block.number", number.cast_signed())));
+    attributes.extend(trace.is_duplicate.then(|| KeyValue::new("ordering.duplicate", true)));
+    attributes
 }
 
 const fn name(stage: Stage) -> &'static str {
@@ -91,120 +100,4 @@ const fn name_for_update(stage: Stage) -> &'static str {
     }
 }
 
-fn text(key: &str, value: &str) -> Attribute {
-    attribute(key, Value::Text(value.to_owned()))
-}
-
-fn attribute(key: &str, value: Value) -> Attribute {
-    Attribute { key: key.to_owned(), value: AnyValue { value: Some(value) } }
-}
-
-// Only the fields that are used. A list of one has the same bytes as a single field.
-
-#[derive(Message)]
-struct Request {
-    #[prost(message, required, tag = 1)]
-    resource_spans: ResourceSpans,
-}
-
-#[derive(Message)]
-struct ResourceSpans {
-    #[prost(message, required, tag = 1)]
-    resource: Resource,
-    #[prost(message, required, tag = 2)]
-    scope_spans: ScopeSpans,
-}
-
-#[derive(Message)]
-struct Resource {
-    #[prost(message, repeated, tag = 1)]
-    attributes: Vec<Attribute>,
-}
-
-#[derive(Message)]
-struct ScopeSpans {
-    #[prost(message, required, tag = 1)]
-    scope: Scope,
-    #[prost(message, repeated, tag = 2)]
-    spans: Vec<Span>,
-}
-
-#[derive(Message)]
-struct Scope {
-    #[prost(string, tag = 1)]
-    name: String,
-    #[prost(string, tag = 2)]
-    version: String,
-}
-
-#[derive(Message)]
-pub(super) struct Span {
-    #[prost(bytes, tag = 1)]
-    trace_id: Vec<u8>,
-    #[prost(bytes, tag = 2)]
-    span_id: Vec<u8>,
-    #[prost(string, tag = 3)]
-    trace_state: String,
-    #[prost(bytes, tag = 4)]
-    parent_span_id: Vec<u8>,
-    #[prost(string, tag = 5)]
-    name: String,
-    #[prost(int32, tag = 6)]
-    kind: i32,
-    #[prost(fixed64, tag = 7)]
-    start_unix_ns: u64,
-    #[prost(fixed64, tag = 8)]
-    end_unix_ns: u64,
-    #[prost(message, repeated, tag = 9)]
-    attributes: Vec<Attribute>,
-    #[prost(message, optional, tag = 15)]
-    status: Option<SpanStatus>,
-}
-
-#[derive(Message)]
-struct SpanStatus {
-    #[prost(string, tag = 2)]
-    message: String,
-    #[prost(int32, tag = 3)]
-    code: i32,
-}
-
-#[derive(Clone, Message)]
-struct Attribute {
-    #[prost(string, tag = 1)]
-    key: String,
-    #[prost(message, required, tag = 2)]
-    value: AnyValue,
-}
-
-#[derive(Clone, Message)]
-struct AnyValue {
-    #[prost(oneof = "Value", tags = "1, 2, 3")]
-    value: Option<Value>,
-}
-
-#[derive(Clone, Oneof)]
-enum Value {
-    #[prost(string, tag = 1)]
-    Text(String),
-    #[prost(bool, tag = 2)]
-    Flag(bool),
-    #[prost(uint64, tag = 3)]
-    Number(u64),
-}
-
-#[derive(Message)]
-struct Response {
-    #[prost(message, optional, tag = 1)]
-    partial_success: Option<PartialSuccess>,
-}
-
-#[derive(Message)]
-struct PartialSuccess {
-    #[prost(uint64, tag = 1)]
-    rejected_spans: u64,
-}
-
-const KIND_INTERNAL: i32 = 1;
-const KIND_SERVER: i32 = 2;
-const STATUS_ERROR: i32 = 2;
+pub(super) const CALL_NAME: &str = "Broadcast.ProcessMessage";

@@ -88,9 +88,7 @@ fn only_an_endpoint_turns_traces_on() {
     }
     let named = "_ENDPOINT=http://a OTEL_RESOURCE_ATTRIBUTES=service.name=x,site=a%2Cb, OTEL_SERVICE_NAME=y";
     let resource = resolve(named).unwrap().unwrap().resource;
-    assert!(
-        [("service.name", "y"), ("site", "a,b")].iter().all(|(k, v)| resource.contains(&((*k).into(), (*v).into())))
-    );
+    assert_eq!(["service.name", "site"].map(|key| resource.get(&key.into()).unwrap().to_string()), ["y", "a,b"]);
 }
 
 #[test]
@@ -130,9 +128,13 @@ fn only_a_parent_based_sampler_obeys_the_client() {
         ("parentbased_always_off", [false, false, false, true]),
     ] {
         let variables = format!("_ENDPOINT=http://a OTEL_TRACES_SAMPLER={name} OTEL_TRACES_SAMPLER_ARG=0.25");
-        let sampler = resolve(&variables).unwrap().unwrap().sampler;
+        let tracer = Tracer::new(resolve(&variables).unwrap().unwrap().sampler);
         let cases = [(low, None), (high, None), (low, Some(false)), (high, Some(true))];
-        assert_eq!(cases.map(|(id, parent)| sampler.samples(id, parent)), expected, "{name}");
+        let sampled = cases.map(|(trace_id, flag)| {
+            let parent = flag.map(|is_sampled| Parent { trace_id, span_id: 1, is_sampled, state: None }.context());
+            tracer.samples(trace_id.into(), parent.as_ref())
+        });
+        assert_eq!(sampled, expected, "{name}");
     }
 }
 
@@ -140,7 +142,7 @@ struct Process(Tracer, ChannelId);
 
 impl Process {
     fn new() -> Self {
-        Self(Tracer::new(Sampler { is_parent_based: true, ratio: 1.0 }), ChannelId::new("one").unwrap())
+        Self(Tracer::new(Sampler::AlwaysOn), ChannelId::new("one").unwrap())
     }
 
     fn admit(&self, envelope: &[u8]) -> Option<Box<OpenTrace>> {

@@ -6,6 +6,7 @@ use std::time::{Instant, SystemTime};
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use fabric_proto::common::{HeaderType, Status};
+use opentelemetry::trace::TraceId;
 use replica_host::log::printable::truncated;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -57,7 +58,7 @@ impl Subject {
 /// The path of one envelope so far.
 #[derive(Debug)]
 pub(super) struct Trace {
-    pub(super) id: u128,
+    pub(super) id: TraceId,
     pub(super) parent: Option<Parent>,
     pub(super) subject: SubjectSlot,
     pub(super) arrived: Instant,
@@ -75,7 +76,7 @@ pub(super) struct Trace {
 }
 
 impl Trace {
-    pub(super) fn begin(id: u128, parent: Option<Parent>, permit: OwnedSemaphorePermit) -> Self {
+    pub(super) fn begin(id: TraceId, parent: Option<Parent>, permit: OwnedSemaphorePermit) -> Self {
         Self {
             id,
             parent,
