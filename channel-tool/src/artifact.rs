@@ -63,7 +63,8 @@ impl Artifact {
                 let tree = ConfigTree::decode(bytes).ok()?;
                 tree.group("Orderer").is_some().then_some(Self::Config(tree))
             }
-            // `SignedUpdate::read` accepts every form of an update; here they are told apart.
+            // `SignedUpdate::read` accepts every form of an update, so compare the bytes to tell which form the file
+            // has.
             Kind::UpdateEnvelope => {
                 let update = SignedUpdate::read(bytes).ok()?;
                 let outer = ConfigUpdateEnvelope::decode(bytes.clone()).ok()?;
@@ -77,7 +78,7 @@ impl Artifact {
     }
 }
 
-/// Explains a failure to decode `bytes` by what the file is instead, if that can be told.
+/// Replaces a decoding error by a hint if `bytes` are recognisably in another format, such as JSON, PEM or Base64.
 pub(crate) fn explained<T, E: Into<anyhow::Error>>(decoded: Result<T, E>, bytes: &[u8]) -> anyhow::Result<T> {
     decoded.map_err(|error| mistaken_form(bytes).map_or_else(|| error.into(), |what| anyhow!(what)))
 }
@@ -105,8 +106,8 @@ pub(crate) fn read_update(path: &Path) -> anyhow::Result<SignedUpdate> {
     explained(SignedUpdate::read(&bytes), &bytes).with_context(|| path.display().to_string())
 }
 
-/// The configuration of a channel, out of a configuration block, a CONFIG envelope or a bare `Config`, for which the
-/// channel has to be named.
+/// Reads a channel's configuration from a configuration block, a CONFIG envelope or a bare `Config`. A bare `Config`
+/// does not name its channel, so it needs `channel`.
 pub(crate) fn read_bundle(path: &Path, channel: Option<&str>) -> anyhow::Result<Bundle> {
     let (named, tree) = read_config(path)?;
     let channel = match (&named, channel) {
@@ -120,7 +121,8 @@ pub(crate) fn read_bundle(path: &Path, channel: Option<&str>) -> anyhow::Result<
     Bundle::from_stored(channel, tree).with_context(|| format!("{}: not a valid configuration", path.display()))
 }
 
-/// The channel, if the file names it, and its configuration.
+/// Reads a configuration from a config block, a CONFIG envelope or a bare `Config`. Also returns the channel's name, if
+/// the file has it.
 pub(crate) fn read_config(path: &Path) -> anyhow::Result<(Option<String>, ConfigTree)> {
     let found = match Artifact::read(path, None)? {
         Artifact::Config(tree) => return Ok((None, tree)),

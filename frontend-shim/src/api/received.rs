@@ -11,23 +11,23 @@ use crate::api::allowance::Share;
 #[derive(Debug)]
 pub enum Received {
     /// The complete message, with its share of the memory quota.
-    Whole(Bytes, UnderWay),
-    /// The message is too long to be of use. Its bytes were discarded.
+    Whole(Bytes, InFlightShare),
+    /// The message is longer than its service accepts. Its bytes were discarded.
     TooLong {
         /// The length that the client announced.
         bytes: usize,
-        /// The limit that it exceeds.
+        /// The limit that the message exceeds, in bytes.
         bytes_max: usize,
     },
 }
 
 /// A message's share of the memory for messages in flight, released on drop.
 #[derive(Debug, Default)]
-pub struct UnderWay {
+pub struct InFlightShare {
     _share: Option<Share>,
 }
 
-impl From<Share> for UnderWay {
+impl From<Share> for InFlightShare {
     fn from(share: Share) -> Self {
         Self { _share: Some(share) }
     }
@@ -64,9 +64,9 @@ impl Authorisation {
     }
 }
 
-/// A message that came over no connection, so it takes no share.
+/// Wraps a message that did not come over a connection. It takes no share of the memory quota.
 impl From<Bytes> for Received {
     fn from(bytes: Bytes) -> Self {
-        Self::Whole(bytes, UnderWay::default())
+        Self::Whole(bytes, InFlightShare::default())
     }
 }

@@ -1,12 +1,12 @@
 //! Takes channels of type etcdraft out of service while no quorum of their nodes answers.
 //!
 //! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
-//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here that is when the nodes
-//! that were in reach within this time are too few. `f` nodes cannot cause an outage: the others are a quorum.
+//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here the outage begins when
+//! too few nodes were in reach within that time. `f` nodes cannot cause an outage: the others are a quorum.
 //!
-//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes. Those
-//! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends
-//! none is missed later, when its connections time out.
+//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes.
+//! Heartbeats wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node
+//! that sends none is missed later, when its connections time out.
 //!
 //! Peers of BFT channels compare several orderers themselves, and Fabric's orderers keep their streams open.
 
@@ -25,17 +25,19 @@ use crate::links::subscriptions::Subscriptions;
 /// Gives the members that the node in this process is linked with, itself included.
 pub(crate) type Linked = Box<dyn Fn() -> Voters + Send + Sync>;
 
-/// The watch of one frontend.
+/// The task of one frontend that watches whether a quorum of nodes answers.
 pub(crate) struct QuorumWatch {
     pub(crate) view: View,
     pub(crate) nodes: Vec<Arc<NodeHandle>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// Set in a node, whose ledger grows by the votes on these links. A frontend of its own has only its sessions.
+    /// The members that the node in this process has links with; its ledger grows by their votes. Unset in a standalone
+    /// frontend, which goes by its own sessions.
     pub(crate) linked: Arc<OnceLock<Linked>>,
 }
 
 impl QuorumWatch {
-    /// Never ends. Time is counted in ticks, so a pause of this process is not taken for silence of the nodes.
+    /// Checks at every tick which nodes answer, and sets the channels' outages. Never returns. Time is counted in
+    /// ticks, so a pause of this process is not taken for silence of the nodes.
     pub(crate) async fn run(self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -44,9 +46,10 @@ impl QuorumWatch {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
-            // Without a vote, the verdict on a channel of any type rests on the sessions.
-            let is_judged = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
-            if is_judged || timeouts.iter().any(Option::is_some) {
+            // A standalone frontend does not vote, so its serving verdict rests on its sessions. It needs the nodes'
+            // heartbeats for channels of any consensus type.
+            let has_verdict = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
+            if has_verdict || timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
             } else {
                 silences.fill(Duration::ZERO);
@@ -57,7 +60,7 @@ impl QuorumWatch {
         }
     }
 
-    /// Advances by a tick the silence of each node that is out of reach.
+    /// Adds one tick to the silence of each node that is unreachable, and resets the silence of the others.
     fn listen(&self, silences: &mut [Duration]) {
         let linked = self.linked.get().map(|linked| linked());
         for (node, silence) in self.nodes.iter().zip(silences) {
@@ -69,7 +72,8 @@ impl QuorumWatch {
         }
     }
 
-    /// A frontend of its own needs only the nodes that acknowledge an envelope. Its verdict tells whether it gets blocks.
+    /// Whether enough nodes are reachable: a quorum, or for a standalone frontend as many as must acknowledge an
+    /// envelope. Whether a standalone frontend gets blocks shows separately, in its serving verdict.
     fn is_enough(&self, in_reach: Voters) -> bool {
         if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
@@ -81,7 +85,8 @@ impl QuorumWatch {
         if is_lost {
             channel.note_absent(Outage::NoQuorum, self.subscriptions.names_outside(heard().collect()));
         }
-        // Of two consenters neither goes on without the other, and Fabric's orderer keeps its readers.
+        // With two consenters, neither can go on without the other, so Fabric's orderer keeps serving its readers. Cut
+        // them off only if neither node answers.
         channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
         if !channel.set_outage(Outage::NoQuorum, is_lost) {
             return;
@@ -101,5 +106,6 @@ impl QuorumWatch {
 
 const TICK: Duration = Duration::from_millis(250);
 
-/// Long enough for TCP to send a lost heartbeat again, several times.
+/// How long a connected node must be silent before its heartbeats count as missing. Long enough for TCP to retransmit a
+/// lost heartbeat several times.
 const MUTE_AFTER: Duration = Duration::from_secs(5);

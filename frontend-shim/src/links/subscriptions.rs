@@ -1,8 +1,9 @@
 //! Dispatches the nodes' messages to a frontend's channels.
 //!
 //! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
-//! as open with the same genesis block as here: one of them is correct. A standalone frontend takes none while nodes
-//! lack the channel or report that they do not serve it, unless a correct one is among the others.
+//! as open with the same genesis block as here: one of them is correct. A standalone frontend refuses envelopes while
+//! some node lacks the channel or reports that it does not serve it, and the nodes that serve it are too few to
+//! acknowledge an envelope.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -19,36 +20,37 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 
 use crate::channels::{Channel, Outage};
-use crate::links::chains::Chains;
+use crate::links::chains::SequenceBases;
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
 
-/// The channels of a frontend.
+/// The channels that a frontend is subscribed to, and what each node has reported about them.
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
-    /// None in a node, whose own replica tells of them.
-    chains: Option<Arc<Chains>>,
+    /// The sequence bases to update from the nodes' reports. `None` inside a node, whose own replica supplies them.
+    chains: Option<Arc<SequenceBases>>,
     state: Mutex<State>,
 }
 
 #[derive(Debug)]
 struct State {
     inboxes: BTreeMap<ChannelId, Arc<Inbox>>,
-    /// For each replica, the channels that it reports as open. Also channels that we do not
-    /// have yet: a node reports each once.
+    /// For each replica, the channels that it reports as open. This includes channels that the frontend does not have
+    /// yet, because a node reports each channel only once.
     opened: Vec<BTreeMap<ChannelId, Opened>>,
-    /// The channels that were removed here. Blocks that were asked for before may still come.
+    /// The channels that were removed from this frontend. Late pushes of their blocks are no misbehaviour.
     removed: BTreeSet<ChannelId>,
-    /// Our channels that have been open in this group.
+    /// The subscribed channels that enough nodes have at some time reported as open.
     were_open: BTreeSet<ChannelId>,
     /// For each replica, the highest level that it has reported as in force.
     levels: Vec<Level>,
-    /// For each replica, the latest report of its session. It is empty if the node sends none, and none until that is
-    /// known.
+    /// For each replica, the latest report of its session. An empty report if the node sends none, and `None` until
+    /// that is known.
     reports: Vec<Option<FrontendReport>>,
-    /// The tips of those reports. They are kept apart, because they change all the time.
+    /// For each replica, the newest block of each channel in its latest report. The tips are kept apart from `reports`,
+    /// because they change all the time.
     tips: Vec<BTreeMap<ChannelId, Tip>>,
 }
 
@@ -59,7 +61,7 @@ impl State {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<Chains>>) -> Self {
+    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<SequenceBases>>) -> Self {
         let n = group.view().n();
         let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
         let state = State {
@@ -74,8 +76,8 @@ impl Subscriptions {
         Self { group, chains, state: Mutex::new(state) }
     }
 
-    /// Subscribes to a channel at every node that there is a session with; the others follow when theirs begins. False
-    /// if it is subscribed to already.
+    /// Subscribes to a channel at every connected node; the other nodes follow when their sessions begin. Returns false
+    /// if the channel is subscribed to already.
     pub(crate) fn add(&self, inbox: Arc<Inbox>) -> bool {
         let id = inbox.channel().id().clone();
         let mut state = self.lock();
@@ -128,7 +130,7 @@ impl Subscriptions {
         }
     }
 
-    /// A node's session begins with all that is open at it.
+    /// Replaces the list of a node's open channels with the one from its Welcome.
     pub(crate) fn on_welcome(&self, node: &NodeHandle, channels: Vec<Opened>) {
         self.lock().opened[node.replica.index()].clear();
         for opened in channels {
@@ -144,14 +146,14 @@ impl Subscriptions {
         }
     }
 
-    /// Does this name need a new session, whose Welcome leaves out the channels that are gone? The bound differs from
-    /// node to node, so that the sessions do not end together.
+    /// Whether a node has reported so many channels that one more needs a new session, whose Welcome leaves out those
+    /// that are gone. The bound differs from node to node, so that the sessions do not end together.
     pub(crate) fn is_outgrown(&self, node: &NodeHandle, id: &ChannelId) -> bool {
         let (state, at) = (self.lock(), node.replica.index());
         state.opened[at].len() >= CHANNELS_MAX / 2 + at && !state.opened[at].contains_key(id)
     }
 
-    /// Gives the channel's inbox, if it is one of ours that began with the same block.
+    /// Records that a channel is open at a node. Returns its inbox, if we have the channel with the same genesis block.
     fn note_opened(&self, node: &NodeHandle, opened: Opened) -> Option<Arc<Inbox>> {
         let mut state = self.lock();
         state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
@@ -160,7 +162,7 @@ impl Subscriptions {
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
-    /// Records a node's report, or that its session has ended.
+    /// Records a node's report, and updates the channels from it. `None` means that the node's session has ended.
     pub(crate) fn on_report(&self, node: &NodeHandle, mut report: Option<FrontendReport>) {
         let mut state = self.lock();
         state.tips[node.replica.index()] = report.as_mut().map(|it| std::mem::take(&mut it.tips)).unwrap_or_default();
@@ -173,14 +175,14 @@ impl Subscriptions {
         }
     }
 
-    /// A node that sends no report counts as serving all that is open at it.
+    /// Records that a node sends no reports. Such a node counts as serving every channel that is open at it.
     pub(crate) fn expect_no_report(&self, node: &NodeHandle) {
         if self.lock().reports[node.replica.index()].is_none() {
             self.on_report(node, Some(FrontendReport::default()));
         }
     }
 
-    /// Tells a channel what the nodes say of it.
+    /// Updates a channel from the nodes' reports: its signers, its sequence base, and whether it is open and served.
     fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
         let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
         for node in inbox.nodes() {
@@ -199,7 +201,8 @@ impl Subscriptions {
             let bases =
                 bases.filter(|(_, (genesis, _))| *genesis == inbox.genesis()).map(|(node, (_, base))| (node, base));
             chains.raise_base(id, view.highest_believable(bases).unwrap_or(0));
-            // Until the channel opens, a node that lacks it neither serves nor refuses it.
+            // Until the channel has been open, ignore the nodes that lack it: they count as neither serving nor
+            // refusing it.
             let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));
             let serves = counted.map(|(node, report)| (node, has_it(node) && !report.unserved.contains(id)));
             let serves: Vec<_> = serves.collect();
@@ -218,7 +221,7 @@ impl Subscriptions {
         }
     }
 
-    /// The other nodes, by their consenter ids.
+    /// Names the nodes that are not in `nodes`, by their consenter ids.
     pub(crate) fn names_outside(&self, nodes: Voters) -> String {
         let others = self.group.view().replicas().filter(|node| !nodes.contains(*node));
         let names = others.filter_map(|node| Some(format!("node {}", self.group.consenter(node)?.id)));
@@ -244,7 +247,7 @@ impl Subscriptions {
         self.level(&self.lock())
     }
 
-    /// One of its channels.
+    /// The subscribed channel of this name.
     pub(crate) fn channel(&self, id: &ChannelId) -> Option<Arc<Channel>> {
         Some(Arc::clone(self.lock().inboxes.get(id)?.channel()))
     }
@@ -263,7 +266,7 @@ impl Subscriptions {
         Level::vouched(self.group.view(), |replica| state.levels[replica.index()])
     }
 
-    /// A node has pushed a block.
+    /// Passes a pushed block to its channel's inbox. A push for a channel that was never subscribed to is misbehaviour.
     pub(crate) fn on_push(&self, node: &NodeHandle, push: Push) {
         node.record.pushes.fetch_add(1, Ordering::Relaxed);
         let inbox = self.lock().inboxes.get(&push.channel).cloned();

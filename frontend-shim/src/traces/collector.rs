@@ -1,4 +1,4 @@
-//! The client of a collector: `opentelemetry-otlp` encodes the spans and repeats a request, over our [`Transport`].
+//! The client of a collector: `opentelemetry-otlp` encodes the spans and retries a request, over our [`Transport`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,16 +20,17 @@ use super::transport::{Connector, Protocol, Stream, Transport};
 pub(super) struct Collector {
     /// `host:port`.
     pub(super) address: String,
-    /// With the path of an export.
+    /// The collector's URL, including the path for exports.
     pub(super) url: Uri,
     pub(super) protocol: Protocol,
     pub(super) tls: Option<Arc<ClientConfig>>,
-    /// They may hold secrets.
+    /// The headers of each request. They may hold secrets.
     pub(super) headers: HeaderMap,
-    /// For one export, with its connecting and its repeats.
+    /// The time for one export, including connecting and retries.
     pub(super) timeout: Duration,
 }
 
+/// Exports spans to one collector, one request at a time.
 pub(super) struct Client {
     /// `host:port`.
     pub(super) address: String,
@@ -39,11 +40,11 @@ pub(super) struct Client {
 }
 
 impl Client {
-    /// Connects only at the first export.
+    /// Builds the client, which connects only at the first export.
     pub(super) fn new(collector: Collector, resource: &Resource) -> Result<Self, ExporterBuildError> {
         let Collector { address, url, protocol, tls, headers, timeout } = collector;
         let transport = Arc::new(Transport::new(connector(address.clone(), tls), protocol, headers));
-        // Only the timeout ends the repeats.
+        // Only the timeout ends the retries.
         let retries = RetryPolicy::recommended()
             .with_max_retries(usize::MAX)
             .with_initial_delay(FIRST_PAUSE)

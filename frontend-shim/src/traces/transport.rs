@@ -39,7 +39,7 @@ pub(super) type Connector = Arc<dyn Fn() -> BoxFuture<'static, Result<Box<dyn St
 /// A [`Connector`] in the form that hyper takes.
 type ConnectorService = BoxCloneSyncService<Uri, TokioIo<Box<dyn Stream>>, HttpError>;
 
-/// A [`ByteStream`] of this crate, for which it may implement hyper's [`Connection`].
+/// A [`ByteStream`] as a local trait, because the orphan rule forbids implementing [`Connection`] for the foreign one.
 pub(super) trait Stream: ByteStream {}
 
 impl<IO: ByteStream> Stream for IO {}
@@ -50,12 +50,12 @@ impl Connection for Box<dyn Stream> {
     }
 }
 
-/// For one request at a time.
+/// The HTTP client that the library calls. It serves one request at a time.
 pub(super) struct Transport {
     connector: Connector,
     protocol: Protocol,
     headers: HeaderMap,
-    /// Kept only after a success, so that a connection that hangs is not used again.
+    /// The open connection. It is kept only after a success, so that a connection that hangs is not used again.
     pool: Mutex<Option<Pool>>,
     outcome: Mutex<Option<Outcome>>,
 }
@@ -68,15 +68,15 @@ struct Pool {
     _tasks: DropGuard,
 }
 
-/// Runs the tasks of a pool until the pool is dropped. Left alone, those of HTTP/2 keep the socket and its buffers until
-/// their last frames are written, and a collector may never read them.
+/// Runs the tasks of a pool until the pool is dropped. Otherwise HTTP/2's tasks would keep the socket and its buffers
+/// until their last frames are written, and a collector may never read them.
 #[derive(Clone)]
 struct Tasks(CancellationToken);
 
 /// A request that has failed.
 struct Failure {
     why: String,
-    /// The answer from which the library decides whether and when to repeat the request.
+    /// The answer from which the library decides whether and when to retry the request.
     answer: Box<Response<Bytes>>,
 }
 
@@ -97,7 +97,7 @@ impl Transport {
         Pool { client, _tasks: tasks.drop_guard() }
     }
 
-    /// Returns the encoded response.
+    /// Sends one request, and returns the encoded response.
     async fn call(&self, pool: &Pool, mut request: Request<Bytes>) -> Result<Bytes, Failure> {
         request.headers_mut().extend(self.headers.clone());
         if self.protocol == Protocol::Grpc {
@@ -111,7 +111,7 @@ impl Transport {
         if !head.status.is_success() {
             return Err(Failure::of_http(head));
         }
-        // The collector has taken the spans, or may have.
+        // Never retry an unreadable success: the collector has taken the spans, or may have.
         let unreadable = |error| Failure::permanent(format!("the answer is unreadable: {error}"));
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(unreadable)?;
         if self.protocol == Protocol::Http {
@@ -146,7 +146,7 @@ impl HttpClient for Transport {
     }
 }
 
-/// Without the headers, which may hold secrets.
+/// Leaves out the headers, which may hold secrets.
 impl fmt::Debug for Transport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Transport").field("protocol", &self.protocol).finish_non_exhaustive()
@@ -165,7 +165,7 @@ impl Failure {
     fn of_http(head: Parts) -> Self {
         let why = format!("the answer is HTTP {}", head.status);
         let mut failure = match head.status {
-            // The library repeats these too, but would not read their `Retry-After`.
+            // The library retries these too, but would not read their `Retry-After`.
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => Self::temporary(why),
             status => Self::new(why, status),
         };

@@ -1,5 +1,5 @@
-//! Learns from block signatures by which identities the members of an etcdraft channel sign. Members of earlier releases
-//! tell it in no other way.
+//! Learns from block signatures which identities the members of an etcdraft channel sign with. Members of earlier
+//! releases do not report their identity in any other way.
 
 use block_store::certificate::PushVerifier;
 use block_store::group::OrderingGroup;
@@ -13,10 +13,12 @@ use prost::Message as _;
 
 use crate::channels::Channel;
 
-/// Looks at the pushes of block `number`. Only a signature by a new identity is verified for this.
+/// Learns the members' identities from the pushes of block `number`. Only a signature by a new identity is verified for
+/// this.
 pub(super) fn learn(
     channel: &Channel,
-    (group, verifier): (&OrderingGroup, &PushVerifier),
+    group: &OrderingGroup,
+    verifier: &PushVerifier,
     number: u64,
     pushes: &[(ReplicaId, Push)],
 ) {
