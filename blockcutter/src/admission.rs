@@ -28,7 +28,7 @@ use fabric_proto::{ChannelId, Envelope, EnvelopeError};
 use mod_smart::Client;
 
 pub(crate) use self::checked::CheckedEnvelope;
-use crate::closing::{ClosingVote, Closings};
+use crate::closing::Closings;
 use crate::command::{self, Command, CommandError};
 use crate::config_block::{ConfigBlock, ConfigBlockReject};
 use crate::level::{Level, Members, cost};
@@ -49,7 +49,7 @@ pub enum Verification {
 
 /// Checks the form of the body of a request of `origin` in a group that stays at level 1.
 pub fn check(body: &Bytes, origin: Client) -> Result<(), CommandReject> {
-    read(&decode(body, origin, Level::FIRST)?, origin, None, (Marks::Any, Level::FIRST)).map(drop)
+    read(&command::decode(body.clone())?, origin, None, (Marks::Any, Level::FIRST)).map(drop)
 }
 
 /// The part of a group's state that bodies are validated against: see [`crate::Ordering::rules`].
@@ -151,7 +151,7 @@ impl Rules {
         members: Option<&Members>,
         (verification, admitted): (Verification, &[bool]),
     ) -> Result<Vec<Command>, Objection> {
-        let commands = decode(body, origin, self.level)?;
+        let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
         let parts = self.parts(&commands, origin, members, admitted)?;
         validate_parts(parts, (&self.configurations, self.level), verification).map(|()| commands)
     }
@@ -167,7 +167,7 @@ impl Rules {
         origin: Client,
         (verification, admitted): (Verification, &[bool]),
     ) -> Result<Vec<Command>, Objection> {
-        let commands = decode(body, origin, self.level)?;
+        let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
         let parts = self.parts(&commands, origin, None, admitted)?;
         for (channel, sequence, what) in &parts {
             if let Ordered::Config(envelope) = what
@@ -232,7 +232,7 @@ pub fn validate(
     configurations: &Configurations,
     verification: Verification,
 ) -> Result<(), Objection> {
-    let commands = decode(body, origin, Level::FIRST)?;
+    let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
     let parts = read(&commands, origin, None, (Marks::Any, Level::FIRST))?;
     validate_parts(parts, (configurations, Level::FIRST), verification)
 }
@@ -411,14 +411,6 @@ enum Ordered<'a> {
 /// A command's channel, config sequence and content.
 type Part<'a> = (ChannelId, u64, Ordered<'a>);
 
-/// Decodes a request body. A vote to close a chain is checked here, and yields no commands.
-fn decode(body: &Bytes, origin: Client, level: Level) -> Result<Vec<Command>, CommandReject> {
-    match ClosingVote::decode(body) {
-        Some(vote) => read_closing_vote(vote, origin, level).map(|()| Vec::new()),
-        None => Ok(command::decode(body.clone())?),
-    }
-}
-
 fn read<'a>(
     commands: &'a [Command],
     origin: Client,
@@ -426,20 +418,6 @@ fn read<'a>(
     rules: (Marks, Level),
 ) -> Result<Vec<Part<'a>>, CommandReject> {
     commands.iter().filter_map(|command| read_command(command, origin, members, rules).transpose()).collect()
-}
-
-/// Accepts a vote to close a chain only from a replica, and only from level 5 on. Below that level no correct member
-/// may hold such a vote, because an earlier release cannot execute it.
-fn read_closing_vote(
-    vote: Result<ClosingVote, CommandError>,
-    origin: Client,
-    level: Level,
-) -> Result<(), CommandReject> {
-    vote?;
-    match origin {
-        Client::Replica(_) if level >= Level::GUARDED => Ok(()),
-        _ => Err(CommandReject::NotAllowed),
-    }
 }
 
 fn read_command<'a>(
@@ -462,6 +440,8 @@ fn read_command<'a>(
             let is_agreed = members.is_some_and(|members| members.all_consent(*level, consents));
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
         }
+        (Command::CloseChain { .. }, Client::Replica(_)) if level >= Level::GUARDED => Ok(None),
+        (Command::CloseChain { .. }, Client::Replica(_)) => Err(CommandReject::NotAllowed),
         (Command::OpenChannel { .. } | Command::TakeUpChannel { .. }, _) if level >= Level::GUARDED => Ok(None),
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => {
             ConfigBlock::genesis(channel, genesis.clone())

@@ -8,24 +8,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use fabric_proto::ChannelId;
 use fabric_proto::block::Tip;
-use mod_smart::codec::{Reader, Writer};
 use mod_smart::{ReplicaId, Voters};
 
-use crate::command::{Command, CommandError, read_channel, write_channel};
-
-/// A member's vote on closing a chain. It is a request body of its own, because [`Command`] is released and cannot grow.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClosingVote {
-    /// The name of the chain.
-    pub channel: ChannelId,
-    /// The channel's sequence base when the vote was cast, so that a late vote does not count against a later chain.
-    pub base: u64,
-    /// False withdraws the member's vote.
-    pub closes: bool,
-}
+use crate::command::Command;
 
 /// The channel names under which a group has closed a chain, or has votes to close one. Clones are copy-on-write.
 #[derive(Clone, Debug, Default)]
@@ -37,36 +24,6 @@ pub(crate) struct Closing {
     pub(crate) base: u64,
     /// The members that voted to close the present chain, and its tip at that time. A further block voids the votes.
     pub(crate) votes: Option<(Voters, Tip)>,
-}
-
-impl ClosingVote {
-    /// Encodes the vote as a request body.
-    #[must_use]
-    pub fn encode(&self) -> Bytes {
-        let mut writer = Writer::default();
-        writer.u8(TAG);
-        write_channel(&mut writer, &self.channel);
-        writer.u64(self.base);
-        writer.bool(self.closes);
-        writer.finish()
-    }
-
-    /// Whether a request body is a closing vote.
-    #[must_use]
-    pub fn is_in(body: &[u8]) -> bool {
-        body.first() == Some(&TAG)
-    }
-
-    /// Decodes a request body. `None` if the body is not a closing vote.
-    pub(crate) fn decode(body: &Bytes) -> Option<Result<Self, CommandError>> {
-        let read = || {
-            let mut reader = Reader::new(body.slice(1..));
-            let vote = Self { channel: read_channel(&mut reader)?, base: reader.u64()?, closes: reader.bool()? };
-            reader.finish()?;
-            Ok(vote)
-        };
-        Self::is_in(body).then(read)
-    }
 }
 
 impl Closings {
@@ -116,6 +73,3 @@ impl Closings {
         all.extend((closing != Closing::default()).then_some((channel, closing)));
     }
 }
-
-/// The first byte of a closing vote. No [`Command`] begins with this byte.
-const TAG: u8 = 8;

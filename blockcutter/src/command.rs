@@ -69,6 +69,14 @@ pub enum Command {
         /// The members' signatures, in the order of the view: see [`Level::consent`].
         consents: Vec<Bytes>,
     },
+    /// A member's vote on [closing](crate::closing) a chain. Replicas only, and the only command of its body.
+    CloseChain {
+        channel: ChannelId,
+        /// The channel's sequence base when the vote was cast, so that a late vote does not count against a later chain.
+        base: u64,
+        /// False withdraws the member's vote.
+        closes: bool,
+    },
 }
 
 impl Command {
@@ -155,6 +163,12 @@ pub fn encode_behind(head: &[u8], commands: &[Command]) -> Bytes {
                 writer.count(consents.len());
                 consents.iter().for_each(|consent| writer.bytes(consent));
             }
+            Command::CloseChain { channel, base, closes } => {
+                writer.u8(CLOSE_CHAIN);
+                write_channel(&mut writer, channel);
+                writer.u64(*base);
+                writer.bool(*closes);
+            }
         }
     }
     writer.finish()
@@ -168,6 +182,9 @@ pub fn decode(body: Bytes) -> Result<Vec<Command>, CommandError> {
     if body.len() > BODY_BYTES_MAX {
         return Err(CommandError::TooLong { bytes: body.len() });
     }
+    if is_closing_vote(&body) {
+        return read_closing_vote(Reader::new(body.slice(1..))).map(|vote| vec![vote]);
+    }
     let mut reader = Reader::new(body);
     let mut envelopes_left = ENVELOPES_MAX;
     let mut commands = Vec::new();
@@ -178,6 +195,20 @@ pub fn decode(body: Bytes) -> Result<Vec<Command>, CommandError> {
         commands.push(read_command(&mut reader, &mut envelopes_left)?);
     }
     Ok(commands)
+}
+
+/// Whether a body begins with the tag of [`Command::CloseChain`].
+#[must_use]
+pub fn is_closing_vote(body: &[u8]) -> bool {
+    body.first() == Some(&CLOSE_CHAIN)
+}
+
+/// Reads the rest of a body as one closing vote. Every release skips a body that has a closing vote beside another
+/// command, so accepting such a body would need a level.
+fn read_closing_vote(mut reader: Reader) -> Result<Command, CommandError> {
+    let vote = Command::CloseChain { channel: read_channel(&mut reader)?, base: reader.u64()?, closes: reader.bool()? };
+    reader.finish()?;
+    Ok(vote)
 }
 
 pub(crate) fn write_envelopes(writer: &mut Writer, channel: &ChannelId, sequence: u64, envelopes: &[Bytes]) {
@@ -270,6 +301,7 @@ fn encoded_bytes(command: &Command) -> usize {
         Command::RaiseLevel { consents, .. } => {
             1 + 2 + LENGTH_BYTES + consents.iter().map(envelope_bytes).sum::<usize>()
         }
+        Command::CloseChain { channel, .. } => 1 + LENGTH_BYTES + channel.as_str().len() + SEQUENCE_BYTES + 1,
     }
 }
 
@@ -295,6 +327,7 @@ const CONFIG: u8 = 4;
 const TAKE_UP_CHANNEL: u8 = 5;
 const HAND_OVER: u8 = 6;
 const RAISE_LEVEL: u8 = 7;
+const CLOSE_CHAIN: u8 = 8;
 const DIGEST_BYTES: usize = 32;
 /// The encoded size of a tip: a block number and a header hash.
 const TIP_BYTES: usize = 8 + 32;
@@ -375,6 +408,18 @@ mod tests {
     #[test]
     fn an_empty_body_asks_for_nothing() {
         assert_eq!(decode(Bytes::new()), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn a_closing_vote_has_its_released_bytes_and_stands_alone_in_its_body() {
+        let vote = || Command::CloseChain { channel: channel("ch"), base: 3, closes: true };
+        let body = encode(&[vote()]);
+        assert_eq!(body, b"\x08\0\0\0\x02ch\0\0\0\0\0\0\0\x03\x01"[..]);
+        assert_eq!((body.len(), decode(body)), (encoded_bytes(&vote()), Ok(vec![vote()])));
+        let cut = || Command::CutAfterTimeout { channel: channel("ch"), number: 1 };
+        for commands in [[vote(), cut()], [cut(), vote()], [vote(), vote()]] {
+            assert_matches!(decode(encode(&commands)), Err(CommandError::Codec(_)), "{commands:?}");
+        }
     }
 
     #[test]

@@ -198,13 +198,19 @@ impl Ordering {
             (Command::RaiseLevel { level, .. }, Client::Replica(replica)) if self.view.has(replica) => {
                 self.on_raise(at, level, out);
             }
+            (Command::CloseChain { channel, base, closes }, Client::Replica(replica))
+                if self.view.has(replica) && self.level >= Level::GUARDED =>
+            {
+                self.on_closing_vote(replica, channel, base, closes);
+            }
             (Command::HandOver { .. } | Command::RaiseLevel { .. }, _) => {
                 out.push(Output::Skipped { channel: None, reason: SkipReason::NotAllowed });
             }
             (
                 Command::CutAfterTimeout { channel, .. }
                 | Command::OpenChannel { channel, .. }
-                | Command::TakeUpChannel { channel, .. },
+                | Command::TakeUpChannel { channel, .. }
+                | Command::CloseChain { channel, .. },
                 _,
             ) => {
                 skip(out, channel, SkipReason::NotAllowed);

@@ -1,11 +1,10 @@
 //! Counts the votes to close a chain.
 
-use mod_smart::{Client, Voters};
+use fabric_proto::ChannelId;
+use mod_smart::{ReplicaId, Voters};
 
-use crate::closing::{Closing, ClosingVote, Closings};
-use crate::level::Level;
+use crate::closing::{Closing, Closings};
 use crate::ordering::{Ordering, Stretch};
-use crate::output::{Output, SkipReason};
 
 impl Ordering {
     /// The names under which this group has closed a chain, or has votes to do so.
@@ -16,12 +15,7 @@ impl Ordering {
 
     /// Counts a vote to close a chain. Closing needs every member's vote, because any member may hold the only copy of
     /// the chain.
-    pub(super) fn on_closing_vote(&mut self, client: Client, vote: ClosingVote, out: &mut Vec<Output>) {
-        let ClosingVote { channel, base, closes } = vote;
-        let replica = match client {
-            Client::Replica(replica) if self.view.has(replica) && self.level >= Level::GUARDED => replica,
-            _ => return out.push(Output::Skipped { channel: Some(channel), reason: SkipReason::NotAllowed }),
-        };
+    pub(super) fn on_closing_vote(&mut self, replica: ReplicaId, channel: ChannelId, base: u64, closes: bool) {
         let closing = self.closings.0.get(&channel).copied().unwrap_or_default();
         let Some(Stretch { tip, .. }) = self.stretch(&channel).filter(|_| closing.base == base) else { return };
         let standing = closing.votes.filter(|(_, at)| *at == tip).map_or(Voters::NONE, |(voters, _)| voters);

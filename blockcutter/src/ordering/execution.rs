@@ -8,7 +8,6 @@ use fabric_proto::block::data_hash;
 use mod_smart::{Client, InstanceId};
 
 use super::{Note, Ordering, skip};
-use crate::closing::ClosingVote;
 use crate::command::{self, Command};
 use crate::ordered::EnvelopeDigest;
 use crate::output::{Output, SkipReason};
@@ -35,12 +34,7 @@ impl Execution<'_> {
     /// Executes a request body. `digests` are those of its ordinary envelopes, in order; missing ones are computed
     /// here. Calls `note` for each ordinary envelope that is ordered, or skipped as a duplicate.
     pub fn apply(&mut self, (client, body): (Client, &Bytes), mut digests: &[EnvelopeDigest], note: &mut Note<'_>) {
-        let commands = match ClosingVote::decode(body) {
-            Some(Ok(vote)) => return self.at_whole_tips(|ordering, out| ordering.on_closing_vote(client, vote, out)),
-            Some(Err(error)) => Err(error),
-            None => command::decode(body.clone()),
-        };
-        let commands = match commands {
+        let commands = match command::decode(body.clone()) {
             Ok(commands) => commands,
             Err(error) => return self.out.push(Output::Skipped { channel: None, reason: error.into() }),
         };

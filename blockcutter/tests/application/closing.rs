@@ -1,6 +1,5 @@
 //! All members together close a chain, and no request for it enters the next chain of that name.
 
-use blockcutter::closing::ClosingVote;
 use blockcutter::{Command, CommandReject, Level, Objection, Ordering, Output, SkipReason, Verification, command};
 use mod_smart::{Client, InstanceId};
 
@@ -18,7 +17,12 @@ fn at_level_5(mut ordering: Ordering) -> Ordering {
 /// Every vote is followed by a restart from a snapshot.
 fn vote(ordering: &mut Ordering, by: Client, base: u64, closes: bool) -> Vec<Output> {
     let mut out = Vec::new();
-    ordering.apply(InstanceId(1), by, &ClosingVote { channel: bftch(), base, closes }.encode(), &mut out);
+    ordering.apply(
+        InstanceId(1),
+        by,
+        &command::encode(&[Command::CloseChain { channel: bftch(), base, closes }]),
+        &mut out,
+    );
     *ordering = ordering.successor(ordering.snapshot()).unwrap();
     out
 }
@@ -42,7 +46,7 @@ fn a_chain_is_closed_by_the_standing_votes_of_all_members() {
 #[test]
 fn only_members_vote_and_only_from_level_5_on() {
     let mut ordering = opened(&Genesis::free().block());
-    let body = ClosingVote { channel: bftch(), base: 0, closes: true }.encode();
+    let body = command::encode(&[Command::CloseChain { channel: bftch(), base: 0, closes: true }]);
     let validate = |ordering: &Ordering, by| ordering.rules().validate(&body, by, None, Verification::Full);
     assert_eq!(validate(&ordering, replica(0)), Err(CommandReject::NotAllowed.into()));
     assert!(!close_by(&mut ordering, 0..4, 0));

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use blockcutter::closing::ClosingVote;
+use blockcutter::{Command, command};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use mod_smart::{Client, Decision, ReplicaId};
@@ -44,13 +44,14 @@ impl OwnRequests {
         }
     }
 
-    /// Casts a vote, unless the same has just been cast.
-    pub(crate) fn cast(&self, vote: &ClosingVote) {
+    /// Submits a [`Command::CloseChain`], unless the same vote has just been cast.
+    pub(crate) fn vote_on_closing(&self, channel: &ChannelId, base: u64, closes: bool) {
         let mut cast = self.cast.lock().unwrap_or_else(PoisonError::into_inner);
         cast.retain(|_, (_, at)| at.elapsed() < REPEAT_AFTER);
-        let is_news = cast.get(&vote.channel).is_none_or(|(closes, _)| *closes != vote.closes);
-        if is_news && self.bodies.try_send(vote.encode()).is_ok() {
-            cast.insert(vote.channel.clone(), (vote.closes, Instant::now()));
+        let is_news = cast.get(channel).is_none_or(|(last, _)| *last != closes);
+        let vote = Command::CloseChain { channel: channel.clone(), base, closes };
+        if is_news && self.bodies.try_send(command::encode(&[vote])).is_ok() {
+            cast.insert(channel.clone(), (closes, Instant::now()));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use blockcutter::closing::ClosingVote;
+use blockcutter::command::is_closing_vote;
 use blockcutter::level::Members;
 use blockcutter::{Command, CommandReject, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
@@ -179,7 +179,7 @@ impl Validator for BodyValidator {
             Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
         };
         let level = self.level();
-        if level < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
+        if level < Level::GUARDED && requests.iter().any(|request| is_closing_vote(&request.value().body)) {
             return Err(early(Level::GUARDED));
         }
         self.validate_all(requests).map_err(|objection| match objection {

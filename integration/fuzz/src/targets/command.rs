@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use blockcutter::closing::ClosingVote;
 use blockcutter::config_block::without_signatures;
 use blockcutter::{Command, Level, Output, Tip, Verification, check, command, validate};
 use bytes::Bytes;
@@ -80,7 +79,7 @@ pub fn take_up() -> Command {
 
 /// The body of a vote to close the channel's chain.
 pub fn closing_vote() -> Bytes {
-    ClosingVote { channel: channel(), base: 0, closes: true }.encode()
+    command::encode(&[Command::CloseChain { channel: channel(), base: 0, closes: true }])
 }
 
 /// The body that orders the channel's real update. It is wrapped anew, because Fabric's spelling is not ordered here.

@@ -95,6 +95,6 @@ fn channel_of(request: &Sealed<Request>) -> Option<ChannelId> {
         | Command::CutAfterTimeout { channel, .. }
         | Command::OpenChannel { channel, .. }
         | Command::TakeUpChannel { channel, .. } => Some(channel),
-        Command::HandOver { .. } | Command::RaiseLevel { .. } => None,
+        Command::HandOver { .. } | Command::RaiseLevel { .. } | Command::CloseChain { .. } => None,
     })
 }

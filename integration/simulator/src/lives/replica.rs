@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use blockcutter::Level;
-use blockcutter::closing::ClosingVote;
+use blockcutter::{Command, Level, command};
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use frontend_client::dispatch::Dispatcher;
@@ -167,8 +166,8 @@ impl World {
         let Some(Run { state, me, .. }) = self.run_of(seat) else { return };
         let closings = state.rules.closings();
         if state.rules.level() >= Level::GUARDED && closings.voters(id).contains(*me) != closes {
-            let vote = ClosingVote { channel: id.clone(), base: closings.base(id), closes };
-            self.ask(seat, vote.encode(), Duration::from_secs(5));
+            let vote = Command::CloseChain { channel: id.clone(), base: closings.base(id), closes };
+            self.ask(seat, command::encode(&[vote]), Duration::from_secs(5));
         }
     }
 

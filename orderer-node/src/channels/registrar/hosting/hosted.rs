@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use blockcutter::Level;
-use blockcutter::closing::ClosingVote;
 use channel_life::serving::Presence;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
@@ -110,7 +109,7 @@ impl HostedGroup {
     pub(crate) fn vote_on_closing(&self, id: &ChannelId, closes: bool) {
         let rules = self.group.sessions.validator.rules();
         if rules.level() >= Level::GUARDED && rules.closings().voters(id).contains(self.me) != closes {
-            self.own_requests.cast(&ClosingVote { channel: id.clone(), base: rules.closings().base(id), closes });
+            self.own_requests.vote_on_closing(id, rules.closings().base(id), closes);
         }
     }
 
