@@ -23,7 +23,6 @@ pub(crate) mod idemix;
 pub mod order;
 pub(crate) mod pool;
 mod repeated_update;
-pub(crate) mod submission;
 mod update_refusal;
 pub(crate) mod update_tracker;
 
@@ -343,8 +342,8 @@ fn reject_paused(channel: &Channel, info: &str) -> Refusal {
     Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
 }
 
-/// The refusal for a failed submission. [`SubmitError`] is released and has no variant for a blocked channel, so the
-/// cause and the remedy come from the channel's verdict.
+/// The refusal for a failed submission. The submitter does not know why the nodes take no requests for a channel, so
+/// that cause and its remedy come from the channel's verdict.
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
         Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),

@@ -8,64 +8,46 @@ use fabric_proto::ChannelId;
 use fabric_proto::common::Status;
 use frontend_client::limits::submit_timeout;
 use futures::future::BoxFuture;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 /// Submits admitted envelopes to the cluster.
 pub trait Submit: Send + Sync {
-    /// Submits an order for `channel`. The future completes when enough nodes have stored the order that it cannot be
-    /// lost, or when the submission has failed. Must not block, and the order must proceed even if the future is not
-    /// polled to its end.
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>>;
+    /// Submits an order. The future completes when enough nodes have stored the order that it cannot be lost, or when
+    /// the submission has failed or reached its deadline. Must not block, and the order must proceed even if the future
+    /// is not polled to its end.
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>>;
 
-    /// Like [`Self::submit`], for a client that is to be answered by `deadline`.
-    fn submit_until(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let submitted = self.submit(channel, order);
-        Box::pin(async move { timeout_at(deadline, submitted).await.unwrap_or(Err(SubmitError::TimedOut)) })
-    }
-
-    /// Like [`Self::submit_until`], for an order from the client connection with this number. A frontend learns which
-    /// connections send their envelopes to the other orderers too.
-    fn submit_from(
-        &self,
-        connection: u64,
-        (channel, order): (&ChannelId, Order),
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let _ = connection;
-        self.submit_until(channel, order, deadline)
-    }
-
-    /// Like [`Self::submit_from`], with the envelope's digest if the caller has computed it.
-    fn submit_digested(
-        &self,
-        (connection, _digest): (u64, Option<[u8; 32]>),
-        order: (&ChannelId, Order),
-        deadline: Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.submit_from(connection, order, deadline)
-    }
-
-    /// Checks that enough of the new consenters in `next` are reachable to continue `channel`. Only admission checks
-    /// this: at ordering, the nodes could come to different answers.
-    fn check_move(&self, channel: &ChannelId, next: Arc<ChannelConfig>) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let _ = (channel, next);
-        Box::pin(std::future::ready(Ok(())))
-    }
-
-    /// Like [`Self::check_move`], and has the new consenters show that their group can decide.
+    /// Checks that enough of the consenters in `next` are reachable to continue the channel, and has them show that
+    /// their group can decide. Only admission checks this: at ordering, the nodes could come to different answers.
     fn try_move(
         &self,
-        channel: &ChannelId,
-        next: Arc<ChannelConfig>,
-        update: Order,
+        _channel: &ChannelId,
+        _next: Arc<ChannelConfig>,
+        _update: Order,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        let _ = update;
-        self.check_move(channel, next)
+        Box::pin(std::future::ready(Ok(())))
+    }
+}
+
+/// An order with its channel, deadline and origin.
+#[derive(Debug)]
+pub struct Submission<'a> {
+    pub channel: &'a ChannelId,
+    pub order: Order,
+    /// When the client must be answered.
+    pub deadline: Instant,
+    /// The number of the client connection that the envelope came on. A frontend learns which connections send their
+    /// envelopes to the other orderers too.
+    pub connection: Option<u64>,
+    /// The envelope's digest, if admission has computed it.
+    pub digest: Option<[u8; 32]>,
+}
+
+impl<'a> Submission<'a> {
+    /// A submission that begins now and belongs to no client connection.
+    #[must_use]
+    pub fn new(channel: &'a ChannelId, order: Order) -> Self {
+        Self { channel, deadline: order.deadline(), order, connection: None, digest: None }
     }
 }
 

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::admission::authentication::Timing;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
-use crate::admission::order::{Submit, SubmitError};
+use crate::admission::order::{Submission, Submit, SubmitError};
 use crate::admission::{Refusal, Signer, final_only_if_served, reject_here, reject_submitted};
 use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
@@ -133,7 +133,7 @@ impl Tracked {
         if let Some(next) = &self.update.moves_to {
             self.submit.try_move(id, Arc::clone(next), self.update.order()).await?;
         }
-        self.submit.submit(id, self.update.order()).await
+        self.submit.submit(Submission::new(id, self.update.order())).await
     }
 
     async fn wait_for_change(&self) {

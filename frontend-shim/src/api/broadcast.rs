@@ -41,7 +41,7 @@ use self::in_order::InOrder;
 use self::validator::{Job, Validation, Validator, Verdict, refused};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
-pub use crate::admission::order::{Order, Submit, SubmitError};
+use crate::admission::order::{Submission, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
 use crate::admission::update_tracker::UpdateTracker;
 use crate::admission::{
@@ -249,7 +249,8 @@ impl BroadcastHandler {
 
     fn submit(
         &self,
-        source: (u64, Option<EnvelopeDigest>),
+        connection: u64,
+        digest: Option<EnvelopeDigest>,
         admitted: Admitted,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
@@ -265,7 +266,8 @@ impl BroadcastHandler {
             (Admissible::Ordinary(order), _) => order,
         };
         let channel = admitted.channel;
-        let submitted = self.submit.submit_digested(source, (channel.id(), order), deadline);
+        let submission = Submission { channel: channel.id(), order, deadline, connection: Some(connection), digest };
+        let submitted = self.submit.submit(submission);
         Box::pin(async move { submitted.await.map_err(|error| reject_submitted(&channel, error)) })
     }
 }
@@ -401,8 +403,8 @@ where
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
                     self.authorisation.on_accepted();
-                    let source = (self.authorisation.connection(), digest);
-                    let (began, submitted) = (Instant::now(), self.handler.submit(source, admitted, deadline));
+                    let (connection, began) = (self.authorisation.connection(), Instant::now());
+                    let submitted = self.handler.submit(connection, digest, admitted, deadline);
                     self.waiting.push_back(Box::pin(async move {
                         let result = submitted.await;
                         handling.times.enqueue = Some(began.elapsed());

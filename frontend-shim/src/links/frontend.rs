@@ -33,8 +33,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::order::{Order, Submit, SubmitError};
-use crate::admission::submission::{Submission, impl_submit};
+use crate::admission::order::{Order, Submission, Submit, SubmitError};
 use crate::channels::{Channel, ChannelState};
 use crate::identity::signing::SigningIdentity;
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
@@ -462,11 +461,8 @@ impl FrontendHandle {
     }
 }
 
-impl_submit!(FrontendHandle);
-
-impl FrontendHandle {
-    /// Takes the envelopes of its channels.
-    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+impl Submit for FrontendHandle {
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
         let order = relay.queue().chains().name(channel, order);
         match (&order, self.0.dispatch.get(), connection) {
@@ -482,11 +478,11 @@ impl FrontendHandle {
         relay.submit_by((channel, order), deadline, |waiting| relay.queue().push(vec![waiting]))
     }
 
-    fn check_reach(
+    fn try_move(
         &self,
         channel: &ChannelId,
         next: Arc<ChannelConfig>,
-        update: Option<Order>,
+        update: Order,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (frontend, channel) = (self.clone(), channel.clone());
         Box::pin(async move {
@@ -496,8 +492,8 @@ impl FrontendHandle {
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
             let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
             let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
-            let checked = match update.zip(running.subscriptions.channel(&channel)).filter(|_| !group.is_of(&next)) {
-                Some((update, served)) => lookout.try_move(&served, &next, &update).await,
+            let checked = match running.subscriptions.channel(&channel).filter(|_| !group.is_of(&next)) {
+                Some(served) => lookout.try_move(&served, &next, &update).await,
                 None => lookout.check(&next).await,
             };
             checked.map_err(|refusal| {

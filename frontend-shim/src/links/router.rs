@@ -14,8 +14,7 @@ use futures::future::BoxFuture;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::{Instant, timeout_at};
 
-use crate::admission::order::{Order, Submit, SubmitError};
-use crate::admission::submission::{Submission, impl_submit};
+use crate::admission::order::{Order, Submission, Submit, SubmitError};
 
 /// A table from channels to where their envelopes go.
 pub struct Router(Arc<Shared>);
@@ -112,7 +111,7 @@ impl Shared {
         let permit = self.quota.try_acquire_many(u32::try_from(bytes).unwrap_or(u32::MAX));
         let permit = permit.map_err(|_| SubmitError::Overloaded)?;
         let submitter = self.submitter_in_time(channel, deadline).await?;
-        let submitted = submitter.submit_until(channel, order, deadline);
+        let submitted = submitter.submit(Submission { deadline, ..Submission::new(channel, order) });
         drop(permit);
         submitted.await
     }
@@ -124,12 +123,10 @@ impl std::fmt::Debug for Router {
     }
 }
 
-impl_submit!(Router);
-
-impl Router {
-    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+impl Submit for Router {
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         match self.0.route(submission.channel) {
-            Some(Route::Open(submitter)) => submission.pass_to(&*submitter),
+            Some(Route::Open(submitter)) => submitter.submit(submission),
             None => Box::pin(std::future::ready(Err(SubmitError::NotOpen))),
             Some(Route::Moving) => {
                 let Submission { channel, order, deadline, .. } = submission;
@@ -139,19 +136,16 @@ impl Router {
         }
     }
 
-    fn check_reach(
+    fn try_move(
         &self,
         channel: &ChannelId,
         next: Arc<ChannelConfig>,
-        update: Option<Order>,
+        update: Order,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (shared, channel) = (Arc::clone(&self.0), channel.clone());
         Box::pin(async move {
             let submitter = shared.submitter_in_time(&channel, Instant::now() + SUBMIT_TIMEOUT).await?;
-            match update {
-                Some(update) => submitter.try_move(&channel, next, update).await,
-                None => submitter.check_move(&channel, next).await,
-            }
+            submitter.try_move(&channel, next, update).await
         })
     }
 }
@@ -171,7 +165,7 @@ mod tests {
     struct Answering(Result<(), SubmitError>);
 
     impl Submit for Answering {
-        fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+        fn submit(&self, _: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
             Box::pin(std::future::ready(self.0.clone()))
         }
     }
@@ -183,10 +177,10 @@ mod tests {
         let order = || Order::Envelope { sequence: 0, envelope: Bytes::new() };
         router.add(a.clone(), Arc::new(Answering(Ok(()))));
         router.add(b.clone(), Arc::new(Answering(Err(SubmitError::Overloaded))));
-        assert_eq!(router.submit(&a, order()).await, Ok(()));
-        assert_eq!(router.submit(&b, order()).await, Err(SubmitError::Overloaded));
+        assert_eq!(router.submit(Submission::new(&a, order())).await, Ok(()));
+        assert_eq!(router.submit(Submission::new(&b, order())).await, Err(SubmitError::Overloaded));
         router.remove(&a);
-        assert_eq!(router.submit(&a, order()).await, Err(SubmitError::NotOpen));
+        assert_eq!(router.submit(Submission::new(&a, order())).await, Err(SubmitError::NotOpen));
     }
 
     #[tokio::test(start_paused = true)]
@@ -194,9 +188,9 @@ mod tests {
         let (a, router) = (ChannelId::new("a").unwrap(), Router::new());
         let order = || Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"e") };
         router.hold(a.clone());
-        let (moved, gone) = (tokio::spawn(router.submit(&a, order())), ChannelId::new("b").unwrap());
+        let (moved, gone) = (tokio::spawn(router.submit(Submission::new(&a, order()))), ChannelId::new("b").unwrap());
         router.hold(gone.clone());
-        let removed = tokio::spawn(router.submit(&gone, order()));
+        let removed = tokio::spawn(router.submit(Submission::new(&gone, order())));
         tokio::task::yield_now().await;
         assert!(!moved.is_finished());
         router.add(a.clone(), Arc::new(Answering(Ok(()))));
@@ -212,10 +206,10 @@ mod tests {
         let (a, router) = (ChannelId::new("a").unwrap(), Router::new());
         router.hold(a.clone());
         let large = Order::Envelope { sequence: 0, envelope: vec![0; SUBMITTED_BYTES_MAX].into() };
-        let waiting = tokio::spawn(router.submit(&a, large));
+        let waiting = tokio::spawn(router.submit(Submission::new(&a, large)));
         tokio::task::yield_now().await;
         let small = Order::Envelope { sequence: 0, envelope: Bytes::new() };
-        assert_eq!(router.submit(&a, small).await, Err(SubmitError::Overloaded));
+        assert_eq!(router.submit(Submission::new(&a, small)).await, Err(SubmitError::Overloaded));
         router.remove(&a);
         assert_eq!(timeout(DEADLINE, waiting).await.unwrap().unwrap(), Err(SubmitError::NotOpen));
     }

@@ -12,7 +12,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::Block;
 use frontend_client::message::Bodies;
-use frontend_shim::admission::order::{Order, Submit as _};
+use frontend_shim::admission::order::{Order, Submission, Submit as _};
 use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::links::frontend::{Frontend, FrontendHandle, FrontendSetup, NodeAddress, NodeEndpoint};
 use integration::administration::ready;
@@ -164,7 +164,7 @@ async fn submit(network: &Network, frontend: &FrontendHandle, sequence: u64) -> 
     is_in_reach(frontend).await;
     let envelope = network.user().transaction_of_size(200);
     let order = Order::Envelope { sequence, envelope: envelope.clone() };
-    frontend.submit(&ChannelId::new(CHANNEL).unwrap(), order).await.unwrap();
+    frontend.submit(Submission::new(&ChannelId::new(CHANNEL).unwrap(), order)).await.unwrap();
     envelope
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use channel_life::resubmission::time_in_memory;
 use fabric_proto::ChannelId;
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
 use futures::stream::{FuturesOrdered, FuturesUnordered};
 use futures::{FutureExt as _, StreamExt as _};
 use mod_smart::{GroupId, InstanceId};
@@ -379,7 +379,8 @@ async fn submit_all(submitter: &dyn Submit, channel: &ChannelId, sequence: u64, 
     let mut submitted: FuturesUnordered<_> = envelopes
         .into_iter()
         .map(|envelope| {
-            let outcome = submitter.submit(channel, Order::Envelope { sequence, envelope: envelope.clone() });
+            let outcome =
+                submitter.submit(Submission::new(channel, Order::Envelope { sequence, envelope: envelope.clone() }));
             async move { (outcome.await, envelope) }
         })
         .collect();

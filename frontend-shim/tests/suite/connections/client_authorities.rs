@@ -6,8 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fabric_channel::{ApplicationOrganizationProfile, Bundle, ChannelConfig, MspMaterial};
-use fabric_proto::ChannelId;
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Submission, Submit, SubmitError};
 use frontend_shim::api::client::AtomicBroadcastClient;
 use frontend_shim::api::service::Service;
 use frontend_shim::api::tls_clients::{CertificateBinding, serve_tls};
@@ -88,7 +87,7 @@ impl Listener {
 struct Refusing;
 
 impl Submit for Refusing {
-    fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, _: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         Box::pin(std::future::ready(Err(SubmitError::NotOpen)))
     }
 }

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use block_store::ledger::LedgerOptions;
 use bytes::Bytes;
-use fabric_proto::ChannelId;
 use fabric_proto::common::{HeaderType, Status};
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Submission, Submit, SubmitError};
 use frontend_shim::api::client::{AtomicBroadcastClient, broadcast_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::ServiceLimits;
@@ -191,18 +190,9 @@ async fn a_block_of_almost_100_mib_is_delivered() {
 struct Faulty(Scripted);
 
 impl Submit for Faulty {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         assert_ne!(self.0.count.load(Ordering::SeqCst), 1, "a fault in a handler");
-        self.0.submit(channel, order)
-    }
-
-    fn submit_until(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        _: tokio::time::Instant,
-    ) -> BoxFuture<'static, Result<(), SubmitError>> {
-        self.submit(channel, order)
+        self.0.submit(submission)
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use frontend_client::message::Bodies;
-use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit as _, SubmitError};
 use frontend_shim::channels::Outage;
 use frontend_shim::links::frame::{HEARTBEAT, HEARTBEAT_INTERVAL, HEARTBEATS_WANTED, ToFrontend, ToNode};
 use frontend_shim::links::frontend::FrontendHandle;
@@ -63,7 +63,9 @@ async fn an_envelope_that_no_node_acknowledges_is_refused_before_a_gateway_gives
     let case = Case::start(&Network::new(&PORTS), &[Manner::Busy; 4], None).await;
     let order = Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") };
     // Of two timers of one runtime the earlier one wins, however late both are looked at.
-    let answer = tokio::time::timeout(Duration::from_secs(10), case.frontend.submit(&channel_id(), order)).await;
+    let answer =
+        tokio::time::timeout(Duration::from_secs(10), case.frontend.submit(Submission::new(&channel_id(), order)))
+            .await;
     assert_eq!(answer, Ok(Err(SubmitError::TimedOut)));
 }
 
@@ -74,8 +76,11 @@ async fn the_relay_keeps_the_deadline_that_it_is_given() {
     router.add(channel_id(), Arc::new(case.frontend.clone()));
     let (since, order) = (Instant::now(), Order::Envelope { sequence: 0, envelope: Bytes::from_static(b"envelope") });
     let deadline = (since + Duration::from_millis(100)).into();
-    let answer =
-        tokio::time::timeout(Duration::from_secs(5), router.submit_until(&channel_id(), order, deadline)).await;
+    let answer = tokio::time::timeout(
+        Duration::from_secs(5),
+        router.submit(Submission { deadline, ..Submission::new(&channel_id(), order) }),
+    )
+    .await;
     assert_eq!(answer, Ok(Err(SubmitError::TimedOut)));
     assert_eq!(case.frontend.counters().envelopes_timed_out, 1);
 }

@@ -9,7 +9,7 @@ use blockcutter::command::decode;
 use bytes::Bytes;
 use frontend_client::limits::SUBMITTED_BYTES_MAX;
 use frontend_client::message::Bodies;
-use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit as _, SubmitError};
 use frontend_shim::channels::{ChannelState, Outage};
 use frontend_shim::links::frame::{Opened, Statement, ToFrontend, ToNode};
 use frontend_shim::links::frontend::{
@@ -33,7 +33,8 @@ use crate::support::network::{FakeNode, Network, TIMEOUT, channel_id, eventually
 const FOUR: [u16; 4] = [7050, 7051, 7052, 7053];
 
 fn submit(frontend: &FrontendHandle, envelope: &'static [u8]) -> JoinHandle<Result<(), SubmitError>> {
-    let submitting = timeout(2 * TIMEOUT, frontend.submit(&channel_id(), order(Bytes::from_static(envelope))));
+    let submitting =
+        timeout(2 * TIMEOUT, frontend.submit(Submission::new(&channel_id(), order(Bytes::from_static(envelope)))));
     tokio::spawn(async { submitting.await.expect("an answer in time") })
 }
 
@@ -109,8 +110,9 @@ async fn envelopes_that_wait_together_go_out_together_and_in_order() {
     let network = Network::new(&FOUR);
     let (frontend, mut nodes) = connected(&network).await;
     let channel = channel_id();
-    let waiting: Vec<_> =
-        (0..3000_u32).map(|i| frontend.submit(&channel, order(Bytes::copy_from_slice(&i.to_be_bytes())))).collect();
+    let waiting: Vec<_> = (0..3000_u32)
+        .map(|i| frontend.submit(Submission::new(&channel, order(Bytes::copy_from_slice(&i.to_be_bytes())))))
+        .collect();
     let mut received = Vec::new();
     let mut requests = 0;
     while received.len() < 3000 {
@@ -139,7 +141,7 @@ async fn a_configuration_goes_out_in_a_command_of_its_own() {
         Order::Config { sequence: 3, envelope: Bytes::from_static(b"config") },
         Order::Envelope { sequence: 4, envelope: Bytes::from_static(b"after") },
     ];
-    let waiting = orders.map(|order| tokio::spawn(frontend.submit(&channel, order)));
+    let waiting = orders.map(|order| tokio::spawn(frontend.submit(Submission::new(&channel, order))));
     let mut commands = Vec::new();
     while commands.len() < 3 {
         let request = nodes[1].next_request().await;
@@ -218,7 +220,7 @@ async fn a_channel_whose_request_was_ignored_shares_no_request_with_another() {
     let network = Network::new(&FOUR);
     let (frontend, mut nodes) = connected(&network).await;
     let troubled = fabric_proto::ChannelId::new("troubled").unwrap();
-    let refused = || tokio::spawn(frontend.submit(&troubled, order(Bytes::from_static(b"refused"))));
+    let refused = || tokio::spawn(frontend.submit(Submission::new(&troubled, order(Bytes::from_static(b"refused")))));
     let ignored = refused();
     let first = nodes[0].next_request().await;
     assert!(ignored.await.unwrap().is_err());
@@ -258,7 +260,7 @@ async fn connected(network: &Network) -> (FrontendHandle, Vec<FakeNode<DuplexStr
 async fn with_too_few_nodes_in_reach_a_client_is_refused_at_once() {
     let network = Network::new(&FOUR);
     let (frontend, ends) = network.frontend(Bodies::Pushed);
-    let refused = || frontend.submit(&channel_id(), order(Bytes::from_static(b"envelope")));
+    let refused = || frontend.submit(Submission::new(&channel_id(), order(Bytes::from_static(b"envelope"))));
     assert_eq!(refused().await, Err(SubmitError::NotOpen));
     let mut ends = ends.into_iter();
     let _one = FakeNode::welcome(ends.next().unwrap(), 0, Vec::new()).await;
@@ -278,11 +280,11 @@ async fn past_the_bound_a_client_is_refused_at_once() {
     let large = Bytes::from(vec![0; SUBMITTED_BYTES_MAX / 4]);
     let mut waiting = Vec::new();
     for _ in 0..3 {
-        waiting.push(tokio::spawn(frontend.submit(&channel_id(), order(large.clone()))));
+        waiting.push(tokio::spawn(frontend.submit(Submission::new(&channel_id(), order(large.clone())))));
     }
-    assert_eq!(frontend.submit(&channel_id(), order(large)).await, Err(SubmitError::Overloaded));
+    assert_eq!(frontend.submit(Submission::new(&channel_id(), order(large))).await, Err(SubmitError::Overloaded));
     let whole = Bytes::from(vec![0; SUBMITTED_BYTES_MAX + 1]);
-    assert_eq!(frontend.submit(&channel_id(), order(whole)).await, Err(SubmitError::Overloaded));
+    assert_eq!(frontend.submit(Submission::new(&channel_id(), order(whole))).await, Err(SubmitError::Overloaded));
     assert_eq!(frontend.counters().envelopes_overloaded, 2);
     frontend.stop().await;
     for submitted in waiting {
@@ -341,7 +343,7 @@ async fn a_silent_or_slow_node_holds_nobody_up() {
     let large = Bytes::from(vec![0; 1 << 20]);
     // Node 3 never reads: far more than its outbox and its connection hold goes past it.
     for _ in 0..40 {
-        let submitted = tokio::spawn(frontend.submit(&channel_id(), order(large.clone())));
+        let submitted = tokio::spawn(frontend.submit(Submission::new(&channel_id(), order(large.clone()))));
         for node in &mut nodes[..3] {
             let request = node.next_request().await;
             node.answer(&request, Answer::Held).await;

@@ -14,7 +14,7 @@ use fabric_proto::orderer::{
 };
 use fabric_proto::{ChannelId, metadata};
 use frontend_shim::admission::authentication::Moment;
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
 use frontend_shim::admission::{Admissible, Admitted, Rules, judge_all};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, Service};
@@ -251,7 +251,7 @@ struct Desk {
 }
 
 impl Submit for Desk {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, Submission { channel, order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         self.submitted.lock().unwrap_or_else(PoisonError::into_inner).push((channel.clone(), order));
         std::future::ready(Ok(())).boxed()
     }

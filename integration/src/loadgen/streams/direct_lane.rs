@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::{AcqRel, Release};
 use std::time::Instant;
 
-use frontend_shim::admission::order::{Order, Submit as _, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit as _, SubmitError};
 use frontend_shim::channels::Channel;
 use frontend_shim::links::frontend::FrontendHandle;
 use futures::future::BoxFuture;
@@ -49,7 +49,7 @@ impl DirectLane {
             let channel = &self.channels[prepared.channel.0];
             let sequence = channel.config().sequence();
             let order = Order::Envelope { sequence, envelope: prepared.envelope };
-            let held = self.frontend.submit(channel.id(), order);
+            let held = self.frontend.submit(Submission::new(channel.id(), order));
             drop(asked.send(Asked { key: prepared.key, due, held }).await);
             if is_refused.swap(false, AcqRel) {
                 tokio::time::sleep(RECONNECT_PAUSE).await;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use channel_life::resubmission::{self, Onward, Seen};
 use fabric_proto::ChannelId;
 use frontend_client::limits::{ENVELOPE_OVERHEAD_BYTES, SUBMITTED_BYTES_MAX};
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Submission, Submit, SubmitError};
 use frontend_shim::links::router::Router;
 use futures::future::BoxFuture;
 use mod_smart::GroupId;
@@ -209,13 +209,13 @@ struct Rationed {
 }
 
 impl Submit for Rationed {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         // An envelope above the whole bound takes all of it.
-        let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(RESUBMITTED_BYTES_MAX);
+        let bytes = (submission.order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(RESUBMITTED_BYTES_MAX);
         let Ok(permit) = Arc::clone(&self.quota).try_acquire_many_owned(bytes as u32) else {
             return Box::pin(std::future::ready(Err(SubmitError::Overloaded)));
         };
-        let submitted = self.frontend.submit(channel, order);
+        let submitted = self.frontend.submit(submission);
         // The frontend keeps the envelope even if the caller stops waiting, so the permit must outlive the caller.
         let outcome = spawn(async move {
             let outcome = submitted.await;
@@ -243,6 +243,8 @@ mod tests {
     use futures::FutureExt as _;
     use tokio::time::timeout;
 
+    use frontend_shim::admission::order::Order;
+
     use super::*;
     use crate::channels::catch_up::tests::world::{World, channel};
 
@@ -251,7 +253,7 @@ mod tests {
     struct Closed;
 
     impl Submit for Closed {
-        fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+        fn submit(&self, _: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
             Box::pin(std::future::ready(Err(SubmitError::NotOpen)))
         }
     }
@@ -274,7 +276,7 @@ mod tests {
     struct Slow(Mutex<usize>);
 
     impl Submit for Slow {
-        fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+        fn submit(&self, Submission { order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
             *self.0.lock().unwrap() += order.envelope().len();
             Box::pin(std::future::pending())
         }
@@ -291,7 +293,7 @@ mod tests {
         for former in 0..64 {
             let submitter = timeout(DEADLINE, destinations.after(&id, GroupId([former; 32]))).await.unwrap().unwrap();
             // The frontend keeps an envelope although nobody waits for it.
-            drop(submitter.submit(&id, Order::Envelope { sequence: 0, envelope: envelope.clone() }));
+            drop(submitter.submit(Submission::new(&id, Order::Envelope { sequence: 0, envelope: envelope.clone() })));
         }
         let taken = *slow.0.lock().unwrap();
         assert!((1..=SUBMITTED_BYTES_MAX / 4).contains(&taken), "{taken} bytes");

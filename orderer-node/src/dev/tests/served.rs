@@ -12,8 +12,8 @@ use block_store::ledger::Ledger;
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
-use fabric_proto::{ChannelId, metadata};
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use fabric_proto::metadata;
+use frontend_shim::admission::order::{Submission, Submit, SubmitError};
 use frontend_shim::api::service::Service;
 use frontend_shim::channels::{ChannelState, Channels};
 use frontend_shim::status::Counters;
@@ -90,7 +90,7 @@ impl Drop for Served {
 }
 
 impl Submit for Sequencer {
-    fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, Submission { order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (envelope, left) = (order.envelope().clone(), self.overloaded.load(Relaxed));
         if left > 0 {
             self.overloaded.store(left - 1, Relaxed);

@@ -13,7 +13,7 @@ use super::*;
 struct Elsewhere(Arc<Mutex<(bool, Vec<Bytes>)>>);
 
 impl Submit for Elsewhere {
-    fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, Submission { order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let mut state = self.0.lock().unwrap();
         let outcome = if std::mem::replace(&mut state.0, true) {
             state.1.push(order.envelope().clone());

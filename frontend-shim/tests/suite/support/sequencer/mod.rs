@@ -4,11 +4,11 @@ use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use fabric_channel::config_transaction;
+use fabric_proto::Envelope;
 use fabric_proto::block::data_hash;
 use fabric_proto::common::{Block, BlockData, BlockHeader};
 use fabric_proto::metadata::block_metadata;
-use fabric_proto::{ChannelId, Envelope};
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
 use frontend_shim::channels::{Channel, Channels};
 use futures::future::BoxFuture;
 use prost::Message as _;
@@ -101,7 +101,7 @@ fn append(channel: &Channel, envelope: Bytes, is_config: bool) {
 }
 
 impl Submit for Sequencer {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, Submission { channel, order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let channel = self.channels.find(channel.as_str()).unwrap();
         let mut orders = self.orders.lock().unwrap();
         if let Some(left) = orders.refused.checked_sub(1) {

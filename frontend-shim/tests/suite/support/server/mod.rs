@@ -10,14 +10,13 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use block_store::ledger::{Ledger, LedgerOptions};
 use bytes::Bytes;
 use fabric_channel::ChannelConfig;
-use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, ChannelHeader, HeaderType, Status};
 use fabric_proto::orderer::deliver_response::Type;
 use fabric_proto::orderer::seek_info::{SeekBehavior, SeekContentType, SeekErrorResponse};
 use fabric_proto::orderer::seek_position::Type as Position;
 use fabric_proto::orderer::{SeekInfo, SeekNewest, SeekNextCommit, SeekOldest, SeekPosition, SeekSpecified};
 use frontend_shim::admission::Signer;
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
 use frontend_shim::api::client::{AtomicBroadcastClient, deliver_response};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{Service, ServiceLimits};
@@ -164,7 +163,7 @@ impl Drop for Server {
 pub struct Accepting;
 
 impl Submit for Accepting {
-    fn submit(&self, _: &ChannelId, _: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, _: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         Box::pin(std::future::ready(Ok(())))
     }
 }
@@ -180,21 +179,12 @@ pub struct Scripted {
 }
 
 impl Submit for Scripted {
-    fn submit(&self, _: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    /// Ignores the deadline, so that the test may take any time to decide.
+    fn submit(&self, Submission { order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (done, result) = oneshot::channel();
         self.submitted.lock().unwrap().push((order, done));
         self.count.fetch_add(1, Ordering::SeqCst);
         Box::pin(async move { result.await.unwrap_or(Err(SubmitError::Closed)) })
-    }
-
-    /// Ignores the deadline, so that the test may take any time to decide.
-    fn submit_until(
-        &self,
-        channel: &ChannelId,
-        order: Order,
-        _: tokio::time::Instant,
-    ) -> BoxFuture<'static, Submitted> {
-        self.submit(channel, order)
     }
 }
 
