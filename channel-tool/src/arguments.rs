@@ -1,5 +1,6 @@
 //! The command line. The doc comments of commands and options are its help texts.
 
+use std::num::NonZeroU32;
 use std::path::PathBuf;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
@@ -139,6 +140,10 @@ pub enum UpdateCommand {
     /// Wrap a signed update in the outer envelope that Broadcast takes.
     #[command(alias = "submit-ready")]
     Wrap(WrapArgs),
+    /// Move the channel to another ordering group of the same consenters.
+    Incarnation(IncarnationArgs),
+    /// Give the channel's group marks the form that Fabric's orderers accept.
+    PortableMarks(DraftArgs),
 }
 
 /// The input and output files of a command that makes an update.
@@ -153,6 +158,17 @@ pub struct DraftArgs {
     /// Where to write the unsigned CONFIG_UPDATE envelope.
     #[arg(long, short)]
     pub out: PathBuf,
+}
+
+/// Arguments of `update incarnation`.
+#[derive(Debug, Args)]
+pub struct IncarnationArgs {
+    /// The number in the group mark. By default one above the present one.
+    #[arg(long)]
+    pub to: Option<NonZeroU32>,
+    /// The present configuration and the output file.
+    #[command(flatten)]
+    pub draft: DraftArgs,
 }
 
 /// Arguments of `update batch-size`.

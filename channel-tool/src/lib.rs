@@ -25,65 +25,21 @@ pub mod report;
 mod update;
 mod verify;
 
-use std::path::Path;
-
 use arguments::{Arguments, Command};
-use clap::{ArgMatches, CommandFactory as _, FromArgMatches as _, Subcommand as _};
-use fabric_channel::Bundle;
-use fabric_channel::config_tree::ConfigTree;
 pub use failure::{Usage, describe, exit_code};
-use update::marks::{self, MarkCommand};
 
 use crate::report::{display, time};
 
-/// Runs one command and appends its output to `report`.
+/// Runs one command and writes its output to `report`. Errors of the writer are ignored.
 ///
 /// # Errors
 /// [`Usage`] if the arguments are invalid, anything else if the input is invalid or what is asked for is refused. The
 /// report may hold an explanation in either case.
-pub fn run(arguments: Arguments, report: &mut String) -> anyhow::Result<()> {
-    run_streaming(arguments, report)
-}
-
-/// [`run`] for a report that need not fit into memory. Errors of the writer are ignored.
-pub fn run_streaming(arguments: Arguments, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
+pub fn run(arguments: Arguments, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
     match arguments.command {
         Command::Inspect(inspect) => inspect::run(&inspect, report),
         Command::Verify(verify) => verify::run(&verify, report),
         Command::Explain(explain) => explain::run(&explain, report),
         Command::Update { command } => update::run(command, report),
-    }
-}
-
-/// Checks and explains the update that an edit of `current` amounts to, and writes it to `out` without signatures.
-///
-/// # Errors
-/// The edit fails or changes nothing, the update would be refused, or the file cannot be written.
-pub fn write_update(
-    current: &Bundle,
-    out: &Path,
-    report: &mut String,
-    edit: impl FnOnce(&mut ConfigTree) -> anyhow::Result<()>,
-) -> anyhow::Result<()> {
-    crate::report::write_update(current, out, report, edit)
-}
-
-/// The whole command line. [`Arguments`] is released and cannot grow, so later subcommands are added here.
-#[must_use]
-pub fn command_line() -> clap::Command {
-    Arguments::command().mut_subcommand("update", MarkCommand::augment_subcommands)
-}
-
-/// Runs what [`command_line`] has matched.
-///
-/// # Errors
-/// As [`run`].
-pub fn run_matched(matches: &ArgMatches, report: &mut dyn std::fmt::Write) -> anyhow::Result<()> {
-    match matches
-        .subcommand_matches("update")
-        .filter(|it| it.subcommand_name().is_some_and(MarkCommand::has_subcommand))
-    {
-        Some(matches) => marks::run(&MarkCommand::from_arg_matches(matches)?, report),
-        None => run_streaming(Arguments::from_arg_matches(matches)?, report),
     }
 }

@@ -5,12 +5,15 @@ use std::io::{self, BufWriter, ErrorKind, StdoutLock, Write as _};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
+use clap::Parser as _;
+
+use crate::arguments::Arguments;
 
 /// Exits with 0 on success, 1 if the input is refused or invalid or the output is incomplete, 2 on a usage error.
 pub fn main() -> ExitCode {
-    let matches = crate::command_line().get_matches();
+    let arguments = Arguments::parse();
     let mut output = Output(Ok(BufWriter::new(io::stdout().lock())));
-    let ended = crate::run_matched(&matches, &mut output);
+    let ended = crate::run(arguments, &mut output);
     let written = output.finish().context("the standard output cannot be written");
     match ended.and(written) {
         Ok(()) => ExitCode::SUCCESS,

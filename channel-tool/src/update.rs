@@ -3,7 +3,7 @@
 mod address;
 mod consenter;
 mod draft;
-pub(crate) mod marks;
+mod marks;
 mod organization;
 mod signing;
 
@@ -28,6 +28,8 @@ pub(crate) fn run(command: UpdateCommand, report: &mut Report) -> anyhow::Result
         UpdateCommand::Compute(arguments) => compute(&arguments, report),
         UpdateCommand::Sign(arguments) => signing::sign(&arguments, report),
         UpdateCommand::Wrap(arguments) => signing::wrap(&arguments, report),
+        UpdateCommand::Incarnation(arguments) => marks::incarnation(&arguments, report),
+        UpdateCommand::PortableMarks(draft) => marks::make_portable(&draft, report),
     }
 }
 

@@ -4,6 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use bytes::Bytes;
+use channel_tool::arguments::Arguments;
+use clap::Parser as _;
 use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use fabric_proto::common::{Block, Status};
@@ -168,7 +170,7 @@ const STRANGER_MSP_ID: &str = "Org9MSP";
 /// The tool fails.
 pub fn channel(arguments: &[&str]) -> anyhow::Result<String> {
     let mut report = String::new();
-    let matches = channel_tool::command_line().try_get_matches_from([&["channel"], arguments].concat())?;
-    channel_tool::run_matched(&matches, &mut report).with_context(|| report.clone())?;
+    let arguments = Arguments::try_parse_from([&["channel"], arguments].concat())?;
+    channel_tool::run(arguments, &mut report).with_context(|| report.clone())?;
     Ok(report)
 }

@@ -42,7 +42,7 @@ fn run(command: &str, input: &[u8]) -> Result<(), anyhow::Error> {
     std::fs::write(folder.path().join("config"), present().bundle().tree().encode())?;
     let word = |word: &str| if ["input", "config"].contains(&word) { folder.path().join(word) } else { word.into() };
     let arguments = Arguments::try_parse_from(["channel"].into_iter().chain(command.split(' ')).map(word));
-    channel_tool::run_streaming(arguments.expect("a valid command line"), &mut Discard)
+    channel_tool::run(arguments.expect("a valid command line"), &mut Discard)
 }
 
 struct Discard;
