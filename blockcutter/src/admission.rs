@@ -221,22 +221,6 @@ impl From<Configurations> for Rules {
     }
 }
 
-/// Checks the form of a request body of `origin`, and that these configurations permit its content. For a group that
-/// stays at level 1.
-///
-/// # Errors
-/// The first defect of the body, or [`Objection::Ahead`] if it cannot be validated here yet.
-pub fn validate(
-    body: &Bytes,
-    origin: Client,
-    configurations: &Configurations,
-    verification: Verification,
-) -> Result<(), Objection> {
-    let commands = command::decode(body.clone()).map_err(CommandReject::from)?;
-    let parts = read(&commands, origin, None, (Marks::Any, Level::FIRST))?;
-    validate_parts(parts, (configurations, Level::FIRST), verification)
-}
-
 fn validate_parts(
     parts: Vec<Part<'_>>,
     (configurations, level): (&Configurations, Level),

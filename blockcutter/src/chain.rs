@@ -171,11 +171,12 @@ impl Chain {
     /// moved.
     pub fn on_envelope(
         &mut self,
+        level: Level,
         at: InstanceId,
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
-        let mut blocks = self.on_digested(Level::FIRST, at, (envelope.clone().into(), envelope.digest()), sequence)?;
+        let mut blocks = self.on_digested(level, at, (envelope.clone().into(), envelope.digest()), sequence)?;
         self.copy_newest(1);
         self.link_all(&mut blocks);
         Ok(blocks)
@@ -231,16 +232,6 @@ impl Chain {
     /// chain is then unchanged.
     pub fn on_config(
         &mut self,
-        at: InstanceId,
-        envelope: &Envelope,
-        sequence: u64,
-    ) -> Result<Vec<CutBlock>, SkipReason> {
-        self.on_config_at(Level::FIRST, at, envelope, sequence)
-    }
-
-    /// Like [`Self::on_config`], at any level.
-    pub(crate) fn on_config_at(
-        &mut self,
         level: Level,
         at: InstanceId,
         envelope: &Envelope,
@@ -276,24 +267,10 @@ impl Chain {
     }
 
     /// Counts a replica's time-to-cut vote for this block number. The block is cut at `f + 1` votes, when one voter
-    /// must be correct. It is one block, however large.
+    /// must be correct. The caller must [link](Self::link) the blocks.
     ///
     /// # Errors
     /// The number is not the open one.
-    pub fn on_cut_ask(
-        &mut self,
-        at: InstanceId,
-        view: &View,
-        replica: ReplicaId,
-        number: u64,
-    ) -> Result<Option<CutBlock>, SkipReason> {
-        let cuts = self.cut_by_vote(view, replica, number)?;
-        let mut block = self.number_all(at, cuts).pop();
-        self.link_all(block.as_mut_slice());
-        Ok(block)
-    }
-
-    /// Like [`Self::on_cut_ask`], for a caller that takes several blocks and [links](Self::link) them.
     pub(crate) fn count_cut_vote(
         &mut self,
         level: Level,

@@ -29,7 +29,7 @@ pub mod snapshot;
 pub mod timers;
 pub mod update_rule;
 
-pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check, validate};
+pub use admission::{CommandReject, Configurations, EnvelopeReject, Objection, Rules, Verification, check};
 pub use ahead::Ahead;
 pub use chain::{Chain, OpenCut};
 pub use command::{Command, CommandError};

@@ -284,7 +284,7 @@ impl Ordering {
             return self.skip_without_chain(channel, SkipReason::Moved, out);
         };
         let admitted = admit_config(&channel, envelope).map_err(SkipReason::from);
-        match admitted.and_then(|envelope| chain.on_config_at(self.level, at, &envelope, sequence)) {
+        match admitted.and_then(|envelope| chain.on_config(self.level, at, &envelope, sequence)) {
             Ok(blocks) => {
                 out.extend(blocks.into_iter().map(Output::Block));
                 out.push(Output::Configured { channel: channel.clone(), config: Arc::clone(chain.config()) });

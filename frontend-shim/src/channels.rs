@@ -25,6 +25,7 @@ use std::{fmt, io, thread};
 use arc_swap::{ArcSwap, ArcSwapOption};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, LedgerError};
+use block_store::limits::LEDGER_SYNC_INTERVAL;
 use block_store::tentative_blocks::TentativeBlocks;
 use blockcutter::update_rule::Signers;
 use bytes::Bytes;
@@ -48,7 +49,7 @@ use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
 use crate::channels::room::Room;
 use crate::channels::traffic::ChannelTraffic;
-use crate::limits::{CHANNELS_MAX, LEDGER_SYNC_INTERVAL, SIGNER_BYTES_MAX};
+use crate::limits::{CHANNELS_MAX, SIGNER_BYTES_MAX};
 use crate::recorders::Recorders;
 use crate::traces::{self, Tracer};
 

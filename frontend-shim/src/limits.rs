@@ -4,9 +4,6 @@
 
 use std::time::Duration;
 
-// The first release had the bounds of ledgers here.
-pub use block_store::limits::*;
-
 /// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client
 /// (fabric-channel/CONTRACT.md#transport).
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;

@@ -4,7 +4,7 @@ use std::assert_matches;
 
 use blockcutter::config_block::ConfigBlockReject;
 use blockcutter::{
-    Command, CommandReject, EnvelopeReject, Objection, Ordering, SkipReason, Verification, check, command, validate,
+    Command, CommandReject, EnvelopeReject, Objection, Ordering, SkipReason, Verification, check, command,
 };
 use bytes::Bytes;
 use fabric_proto::EnvelopeError;
@@ -106,7 +106,7 @@ fn a_genesis_block_must_open_the_channel_it_is_sent_for() {
 }
 
 fn validate_one(command: Command, ordering: &Ordering, verification: Verification) -> Result<(), Objection> {
-    validate(&command::encode(&[command]), FRONTEND, &ordering.configurations(), verification)
+    ordering.rules().validate(&command::encode(&[command]), FRONTEND, None, verification)
 }
 
 #[test]

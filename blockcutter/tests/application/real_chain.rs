@@ -3,7 +3,7 @@
 use std::assert_matches;
 
 use blockcutter::config_block::{ConfigBlock, cut_timeout};
-use blockcutter::{Chain, EnvelopeReject, SkipReason, check};
+use blockcutter::{Chain, EnvelopeReject, Level, SkipReason, check};
 use bytes::Bytes;
 use fabric_channel::config_change::RecomputeError;
 use fabric_channel::config_transaction::ConfigTransactionReject;
@@ -66,7 +66,7 @@ fn a_real_config_is_ordered_in_one_spelling_and_from_a_writer_only() {
     // Fabric writes the members of a group in random order. One spelling and no other is ordered here.
     let real = Envelope::decode(real_config()).unwrap();
     let mismatch = ConfigTransactionReject::Recompute(RecomputeError::Mismatch);
-    assert_eq!(chain.on_config(InstanceId(1), &real, 0), Err(EnvelopeReject::from(mismatch).into()));
+    assert_eq!(chain.on_config(Level::FIRST, InstanceId(1), &real, 0), Err(EnvelopeReject::from(mismatch).into()));
 
     let update = ConfigContent::decode(real.data()).unwrap().last_update.unwrap();
     let update = Envelope::decode(canonical::encode(&update.payload, &update.signature)).unwrap();
@@ -74,7 +74,7 @@ fn a_real_config_is_ordered_in_one_spelling_and_from_a_writer_only() {
     assert_eq!(change.check_orderable().unwrap().batch_size().max_message_count, 20);
     let wrapped = Envelope::decode(wrap(&change)).unwrap();
     let signed_by_nobody = Envelope::decode(canonical::encode(wrapped.payload(), b"signature")).unwrap();
-    let refused = chain.on_config(InstanceId(1), &signed_by_nobody, 0);
+    let refused = chain.on_config(Level::FIRST, InstanceId(1), &signed_by_nobody, 0);
     let Err(SkipReason::Envelope(EnvelopeReject::Config(why))) = &refused else { panic!("{refused:?}") };
     assert_matches!(&**why, ConfigTransactionReject::Filter(FilterReject::NotAWriter(_)), "{why}");
 }
@@ -84,10 +84,10 @@ fn a_config_envelope_cuts_what_is_open_and_stands_alone() {
     let genesis = Genesis::free().block();
     let mut chain = Chain::open(&ConfigBlock::genesis(&bftch(), genesis).unwrap());
     let waiting = Envelope::decode(envelope(1)).unwrap();
-    assert_eq!(chain.on_envelope(InstanceId(1), &waiting, 0).unwrap(), []);
+    assert_eq!(chain.on_envelope(Level::FIRST, InstanceId(1), &waiting, 0).unwrap(), []);
 
     let config = Envelope::decode(next_config(chain.config(), 20)).unwrap();
-    let cut = chain.on_config(InstanceId(1), &config, 0).unwrap();
+    let cut = chain.on_config(Level::FIRST, InstanceId(1), &config, 0).unwrap();
     let [before, own] = &cut[..] else { panic!("{cut:?}") };
     assert_eq!((before.header.number, before.is_config, before.last_config), (1, false, 0));
     assert_eq!(before.data, [envelope(1)]);
@@ -104,9 +104,12 @@ fn a_config_envelope_cuts_what_is_open_and_stands_alone() {
 
     // Ten envelopes were a block before, twenty are one now, and they point to the config block.
     for number in 2..21 {
-        assert_eq!(chain.on_envelope(InstanceId(1), &Envelope::decode(envelope(number)).unwrap(), 1).unwrap(), []);
+        assert_eq!(
+            chain.on_envelope(Level::FIRST, InstanceId(1), &Envelope::decode(envelope(number)).unwrap(), 1).unwrap(),
+            []
+        );
     }
-    let cut = chain.on_envelope(InstanceId(1), &Envelope::decode(envelope(21)).unwrap(), 1).unwrap();
+    let cut = chain.on_envelope(Level::FIRST, InstanceId(1), &Envelope::decode(envelope(21)).unwrap(), 1).unwrap();
     assert_eq!((cut.len(), cut[0].data.len(), cut[0].header.number, cut[0].last_config), (1, 20, 3, 2));
     assert_eq!(&cut[0].metadata_value[..], [0x0a, 2, 8, 2, 0x12, 2, 0x10, 1]);
 }
@@ -115,12 +118,12 @@ fn a_config_envelope_cuts_what_is_open_and_stands_alone() {
 fn a_config_envelope_that_does_not_follow_changes_nothing() {
     let free = Genesis::free();
     let mut chain = Chain::open(&ConfigBlock::genesis(&bftch(), free.block()).unwrap());
-    chain.on_envelope(InstanceId(1), &Envelope::decode(envelope(1)).unwrap(), 0).unwrap();
+    chain.on_envelope(Level::FIRST, InstanceId(1), &Envelope::decode(envelope(1)).unwrap(), 0).unwrap();
     let before = (chain.tip(), chain.open_cut());
     let config = next_config(chain.config(), 1);
     let decoded = Envelope::decode(config.clone()).unwrap();
     for sequence in [1, 7, u64::MAX] {
-        let rejected = chain.on_config(InstanceId(1), &decoded, sequence);
+        let rejected = chain.on_config(Level::FIRST, InstanceId(1), &decoded, sequence);
         assert_eq!(rejected, Err(SkipReason::OtherSequence { current: 0, found: sequence }));
     }
     // Another result than its update leads to: a byte of the count of envelopes in a block, which stands twice in it.
@@ -129,15 +132,15 @@ fn a_config_envelope_that_does_not_follow_changes_nothing() {
     let elsewhere = ConfigBlock::genesis(&channel("other"), of_another.block()).unwrap();
     let wrong = [bent, next_config(&elsewhere.config, 1), envelope(2), free.config_envelope()];
     for envelope in wrong {
-        let rejected = chain.on_config(InstanceId(1), &Envelope::decode(envelope).unwrap(), 0);
+        let rejected = chain.on_config(Level::FIRST, InstanceId(1), &Envelope::decode(envelope).unwrap(), 0);
         assert_matches!(rejected, Err(SkipReason::Envelope(EnvelopeReject::Config(_))));
     }
     assert_eq!((chain.tip(), chain.open_cut()), before);
 
-    assert_eq!(chain.on_config(InstanceId(1), &decoded, 0).unwrap().len(), 2);
-    assert_eq!(chain.on_config(InstanceId(1), &decoded, 0), Err(SkipReason::Duplicate));
+    assert_eq!(chain.on_config(Level::FIRST, InstanceId(1), &decoded, 0).unwrap().len(), 2);
+    assert_eq!(chain.on_config(Level::FIRST, InstanceId(1), &decoded, 0), Err(SkipReason::Duplicate));
     assert_eq!(
-        chain.on_envelope(InstanceId(1), &Envelope::decode(envelope(3)).unwrap(), 1).unwrap().len(),
+        chain.on_envelope(Level::FIRST, InstanceId(1), &Envelope::decode(envelope(3)).unwrap(), 1).unwrap().len(),
         1,
         "one is a block now"
     );

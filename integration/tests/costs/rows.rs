@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use block_store::body::read_body;
 use block_store::ledger::Ledger;
-use blockcutter::{RequestBatchBuilder, Verification, validate};
+use blockcutter::{RequestBatchBuilder, Verification};
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use mod_smart::InstanceId;
@@ -75,9 +75,9 @@ fn judged_in_full() -> Figures {
 /// blockcutter, fabric-channel: a request body before a replica takes it in. The client's identity is known already, and
 /// so is its signature.
 fn judged(verification: Verification) -> Figures {
-    let configurations = input::ordering().configurations();
+    let rules = input::ordering().rules();
     let body = input::body(vec![input::real(); input::ENVELOPES]);
-    let validate = || validate(&body, FRONTEND, &configurations, verification).unwrap();
+    let validate = || rules.validate(&body, FRONTEND, None, verification).unwrap();
     validate();
     measure(1, validate)
 }

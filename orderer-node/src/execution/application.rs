@@ -160,7 +160,7 @@ impl Application {
         }
         self.note_checkpoint();
         self.timers = CutTimers::of(&self.ordering, self.clock.now());
-        self.in_force.set_rules(self.ordering.rules());
+        self.in_force.set(self.ordering.rules());
         Ok(())
     }
 
@@ -397,7 +397,7 @@ impl Application {
     }
 
     fn on_opened(&self, id: &ChannelId) -> Result<(), Fault> {
-        self.in_force.set_rules(self.ordering.rules());
+        self.in_force.set(self.ordering.rules());
         let Some(channel) = self.joined(id) else {
             tracing::info!(channel = %id, "channel opened in this ordering group, but not joined here");
             return Ok(());
@@ -414,7 +414,7 @@ impl Application {
     /// A member has voted on closing a chain. A node that has a closed one joined has lost its disk since its own vote.
     fn on_closings(&mut self) -> Result<(), Fault> {
         let before = std::mem::replace(&mut self.closings, self.ordering.closings().clone());
-        self.in_force.set_rules(self.ordering.rules());
+        self.in_force.set(self.ordering.rules());
         self.observer.on_closings(&self.closings);
         for (id, base) in self.closings.bases().filter(|(id, base)| *base > before.base(id)) {
             tracing::info!(channel = %id, "all members have closed a chain that none of them holds: its name is free");
@@ -426,7 +426,7 @@ impl Application {
     }
 
     fn on_raised(&self, level: Level) {
-        self.in_force.set_rules(self.ordering.rules());
+        self.in_force.set(self.ordering.rules());
         self.channels.list().values().for_each(|channel| channel.on_level(level));
         tracing::info!(group = %self.ordering.view().group(), %level, "the ordering group has raised its level");
     }
@@ -441,7 +441,7 @@ impl Application {
 
     /// From now on this configuration validates the requests that name it, and what clients send here.
     fn on_configured(&self, id: &ChannelId, config: Arc<ChannelConfig>) {
-        self.in_force.set_rules(self.ordering.rules());
+        self.in_force.set(self.ordering.rules());
         if let Some(channel) = self.joined(id) {
             channel.on_config(config);
         }
@@ -453,7 +453,7 @@ impl Application {
         self.counts.envelopes += block.data.len() as u64;
         // The rules tell whether a chain has blocks.
         if self.ordering.stretch(&block.channel).is_some_and(|it| it.opened_at.number + 1 == block.header.number) {
-            self.in_force.set_rules(self.ordering.rules());
+            self.in_force.set(self.ordering.rules());
         }
         let Some(channel) = self.joined(&block.channel) else { return Ok(()) };
         channel.served.note_cut(block.header.number + 1);

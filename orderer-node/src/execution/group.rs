@@ -106,12 +106,7 @@ pub struct GroupHandle {
 ///
 /// # Errors
 /// See [`ReplicaBuilder::start`].
-pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
-    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default(), SpoolIndex::default()).await?.0)
-}
-
-/// The same for a group that reports its requests and decisions, and takes requests of the registrar.
-pub(crate) async fn start_in_node(
+pub(crate) async fn start(
     setup: GroupSetup,
     observer: Observer,
     founding: Founding,

@@ -208,13 +208,8 @@ impl InForce {
         Arc::clone(&self.has_large_batches)
     }
 
-    /// These are in force now.
-    pub fn set(&self, configurations: Configurations) {
-        self.set_rules(configurations.into());
-    }
-
-    /// The same at any level.
-    pub fn set_rules(&self, rules: Rules) {
+    /// Puts these rules in force.
+    pub fn set(&self, rules: Rules) {
         self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
         self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
         self.configurations.send_replace(Arc::clone(rules.configurations()));
@@ -268,7 +263,7 @@ mod tests {
             async move { validator.wait_for(&channel, 0).await }
         });
         tokio::task::yield_now().await;
-        in_force.set(configurations());
+        in_force.set(configurations().into());
         assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap());
         assert_eq!(
             validator.validate_with(&body(&channel), frontend, validator.verification),
@@ -279,7 +274,7 @@ mod tests {
     #[test]
     fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
         let (in_force, validator) = BodyValidator::new(Verification::Full);
-        in_force.set(configurations());
+        in_force.set(configurations().into());
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         // The signature is the last field.
         let mut forged = ENVELOPE.to_vec();

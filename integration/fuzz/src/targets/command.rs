@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use blockcutter::config_block::without_signatures;
-use blockcutter::{Command, Level, Output, Tip, Verification, check, command, validate};
+use blockcutter::{Command, Level, Output, Tip, Verification, check, command};
 use bytes::Bytes;
 use fabric_channel::{ConfigChange, ConfigContent, ExpiryCheck, config_transaction};
 use fabric_proto::block::check_entries;
@@ -40,7 +40,7 @@ fn body(input: &[u8]) -> Outcome {
     assert!(by_frontend.is_err() || by_replica.is_ok(), "a frontend may do what a replica may not");
     assert!(by_replica.is_err() || decoded.is_ok());
     for verification in [Verification::Full, Verification::Frontends] {
-        let validated = validate(&bytes, frontend(), &ORDERING.configurations(), verification);
+        let validated = ORDERING.rules().validate(&bytes, frontend(), None, verification);
         assert!(validated.is_err() || by_frontend.is_ok(), "what has no form is permitted");
     }
     let [first, highest] = [Level::FIRST, Level::HIGHEST].map(|level| size(execute(level, &bytes)));

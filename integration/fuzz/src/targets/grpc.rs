@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use block_store::ledger::Ledger;
-use blockcutter::{Command, Verification, command, validate};
+use blockcutter::{Command, Verification, command};
 use bytes::Bytes;
 use fabric_proto::common::HeaderType;
 use fabric_proto::orderer::seek_position::Type as Position;
@@ -99,8 +99,7 @@ fn check_order(channel: &ChannelId, order: &Order) {
         Order::Config { .. } => Command::Config { channel, sequence, envelope },
     };
     let body = command::encode(&[command]);
-    validate(&body, frontend(), &ORDERING.configurations(), Verification::Full)
-        .expect("a replica refuses what we take");
+    ORDERING.rules().validate(&body, frontend(), None, Verification::Full).expect("a replica refuses what we take");
 }
 
 fn broadcast(input: &[u8]) -> Outcome {

@@ -467,7 +467,7 @@ impl Hosting {
         let notes = self.store.notes();
         let (founding, may_be_new) = (notes.founding(&view, founders), !has_decided && !notes.has_begun(id));
         let (group, own_requests) =
-            group::start_in_node(group, observer, founding, Arc::clone(&self.departures), spool.index.clone()).await?;
+            group::start(group, observer, founding, Arc::clone(&self.departures), spool.index.clone()).await?;
         traces.new_folders.clear();
         resubmissions.follow(group.replica.status.clone());
         let folder = setup.dir.with_file_name(evidence::FOLDER);

@@ -68,7 +68,7 @@ impl Node {
             let organization = ApplicationOrganizationProfile { name, msp, anchor_peers: Vec::new() };
             profile.application_organizations.push(organization);
         });
-        in_force.set(Configurations::from([(channel(), Arc::new(config))]));
+        in_force.set(Configurations::from([(channel(), Arc::new(config))]).into());
         let (events, inbox) = mpsc::channel(16);
         let host = Arc::into_inner(world.host(ME.0, &world.ledger())).unwrap();
         let (ours, theirs) = tokio::io::duplex(1 << 20);
@@ -308,7 +308,7 @@ async fn a_request_is_not_taken_while_the_spool_of_its_channel_is_full() {
     world.open_and_move(&mut state, &full);
     let config = world.open_and_move(&mut state, &other);
     host.channels.insert(other.clone(), world.joined(ME.0, &world.ledger(), config));
-    node.in_force.set_rules(state.rules());
+    node.in_force.set(state.rules());
 
     let sender = Sender { frontend: session.key.id(), is_ours: false, sponsor: Sponsor::named(["late"]) };
     let permit = host.verify.client(world.tls[2].spki().unwrap()).room(1).await.unwrap();
