@@ -13,8 +13,6 @@ use mod_smart::replica::RecoveryError;
 use replica_host::HostFault;
 use replica_host::journal::JournalError;
 
-use crate::sessions::credential_store::CredentialError;
-
 /// Why a node cannot go on.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
@@ -36,9 +34,6 @@ pub enum Fault {
     /// A state that a quorum signed cannot be read here: this program is not the one that wrote it.
     #[error("the state of the others cannot be restored: {0}")]
     State(#[from] blockcutter::RestoreError),
-    /// The credentials of frontends.
-    #[error("frontends: {0}")]
-    Credentials(#[from] CredentialError),
     /// A block could not be signed.
     #[error("cannot sign blocks: {0}")]
     Signing(String),
@@ -164,7 +159,6 @@ mod tests {
             assert_eq!(Fault::from(ledger(number)).is_lack_of_room(), is_lack);
             assert_eq!(unsynced(number).is_lack_of_room(), is_lack);
             assert_eq!(Fault::Host(CheckpointError::Disk(disk(number)).into()).is_lack_of_room(), is_lack);
-            assert_eq!(Fault::from(CredentialError::Disk(disk(number))).is_lack_of_room(), is_lack);
         }
         assert!(!Fault::Ended("signing").is_lack_of_room());
     }

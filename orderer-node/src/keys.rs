@@ -7,7 +7,6 @@
 //! fabric-channel/CONTRACT.md#bft-consenters.
 
 mod frontend_admission;
-mod frontends;
 mod keyring;
 mod levels;
 mod own;
@@ -21,7 +20,6 @@ mod vote_secret;
 pub use frontend_admission::AdmitError;
 pub use frontend_shim::identity::local_msp::{KeyError, LocalMsp};
 pub use frontend_shim::identity::signing::{SigningIdentity, SigningKey, SigningKeyError};
-pub use frontends::{FRONTENDS_MAX, FRONTENDS_PER_CERTIFICATE_MAX};
 pub use keyring::NodeKeyring;
 pub(crate) use levels::LevelMessage;
 pub(crate) use own::OwnMember;

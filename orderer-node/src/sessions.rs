@@ -10,7 +10,6 @@
 //! its remaining channels.
 
 mod block_server;
-pub mod credential_store;
 mod dispatch_messages;
 mod handshake;
 mod inbound;
@@ -60,9 +59,7 @@ use crate::execution::observer::Observer;
 use crate::execution::resubmission::SpoolIndex;
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
-use crate::fault::Faults;
 use crate::keys::NodeKeyring;
-use crate::sessions::credential_store::CredentialStore;
 
 /// What all sessions of one group at this node share.
 #[derive(Debug)]
@@ -81,9 +78,6 @@ pub struct SessionHost {
     pub(crate) keyring: Arc<NodeKeyring>,
     /// Says whether the certificate of a reader has expired.
     pub(crate) timing: Timing,
-    /// Stores the credentials of admitted frontends.
-    pub(crate) credentials: Arc<CredentialStore>,
-    pub(crate) faults: Faults,
     /// The channels joined here.
     pub(crate) channels: JoinedChannels,
     /// Which of the node's channels have left which groups.

@@ -29,10 +29,9 @@ use crate::channels::registrar::recovery::torn_tail::TornTail;
 use crate::channels::registrar::store::{JoinStore, NOTES};
 use crate::channels::registrar::stored_settings;
 use crate::error_text::describe;
-use crate::execution::group::{FRONTENDS, empty_state};
+use crate::execution::group::empty_state;
 use crate::node::journal_folder::check_named;
 use crate::runtime::watch_command;
-use crate::sessions::credential_store::CredentialStore;
 
 /// The arguments of the command.
 #[derive(Clone, Debug, clap::Args)]
@@ -129,9 +128,6 @@ pub fn run(
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
         let disks = (open(&dir.join("checkpoints"))?, open(&journal)?);
         tell(&format_args!("group {id}"), group((&groups, id), disks, &journal, &chains));
-        if let Some(damage) = CredentialStore::damage(&*open(&dir.join(FRONTENDS))?, id)? {
-            tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
-        }
     }
     ensure!(checked > 0, "{} holds no channel, so nothing was checked", data_dir.display());
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");

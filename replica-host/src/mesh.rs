@@ -3,8 +3,8 @@
 //! Every node dials every other. The dialer sends and the acceptor receives, so two nodes have two connections and need
 //! no tie-break. An inbound link shows that the peer is up, so a waiting dialer retries at once. Both sides are
 //! authenticated by the TLS keys that the configurations name at that moment ([`Directory`]), and exchange their vote
-//! key bindings first. A frame names its group. Frontends' credentials and known vote keys are sent on every new
-//! connection and on every change, straight from [`Announcements`] and [`VoteKeys`].
+//! key bindings first. A frame names its group. Known vote keys are sent on every new connection and on every change,
+//! straight from [`VoteKeys`].
 //!
 //! Links may lose messages: the core resends on [`MeshEvent::Connected`], or on its slow timer. So nothing here waits
 //! for a peer. Outgoing frames are queued within bounds, and the oldest are dropped. Unconsumed incoming frames stop
@@ -70,7 +70,7 @@ pub struct MeshSetup {
     pub directory: Arc<Directory>,
     /// The group's vote keys. The mesh adds the peers' bindings.
     pub keyring: Arc<VoteKeys>,
-    /// The application's credentials and control messages, which the mesh carries between members.
+    /// The application's control messages, which the mesh carries between members.
     pub announcements: Arc<dyn Announcements>,
     /// Bounds and timeouts.
     pub limits: MeshLimits,
@@ -332,7 +332,7 @@ struct PeerState {
     link_pace: LogPace,
     /// Rate-limits the log lines about links that are closed because this peer sent garbage.
     garbage_pace: LogPace,
-    /// Rate-limits the log lines about rejected credentials and vote keys from this peer.
+    /// Rate-limits the log lines about rejected vote keys from this peer.
     gossip_pace: LogPace,
     /// Rate-limits the log lines about a setting in which this peer differs.
     setting_pace: LogPace,

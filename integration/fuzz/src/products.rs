@@ -172,7 +172,6 @@ pub const DOORS: &[Target] = &[
     },
     codec!("sessions"),
     codec!("checkpoint_certificate"),
-    codec!("credential_file"),
     codec!("command_body"),
     codec!("ordering_snapshot"),
     codec!("mesh_frame"),

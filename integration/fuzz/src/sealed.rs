@@ -1,6 +1,6 @@
 //! Files with right checksums around whatever they hold, so that mutations reach the decoders behind the checksums.
 //!
-//! The formats are those in the documentation of `replica_host::journal`, its checkpoints and credentials, and
+//! The formats are those in the documentation of `replica_host::journal`, its checkpoints, and
 //! `block_store::ledger`. Marks and salts, which are random there, are fixed here.
 
 use replica_host::journal::Format;
@@ -44,12 +44,6 @@ pub fn ledger(records: &[(u8, u64, &[u8])]) -> Vec<u8> {
 #[must_use]
 pub fn summed_behind(body: &[u8]) -> Vec<u8> {
     [body, &crc32c::crc32c(body).to_be_bytes()].concat()
-}
-
-/// The same with the checksum before it, as the file of credentials has it.
-#[must_use]
-pub fn summed_before(body: &[u8]) -> Vec<u8> {
-    [&crc32c::crc32c(body).to_be_bytes(), body].concat()
 }
 
 /// Cuts an input into parts: two bytes of length, then the part. What is left over is the last part.

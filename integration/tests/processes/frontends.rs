@@ -21,7 +21,6 @@ use integration::material::{self, Cutting};
 use integration::network::{CHANNEL, Network};
 use integration::site::{NodeId, wait_until};
 use mod_smart::{Limits, ReplicaId};
-use orderer_node::keys::FRONTENDS_PER_CERTIFICATE_MAX;
 use prost::Message as _;
 use rcgen::ExtendedKeyUsagePurpose;
 use replica_host::net::directory::Directory;
@@ -76,16 +75,15 @@ async fn a_renewed_tls_root_beside_the_old_one_keeps_nobody_out_after_a_restart_
     all_are_ordered_once(&network, &network.ids(), &[sent]).await;
 }
 
-/// Two nodes have been told of as many frontends of one certificate as they remember when another one comes to the
-/// other two.
+/// Many frontends of one certificate have sessions with two nodes when another one comes to the other two.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn a_certificate_with_more_frontends_than_nodes_remember_does_not_keep_the_group_from_ordering() {
+async fn a_certificate_with_many_frontends_does_not_keep_the_group_from_ordering() {
     let keys = OwnTls::new();
     let mut network = start(&keys, Vec::new()).await;
     let identity = keys.member(&FOR_ALL);
     let mut frontends = Vec::new();
-    for _ in 0..FRONTENDS_PER_CERTIFICATE_MAX {
+    for _ in 0..64 {
         frontends.push(frontend(&network, &identity, &[1, 2]));
     }
     for frontend in &frontends {

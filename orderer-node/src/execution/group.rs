@@ -3,7 +3,6 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
 use blockcutter::{Level, Ordering, Verification};
@@ -14,7 +13,6 @@ use frontend_shim::identity::signing::SigningIdentity;
 use mod_smart::replica::Founding;
 use mod_smart::{Limits, ReplicaId};
 use replica_host::StartError;
-use replica_host::disk::DirDisk;
 use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
 use replica_host::log::pace::LogPace;
@@ -38,7 +36,6 @@ use super::validator::BodyValidator;
 use crate::channels::catch_up::{BlockCatchUp, BlockSource, CatchUpLimits, CatchUpSetup};
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
-use crate::sessions::credential_store::CredentialStore;
 use crate::sessions::{PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 use crate::tasks::spawn;
 
@@ -51,7 +48,7 @@ pub struct GroupSetup {
     pub group: Arc<OrderingGroup>,
     /// The limits of the protocol.
     pub limits: Limits,
-    /// Checkpoints and the frontends' credentials live below this folder.
+    /// Checkpoints live below this folder.
     pub dir: PathBuf,
     /// The folder of the journal.
     pub journal_dir: PathBuf,
@@ -120,9 +117,6 @@ pub(crate) async fn start(
     let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
     spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
 
-    let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
-    let damage = CredentialStore::set_damage_aside(&disk, view.group())?;
-    let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
     let catch_up = BlockCatchUp::new(CatchUpSetup {
         group: Arc::clone(&group),
         sources: setup.sources,
@@ -183,9 +177,6 @@ pub(crate) async fn start(
     let builder = builder.enlarging_batches_once(in_force.has_large_batches());
     let starting = builder.founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;
-    if let Some(damage) = damage {
-        replica.damage.count(&damage);
-    }
 
     let sessions = Arc::new(SessionHost {
         me,
@@ -196,8 +187,6 @@ pub(crate) async fn start(
         configured: watch::Sender::new(0),
         keyring,
         timing: Timing { authentication: setup.authentication, ..Timing::default() },
-        credentials,
-        faults,
         channels,
         departures,
         spooled,
@@ -248,6 +237,3 @@ fn report_short_ledgers(application: &Application) {
 /// What to do when the only consenter of a channel has lost its newest blocks.
 pub(crate) const LOST_END_REMEDY: &str = "restore the ledger from a backup that has them, or recover the channel from a \
                                           peer (docs/disaster-recovery.md)";
-
-/// The folder of the frontends' credentials, within that of a group.
-pub(crate) const FRONTENDS: &str = "frontends";

@@ -12,15 +12,12 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use fabric_channel::{Certificate, CertificateError, Msp};
-use mod_smart::{FrontendId, GroupId};
+use mod_smart::GroupId;
 use replica_host::keys::frontend::{Credential, KeyError};
 use replica_host::net::directory::Directory;
 use replica_host::tls::Spki;
 
 /// Why a frontend is not admitted.
-///
-/// No frontend is refused because there are many, or because another certificate has named it. [`AdmitError::Full`]
-/// applies only to relayed credentials; [`AdmitError::Name`] and [`AdmitError::Taken`] never occur.
 #[derive(Debug, thiserror::Error)]
 pub enum AdmitError {
     /// The credential does not verify.
@@ -35,15 +32,6 @@ pub enum AdmitError {
     /// The certificate is too old.
     #[error("the certificate of {0} has expired")]
     Expired(String),
-    /// The frontend's key is not a key.
-    #[error("frontend {0} is named by bytes that are no Ed25519 key")]
-    Name(FrontendId),
-    /// Another node relayed the credential, and the table is full.
-    #[error("too many frontends to take another on hearsay")]
-    Full,
-    /// Another certificate has already vouched for this frontend.
-    #[error("frontend {0} belongs to another certificate")]
-    Taken(FrontendId),
 }
 
 /// Verifies credentials.
@@ -95,7 +83,7 @@ impl FrontendAdmission {
 }
 
 /// Whose certificate vouches for the frontend: its key, which outlives renewals.
-pub(super) fn owner(credential: &Credential) -> Result<Spki, AdmitError> {
+fn owner(credential: &Credential) -> Result<Spki, AdmitError> {
     Ok(Spki::of_owner(&credential.certificate_der()).map_err(|_| KeyError::Certificate)?)
 }
 

@@ -1,5 +1,5 @@
 //! The keys whose signatures one replica accepts.
-//! These are the members' vote keys and those of the admitted frontends.
+//! These are the members' vote keys and the keys of frontends.
 //!
 //! A frontend's name is its public key, so a sealed request verifies by its own content: the same at every replica,
 //! whatever its clock, configuration or memory. Replicas that differed here would wait for bodies that some of them
@@ -26,8 +26,7 @@ use replica_host::tls::Spki;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
-use super::frontend_admission::{self, AdmitError, FrontendAdmission};
-use super::frontends::Frontends;
+use super::frontend_admission::{AdmitError, FrontendAdmission};
 use super::levels::{LevelMessage, Levels};
 use super::reports::Reports;
 
@@ -35,16 +34,14 @@ use super::reports::Reports;
 pub struct NodeKeyring {
     vote_keys: Arc<VoteKeys>,
     admission: FrontendAdmission,
-    frontends: Frontends,
     levels: Levels,
     reports: Reports,
-    changes: watch::Sender<u64>,
     /// Grows when this node's notices have changed and must not wait for the next ping.
     urgent: watch::Sender<u64>,
 }
 
 impl NodeKeyring {
-    /// A keyring without vote keys and frontends. `pins` are the keys that the channel configuration names for the
+    /// A keyring without vote keys. `pins` are the keys that the channel configuration names for the
     /// replicas, in the order of the view; `authorities` are the orderer organisations, whose TLS certificates can have
     /// frontends.
     #[must_use]
@@ -55,8 +52,6 @@ impl NodeKeyring {
             levels: Levels::new(group, pins),
             reports: Reports::new(urgent.clone()),
             admission: FrontendAdmission::new(group, authorities),
-            frontends: Frontends::default(),
-            changes: watch::Sender::new(0),
             urgent,
         }
     }
@@ -90,20 +85,13 @@ impl NodeKeyring {
         &self.reports
     }
 
-    /// Admits a frontend that has connected, and announces it from now on. Returns whether it is new. Call it at the
-    /// start of each session. Several certificates may vouch for one frontend; each is admitted separately.
+    /// Checks that a frontend may have a session. Several certificates may vouch for one frontend; each is checked
+    /// separately.
     ///
     /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
-    pub fn admit(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.admission.verify(credential)?;
-        self.admit_own(credential)
-    }
-
-    /// The same for the frontend in this process, whatever its certificate is.
-    pub(crate) fn admit_own(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        let is_new = self.frontends.enter(credential, frontend_admission::owner(credential)?);
-        Ok(self.noted(is_new))
+    /// See [`AdmitError`].
+    pub fn admit(&self, credential: &Credential) -> Result<(), AdmitError> {
+        self.admission.verify(credential)
     }
 
     /// Is this the TLS key of a member of the group?
@@ -118,80 +106,14 @@ impl NodeKeyring {
         self.admission.verify_certificate(certificate).is_ok()
     }
 
-    /// Announces a frontend that another replica has relayed, if there is capacity for it.
-    ///
-    /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
-    pub fn learn(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_relayed(credential, || self.admission.verify(credential))
-    }
-
-    /// The same for a frontend that this node announced before a restart. Its certificate was verified then.
-    ///
-    /// # Errors
-    /// See [`AdmitError`]; nothing changes then.
-    pub fn recall(&self, credential: &Credential) -> Result<bool, AdmitError> {
-        self.enter_relayed(credential, || Ok(credential.verify(self.vote_keys.group())?))
-    }
-
-    fn enter_relayed(
-        &self,
-        credential: &Credential,
-        verify: impl FnOnce() -> Result<(), AdmitError>,
-    ) -> Result<bool, AdmitError> {
-        let owner = frontend_admission::owner(credential)?;
-        // Checked first, because verifying costs two signatures.
-        if !self.frontends.has_place(credential.frontend, &owner)? {
-            return Ok(false);
-        }
-        verify()?;
-        let is_new = self.frontends.enter_relayed(credential, owner)?;
-        Ok(self.noted(is_new))
-    }
-
     /// Replaces the orderer organisations, after a change of the channel configuration. Frontends of organisations that
     /// are gone are not admitted any more; their sealed requests stay valid.
     pub fn trust(&self, authorities: Vec<Msp>) {
         self.admission.trust(authorities);
     }
-
-    /// The credentials of the announced frontends.
-    #[must_use]
-    pub fn credentials(&self) -> Vec<Credential> {
-        self.frontends.credentials()
-    }
-
-    /// Signals every change of [`NodeKeyring::credentials`].
-    #[must_use]
-    pub fn changes(&self) -> watch::Receiver<u64> {
-        self.changes.subscribe()
-    }
-
-    fn noted(&self, has_changed: bool) -> bool {
-        if has_changed {
-            self.changes.send_modify(|count| *count += 1);
-        }
-        has_changed
-    }
 }
 
 impl Announcements for NodeKeyring {
-    fn credentials(&self) -> Vec<Credential> {
-        self.credentials()
-    }
-
-    fn credential_changes(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.changes())
-    }
-
-    fn on_credential(&self, credential: &Credential) -> Result<(), String> {
-        match self.learn(credential) {
-            // A correct member may send such a one. It is not passed on, which loses nothing.
-            Ok(_) | Err(AdmitError::Full | AdmitError::Expired(_)) => Ok(()),
-            Err(error) => Err(error.to_string()),
-        }
-    }
-
     fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
         // The report goes first: who hears another control message before it takes the sender for an earlier release.
         [self.reports.frame()].into_iter().chain(self.levels.frames_of(me)).collect()
@@ -232,8 +154,6 @@ fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use std::assert_matches;
-
     use frontend_shim::release::RELEASE_NOTICE;
     use mod_smart::{Client, Keyring as _, Signer as _};
     use replica_host::keys::frontend::FrontendKey;
@@ -242,7 +162,7 @@ mod tests {
 
     use super::*;
     use crate::keys::test_authority::{TestAuthority, pinned};
-    use crate::keys::{BindError, BindingReject, FRONTENDS_PER_CERTIFICATE_MAX, VoteKey};
+    use crate::keys::{BindError, BindingReject, VoteKey};
 
     const GROUP: GroupId = GroupId([7; 32]);
 
@@ -268,23 +188,6 @@ mod tests {
         // Consents are ordered, so a tighter bound would need a level.
         let level = blockcutter::Level(2);
         assert!(keyring.levels().members().consents(me, level, &padded(&level.consent(GROUP, me), 1024)));
-    }
-
-    #[test]
-    fn a_credential_from_the_mesh_is_passed_on_only_if_an_orderer_organisation_issued_it() {
-        let (authority, stranger) = (TestAuthority::new(), TestAuthority::new());
-        let keyring = NodeKeyring::new(GROUP, Vec::new(), vec![authority.msp("OrdererMSP")]);
-        let mesh: &dyn Announcements = &keyring;
-        let (changes, identity) = (mesh.credential_changes().unwrap(), authority.issue("frontend"));
-        let of = |identity: &TlsIdentity| credential(identity, &FrontendKey::generate().unwrap());
-        assert!(mesh.on_credential(&of(&stranger.issue("stranger"))).unwrap_err().contains("no orderer organisation"));
-        assert_eq!(mesh.on_credential(&of(&authority.issue_until("retired", 2020))), Ok(()));
-        assert!(mesh.credentials().is_empty() && !changes.has_changed().unwrap());
-        for _ in 0..=FRONTENDS_PER_CERTIFICATE_MAX {
-            assert_eq!(mesh.on_credential(&of(&identity)), Ok(()), "a full table is not the sender's fault");
-        }
-        assert_eq!(mesh.credentials().len(), FRONTENDS_PER_CERTIFICATE_MAX);
-        assert!(changes.has_changed().unwrap());
     }
 
     #[test]
@@ -330,38 +233,10 @@ mod tests {
         let keyring = NodeKeyring::new(GROUP, Vec::new(), vec![authority.msp("OrdererMSP")]);
         let (busy, other) = (authority.issue("busy"), authority.issue("other"));
         let key = FrontendKey::generate().unwrap();
-        assert!(keyring.admit(&credential(&busy, &key)).unwrap());
-        assert!(keyring.admit(&credential(&other, &key)).unwrap(), "under its own certificate it is new");
-        assert!(!keyring.admit(&credential(&other, &key)).unwrap());
-        for _ in 0..FRONTENDS_PER_CERTIFICATE_MAX {
-            assert!(keyring.admit(&credential(&busy, &FrontendKey::generate().unwrap())).unwrap());
+        for _ in 0..100 {
+            keyring.admit(&credential(&busy, &FrontendKey::generate().unwrap())).unwrap();
         }
-        let still_vouched: Vec<_> = keyring.credentials().into_iter().filter(|it| it.frontend == key.id()).collect();
-        assert_eq!(still_vouched.len(), 1);
-        assert_eq!(still_vouched[0].certificate, other.certificate().as_ref(), "who names many loses its own places");
-        let hearsay = credential(&busy, &FrontendKey::generate().unwrap());
-        assert_matches!(keyring.learn(&hearsay), Err(AdmitError::Full));
-        assert!(keyring.admit(&hearsay).unwrap());
-    }
-
-    #[test]
-    fn others_are_told_of_frontends_that_came_and_of_those_that_were_heard_of() {
-        let authority = TestAuthority::new();
-        let keyring = NodeKeyring::new(GROUP, Vec::new(), vec![authority.msp("OrdererMSP")]);
-        let mut changes = keyring.changes();
-        let heard_of = credential(&authority.issue("frontend"), &FrontendKey::generate().unwrap());
-        assert!(keyring.learn(&heard_of).unwrap());
-        assert!(changes.has_changed().unwrap());
-        changes.mark_unchanged();
-        assert!(!keyring.learn(&heard_of).unwrap() && !keyring.admit(&heard_of).unwrap(), "not new");
-        assert!(!changes.has_changed().unwrap());
-        let ended = credential(&authority.issue_until("frontend", 2020), &FrontendKey::generate().unwrap());
-        assert_matches!(keyring.learn(&ended), Err(AdmitError::Expired(_)));
-        assert!(keyring.recall(&ended).unwrap(), "it was good when it came");
-        let forged = Credential { frontend: heard_of.frontend, ..ended.clone() };
-        assert_matches!(keyring.recall(&forged), Err(AdmitError::Credential(_)));
-        let mut told = keyring.credentials();
-        told.sort_by_key(|credential| credential.frontend != heard_of.frontend);
-        assert_eq!(told, [heard_of, ended]);
+        keyring.admit(&credential(&busy, &key)).unwrap();
+        keyring.admit(&credential(&other, &key)).unwrap();
     }
 }

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use fabric_proto::ChannelId;
 use frontend_shim::links::frame::{CHANNELS_MAX, Hello, Opened, Statement, VERSION};
-use replica_host::keys::frontend::Credential;
 use replica_host::tls::{ConnectionBinding, Spki};
 
 use super::rights::{Claim, Reader};
@@ -39,27 +38,12 @@ impl SessionHost {
         let reader = Reader::new(self, caller, Some(claim)).map_err(|error| error.to_string())?;
         // This can take long, because a wrong proof is verified once for each channel.
         aside(async { self.check_session(&reader) }).await.map_err(|refusal| refusal.to_string())?;
-        self.admit_credential(&hello.credential, caller).await?;
+        // The frontend in this process needs no admission, whatever its certificate is.
+        if let Caller::Tls(_) = caller {
+            self.keyring.admit(&hello.credential).map_err(|error| error.to_string())?;
+        }
         let owner = Spki::of_owner(&hello.credential.certificate_der()).map_err(|error| error.to_string())?;
         Ok((owner, Arc::new(reader)))
-    }
-
-    /// The mesh introduces each admitted frontend to the other nodes. The admission is durable before the welcome, and
-    /// so before any acknowledgement.
-    async fn admit_credential(&self, credential: &Credential, caller: &Caller) -> Result<(), String> {
-        let admitted = match caller {
-            Caller::Embedded => self.keyring.admit_own(credential),
-            Caller::Tls(_) => self.keyring.admit(credential),
-        };
-        admitted.map_err(|error| error.to_string())?;
-        match self.credentials.keep_in_turn(&self.keyring, credential).await {
-            Some(Ok(())) => Ok(()),
-            None => Err("this node is stopping".to_owned()),
-            Some(Err(error)) => {
-                self.faults.report(error.into());
-                Err("this node cannot write to its disk".to_owned())
-            }
-        }
     }
 
     /// The open channels that the caller may have something of.

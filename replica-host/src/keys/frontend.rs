@@ -2,7 +2,7 @@
 //!
 //! A frontend makes a fresh Ed25519 key at every start; its public half names the frontend. Nodes admit certificates,
 //! not keys, so the key of the certificate signs a statement that names the ordering group, the frontend and the
-//! certificate. Nodes show each other this credential, so a third party must be able to verify it.
+//! certificate. The frontend shows this credential at the start of each session.
 
 use aws_lc_rs::signature::{
     ECDSA_P256_SHA256_ASN1, ECDSA_P384_SHA384_ASN1, ECDSA_P521_SHA512_ASN1, ED25519, Ed25519KeyPair, KeyPair as _,

@@ -7,29 +7,10 @@ use mod_smart::ReplicaId;
 use mod_smart::codec::CodecError;
 use tokio::sync::watch;
 
-use crate::keys::frontend::Credential;
 use crate::net::framing::Frame;
 
-/// Credentials of clients, and control messages about a member. `()` announces nothing and ignores what it receives.
+/// Control messages about a member. `()` announces nothing and ignores what it receives.
 pub trait Announcements: Debug + Send + Sync + 'static {
-    /// The credentials to pass on. Each link sends one for each client, once.
-    fn credentials(&self) -> Vec<Credential> {
-        Vec::new()
-    }
-
-    /// Signals every change of [`Self::credentials`].
-    fn credential_changes(&self) -> Option<watch::Receiver<u64>> {
-        None
-    }
-
-    /// Takes a credential that a member has passed on.
-    ///
-    /// # Errors
-    /// The reason for refusing the credential. The refusal is counted and logged, and the link stays.
-    fn on_credential(&self, _credential: &Credential) -> Result<(), String> {
-        Ok(())
-    }
-
     /// Our control messages, as frames of a kind from [`crate::net::framing::FIRST_NOTICE`] on. Each link sends those
     /// that have changed with its next ping.
     fn notices(&self, _me: ReplicaId) -> Vec<Bytes> {

@@ -211,8 +211,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
     mut writer: FrameWriter<W>,
     mut control: Option<SentControlMessages>,
 ) -> LinkEnd {
-    let mut gossip =
-        Gossip::new(Arc::clone(&shared.keyring), Arc::clone(&shared.announcements), [shared.me, peer.replica]);
+    let mut gossip = Gossip::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
     if control.is_none() {
         gossip.stop_control_messages();
     }
@@ -225,7 +224,7 @@ async fn write_frames<W: AsyncWrite + Unpin>(
                 Some(first) => (waiting(peer, first), true),
                 None => return LinkEnd::Closed,
             },
-            () = gossip.changed() => (gossip.news(), false),
+            () = gossip.changed() => (gossip.new_vote_keys(), false),
             Some(()) = async { urgent.as_mut()?.changed().await.ok() } => {
                 (control.iter_mut().flat_map(|control| control.news(shared)).collect(), false)
             }

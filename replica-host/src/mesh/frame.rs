@@ -26,14 +26,15 @@ pub enum MeshFrame {
     Hello(Hello),
     /// The acceptor refuses the link.
     Refused(Refusal),
-    /// A message of the consensus core. Sent by the dialer, as are `Introduce`, `Binding` and `Ping`.
+    /// A message of the consensus core. Sent by the dialer, as are `Binding` and `Ping`.
     Consensus {
         /// The group whose core the message is for.
         group: GroupId,
         /// The message, encoded.
         message: Bytes,
     },
-    /// A frontend that the sender serves.
+    /// A frontend that the sender serves. Nodes of 0.3.0 send these. They are read and ignored, because the seal of a
+    /// request verifies without a credential.
     Introduce {
         /// The group that the frontend submits to.
         group: GroupId,

@@ -1,9 +1,4 @@
-//! Sends a peer the keys that it has not received on this connection.
-//!
-//! These keys are the members' vote keys and the frontends' credentials.
-//!
-//! Only nodes of earlier versions need the frontends, because they accept no others. They take one credential per
-//! frontend and reject a second, so only one is sent; any one makes them accept the frontend's seals.
+//! Sends a peer the members' vote keys that it has not received on this connection.
 //!
 //! The keyring is the only list. A link remembers what it has sent and sends the difference, at its start and after
 //! each change. So nothing is queued, nothing is lost with a connection, and nothing is sent twice on one.
@@ -12,21 +7,17 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use mod_smart::{FrontendId, ReplicaId};
+use mod_smart::ReplicaId;
 use tokio::sync::watch;
 
-use super::announcements::Announcements;
 use super::frame::MeshFrame;
 use crate::keys::VoteKeys;
 
-/// The vote keys and credentials that one connection has sent.
+/// The vote keys that one connection has sent.
 #[derive(Debug)]
 pub(super) struct Gossip {
     keyring: Arc<VoteKeys>,
-    announcements: Arc<dyn Announcements>,
     changes: watch::Receiver<u64>,
-    credential_changes: Option<watch::Receiver<u64>>,
-    frontends: BTreeSet<FrontendId>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
     takes_control_messages: bool,
@@ -35,20 +26,10 @@ pub(super) struct Gossip {
 impl Gossip {
     /// The state of a new connection, on which nothing is sent yet. The replicas in `ends` know each other's bindings
     /// from the Hellos.
-    pub(super) fn new(keyring: Arc<VoteKeys>, announcements: Arc<dyn Announcements>, ends: [ReplicaId; 2]) -> Self {
+    pub(super) fn new(keyring: Arc<VoteKeys>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
-        let credential_changes = announcements.credential_changes();
-        Self {
-            keyring,
-            announcements,
-            changes,
-            credential_changes,
-            frontends: BTreeSet::new(),
-            ends,
-            vote_keys: BTreeSet::new(),
-            takes_control_messages: true,
-        }
+        Self { keyring, changes, ends, vote_keys: BTreeSet::new(), takes_control_messages: true }
     }
 
     /// Leaves out long bindings, which are control messages, for a peer of the first release.
@@ -58,12 +39,9 @@ impl Gossip {
 
     /// Waits until there may be something to send. The first call returns at once. Cancel-safe.
     pub(super) async fn changed(&mut self) {
-        let credentials = async { self.credential_changes.as_mut()?.changed().await.ok() };
-        tokio::select! {
-            Ok(()) = self.changes.changed() => {}
-            Some(()) = credentials => {}
-            // Unreachable while `keyring` is held.
-            else => std::future::pending().await,
+        // The sender lives in `keyring`, so the channel never closes.
+        if self.changes.changed().await.is_err() {
+            std::future::pending().await
         }
     }
 
@@ -77,33 +55,14 @@ impl Gossip {
         new.retain(|binding| self.takes_control_messages || !binding.is_long());
         new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
     }
-
-    /// The frames of everything that has not been sent.
-    pub(super) fn news(&mut self) -> Vec<Bytes> {
-        let mut frames = self.new_vote_keys();
-        let group = self.keyring.group();
-        let mut told = BTreeSet::new();
-        for credential in self.announcements.credentials() {
-            let is_first = told.insert(credential.frontend);
-            if is_first && !self.frontends.contains(&credential.frontend) {
-                frames.push(MeshFrame::Introduce { group, credential }.encode());
-            }
-        }
-        // Forget the frontends that are gone, so that this set is no larger than the list of credentials.
-        self.frontends = told;
-        frames
-    }
 }
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
-    use crate::mesh::tests::world::Introductions;
-    use crate::test_keys::certificate;
     use mod_smart::GroupId;
 
     use super::*;
-    use crate::keys::frontend::{Credential, FrontendKey};
     use crate::keys::{PinnedKey, VoteBinding, VoteKey};
     use crate::net::framing::{FIRST_NOTICE, Frame};
 
@@ -118,35 +77,16 @@ mod tests {
             binding.inspect(|binding| keyring.bind(binding).unwrap()).unwrap()
         };
         let (short, long) = (bind(2, 160), bind(3, 1024));
-        let gossip = || Gossip::new(keyring.clone(), Arc::new(Introductions::default()), [ReplicaId(0), ReplicaId(1)]);
+        let gossip = || Gossip::new(keyring.clone(), [ReplicaId(0), ReplicaId(1)]);
         let read = |bytes: Bytes| {
             let frame = Frame { kind: bytes[4], payload: bytes.slice(5..) };
             (frame.kind >= FIRST_NOTICE, MeshFrame::decode(frame).unwrap())
         };
-        let told = |mut gossip: Gossip| gossip.news().into_iter().map(read).collect::<Vec<_>>();
+        let told = |mut gossip: Gossip| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
         let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
         assert_eq!(told(gossip()), both);
         let mut old = gossip();
         old.stop_control_messages();
         assert_eq!(told(old), both[..1]);
-    }
-
-    /// Nodes of earlier versions reject a second credential for one frontend.
-    #[test]
-    fn of_several_credentials_for_one_frontend_one_is_told() {
-        let (keyring, known) = (Arc::new(VoteKeys::new(GROUP, Vec::new())), Arc::new(Introductions::default()));
-        let mut gossip = Gossip::new(keyring, known.clone(), [ReplicaId(0), ReplicaId(1)]);
-        let (first, second) = (FrontendKey::generate().unwrap(), FrontendKey::generate().unwrap());
-        let admit = |key: &FrontendKey| {
-            let credential = Credential::issue(GROUP, key.id(), &certificate("somebody")).unwrap();
-            known.on_credential(&credential).unwrap();
-        };
-        admit(&first);
-        admit(&first);
-        assert_eq!(gossip.news().len(), 1);
-        admit(&first);
-        admit(&second);
-        assert_eq!(gossip.news().len(), 1);
-        assert!(gossip.news().is_empty());
     }
 }

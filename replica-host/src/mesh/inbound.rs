@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::frame::{Hello, MESH_VERSION, MeshFrame, MeshFrameError};
-use super::limits::INTRODUCTION_PAUSE;
+use super::limits::READ_PAUSE;
 use super::{Credit, MeshEvent, PeerState, Shared, dialer};
 use crate::keys::BindError;
 use crate::net::framing::{FIRST_NOTICE, FRAME_BYTES_MAX, Frame, FrameError, FrameReader, FrameWriter};
@@ -173,15 +173,10 @@ async fn on_frame(shared: &Shared, peer: &Arc<PeerState>, frame: Frame) -> Resul
             shared.events.send(event).await.map_err(|_| LinkEnd::Stopping)?;
             Ok(Next::Read)
         }
-        MeshFrame::Introduce { credential, .. } => {
-            if let Err(error) = shared.announcements.on_credential(&credential) {
-                reject_gossip(peer, "introduction", &format!("frontend not passed on: {error}")).await;
-            }
-            Ok(Next::Read)
-        }
+        MeshFrame::Introduce { .. } => Ok(Next::Read),
         MeshFrame::Binding(binding) => {
             if let Err(error) = shared.keyring.bind(&binding) {
-                reject_gossip(peer, "binding", &format!("vote key not believed: {error}")).await;
+                reject_binding(peer, &format!("vote key not believed: {error}")).await;
             }
             Ok(Next::Read)
         }
@@ -203,19 +198,18 @@ async fn on_control_message(shared: &Shared, peer: &PeerState, frame: Frame) -> 
     {
         tracing::warn!(%replica, member, held_back, "a number that must be equal on all members differs: {difference}");
     }
-    sleep(INTRODUCTION_PAUSE).await;
+    sleep(READ_PAUSE).await;
     Ok(Next::Read)
 }
 
-/// Counts and logs a rejected credential or vote key, which need not be the peer's fault: our configurations may differ
-/// for a while, and a malicious replica may have sent the peer another vote key. So the link stays, and a flood only
-/// slows down its sender.
-async fn reject_gossip(peer: &PeerState, reason: &'static str, why: &str) {
-    peer.meter.on_reject(reason);
+/// Counts and logs a rejected vote key, which need not be the peer's fault: a malicious replica may have sent the peer
+/// another vote key. So the link stays, and a flood only slows down its sender.
+async fn reject_binding(peer: &PeerState, why: &str) {
+    peer.meter.on_reject("binding");
     if let Some(held_back) = peer.gossip_pace.due() {
         tracing::warn!(replica = %peer.replica, member = peer.member(), held_back, "{why}");
     }
-    sleep(INTRODUCTION_PAUSE).await;
+    sleep(READ_PAUSE).await;
 }
 
 enum Next {

@@ -84,9 +84,8 @@ pub(super) const GREETINGS_PER_KEY_MAX: usize = 16;
 /// How long the other side has for its Hello.
 pub(super) const HELLO_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The pause in reading after refused gossip or a control message. Checking a credential costs two signature
-/// verifications.
-pub(super) const INTRODUCTION_PAUSE: Duration = Duration::from_millis(1);
+/// The pause in reading after a refused vote key or a control message, which slows down a flood of them.
+pub(super) const READ_PAUSE: Duration = Duration::from_millis(1);
 
 /// How long the other side has to take the reason of a refusal.
 pub(super) const REFUSAL_TIME_MAX: Duration = Duration::from_secs(1);

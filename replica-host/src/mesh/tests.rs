@@ -428,26 +428,7 @@ async fn what_is_not_consumed_stops_the_reading_from_its_sender_only() {
 }
 
 #[tokio::test]
-async fn frontends_are_introduced_to_everybody_and_to_who_comes_later() {
-    let world = World::new(3);
-    let (first, second) = (world.start(0).await, world.start(1).await);
-    let (early, later) = (FrontendKey::generate().unwrap(), FrontendKey::generate().unwrap());
-    let certificate = certificate("frontend");
-    let credential = |key: &FrontendKey| Credential::issue(GROUP, key.id(), &certificate).unwrap();
-    let knows = |node: &world::Node, key: &FrontendKey| {
-        node.announcements.credentials().iter().any(|credential| credential.frontend == key.id())
-    };
-    first.announcements.on_credential(&credential(&early)).unwrap();
-    until(|| knows(&second, &early)).await;
-    let third = world.start(2).await;
-    until(|| knows(&third, &early)).await;
-    first.announcements.on_credential(&credential(&later)).unwrap();
-    until(|| knows(&second, &later) && knows(&third, &later)).await;
-    assert!(second.counters(0).rejects.is_empty());
-}
-
-#[tokio::test]
-async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
+async fn an_introduction_is_ignored_and_a_forged_vote_key_counted_and_the_link_stays() {
     let world = World::new(2);
     let mut node = world.start(0).await;
     let mut fake = world.join_as(1, 0).await;
@@ -460,8 +441,7 @@ async fn an_introduction_that_is_not_believed_is_counted_and_the_link_stays() {
     fake.say(MeshFrame::Consensus { group: GROUP, message: Bytes::from_static(b"after") }).await;
     assert_eq!(&node.message().await.1[..], b"after");
     let rejects = node.counters(1).rejects;
-    assert_eq!((rejects["introduction"], rejects["binding"]), (1, 1));
-    assert!(node.announcements.credentials().is_empty());
+    assert_eq!((rejects.len(), rejects["binding"]), (1, 1));
 }
 
 #[tokio::test]

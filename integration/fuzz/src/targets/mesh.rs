@@ -55,10 +55,11 @@ fn frame(input: &[u8]) -> Outcome {
             assert!(believed.is_err() || is_signed, "a binding is believed that its member has not signed");
             Outcome::from(believed.map(|()| "a genuine vote key"))
         }
+        // A node ignores this frame, but it checks a credential of the same format in the hello of a frontend.
         MeshFrame::Introduce { credential, .. } => {
-            let believed = keyring.learn(&credential);
+            let believed = keyring.admit(&credential);
             assert!(believed.is_err() || credential.verify(GROUP).is_ok());
-            Outcome::from(believed.map(|_| "a genuine frontend"))
+            Outcome::from(believed.map(|()| "a genuine frontend"))
         }
         MeshFrame::Consensus { .. } => Outcome::accepted("a message of the core"),
         MeshFrame::Ping | MeshFrame::Pong | MeshFrame::Refused(_) => Outcome::accepted("a sign of life"),
@@ -88,7 +89,7 @@ fn frame_seeds() -> Vec<Seed> {
 static VOTE_KEY: LazyLock<VotePublicKey> = LazyLock::new(|| VoteKey::derive(&pinned()).public());
 
 /// A keyring that knows the members of the real channel and has heard of nobody yet.
-pub fn keyring() -> NodeKeyring {
+fn keyring() -> NodeKeyring {
     let identities = CONFIG.consenters().iter().filter_map(|consenter| consenter.identity.as_ref());
     let pins: Vec<PublicKey> = identities.map(|identity| identity.certificate.public_key().clone()).collect();
     assert!(!pins.is_empty(), "a channel of type BFT names identities");

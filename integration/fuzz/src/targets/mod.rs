@@ -6,7 +6,6 @@ mod block_fetch;
 mod channel;
 mod checkpoint;
 mod command;
-mod credentials;
 mod envelope;
 mod framing;
 mod grpc;
@@ -36,7 +35,6 @@ pub const TARGETS: &[Target] = &[
     checkpoint::FILE,
     checkpoint::CERTIFICATE,
     checkpoint::DAMAGE,
-    credentials::CREDENTIALS,
     protocol::evidence::EVIDENCE,
     command::BODY,
     snapshot::SNAPSHOT,

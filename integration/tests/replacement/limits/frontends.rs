@@ -1,14 +1,12 @@
 //! Bounds the resources that the holder of a frontend's certificate can consume.
 
-use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use blockcutter::{Command, command};
 use frontend_shim::links::frame::ToNode;
-use futures::future::join_all;
 use integration::site::wait_until;
 use mod_smart::{Client, Request, RequestId, Sequence, SessionId};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use super::{MIB, Node};
 use crate::caller::new_name;
@@ -58,24 +56,4 @@ async fn a_new_session_of_a_frontend_ends_the_one_before_and_frees_what_that_hel
     for session in earlier.iter_mut().rev() {
         assert_eq!(timeout(Duration::from_secs(12), session.hear()).await, Ok(None));
     }
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn frontends_that_keep_coming_under_new_names_are_written_to_the_disk_many_at_a_time() {
-    let node = Node::alone().await;
-    let group = std::fs::read_dir(node.0.data(1).join("groups")).unwrap().next().unwrap().unwrap();
-    let (caller, file) = (node.caller(), group.path().join("frontends/credentials"));
-    let file_at_welcome = async |turn: u32| {
-        sleep(turn * Duration::from_millis(15)).await;
-        let key = new_name();
-        caller.session_of(caller.credential(&key)).await;
-        let written = std::fs::read(&file).unwrap();
-        assert!(written.windows(32).any(|name| name == key.id().0), "it is welcome before it is written");
-        written
-    };
-    let since = Instant::now();
-    let versions = BTreeSet::from_iter(join_all((0..40).map(file_at_welcome)).await).len() as u64;
-    println!("{versions} versions of the file in {:?}", since.elapsed());
-    // The pauses double, from 50 ms to a second.
-    assert!(versions <= 6 + since.elapsed().as_secs(), "{versions} versions of the file");
 }

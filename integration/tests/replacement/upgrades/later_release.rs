@@ -29,7 +29,7 @@ use crate::orderers::Orderers;
 type Change = fn(&mut Vec<u8>);
 
 /// By the beginning of the name of a file. Each leaves its checksums right.
-const CHANGES: [(&str, Change); 9] = [
+const CHANGES: [(&str, Change); 8] = [
     ("journal-", |file| append_frame(file, &[0, 0, 0, 0, 200])),
     ("journal-", |file| append_decision(file, Bytes::from_static(&[200; 9]))),
     ("journal-", |file| {
@@ -46,11 +46,6 @@ const CHANGES: [(&str, Change); 9] = [
         file[11] = 3;
         next_version(file);
         file.extend(records);
-    }),
-    ("credentials", |file| {
-        file[11] = b'2';
-        let sum = crc32c(&file[4..]);
-        file[..4].copy_from_slice(&sum.to_be_bytes());
     }),
     ("release.toml", |file| *file = b"release = '9.1.0'\nlayout = 3".to_vec()),
 ];

@@ -14,7 +14,6 @@ use tokio_util::task::AbortOnDropHandle;
 use super::*;
 use crate::keys::PinnedKey;
 use crate::keys::VoteKey;
-use crate::keys::frontend::Credential;
 use crate::net::directory::{Contact, Contacts};
 use crate::net::framing::{FIRST_NOTICE, Frame};
 use crate::net::framing::{FRAME_BYTES_MAX, FrameReader, FrameWriter};
@@ -47,41 +46,22 @@ pub(crate) struct Node {
     pub(crate) mesh: MeshHandle,
     pub(crate) events: mpsc::Receiver<MeshEvent>,
     pub(crate) keyring: Arc<VoteKeys>,
-    pub(crate) announcements: Arc<dyn Announcements>,
     pub(crate) mesh_acceptor: MeshAcceptor,
     _running: AbortOnDropHandle<()>,
     _listener: ListenerHandle,
 }
 
-/// Passes on every credential that verifies.
-#[derive(Debug, Default)]
-pub(crate) struct Introductions {
-    known: Mutex<Vec<Credential>>,
-    changes: watch::Sender<u64>,
-}
+/// Reads control messages, and sends none.
+#[derive(Debug)]
+struct Listening;
 
-impl Announcements for Introductions {
-    fn credentials(&self) -> Vec<Credential> {
-        self.known.lock().unwrap().clone()
-    }
-
-    fn credential_changes(&self) -> Option<watch::Receiver<u64>> {
-        Some(self.changes.subscribe())
-    }
-
+impl Announcements for Listening {
     /// The first kind of control message must have content.
     fn on_notice(&self, _: ReplicaId, _: ReplicaId, message: Frame) -> Result<Option<String>, CodecError> {
         if message.kind == FIRST_NOTICE {
             Reader::new(message.payload).u64()?;
         }
         Ok(None)
-    }
-
-    fn on_credential(&self, credential: &Credential) -> Result<(), String> {
-        credential.verify(GROUP).map_err(|error| error.to_string())?;
-        self.known.lock().unwrap().push(credential.clone());
-        self.changes.send_modify(|count| *count += 1);
-        Ok(())
     }
 }
 
@@ -153,7 +133,7 @@ impl World {
             peers: others.map(ReplicaId).collect(),
             directory: Arc::clone(&self.directory),
             keyring: Arc::new(VoteKeys::new(group, pins)),
-            announcements: Arc::new(Introductions::default()),
+            announcements: Arc::new(Listening),
             limits: self.limits.clone(),
         }
     }
@@ -177,12 +157,12 @@ impl World {
         let tls = tls::server_config(&setup.identity, &[ALPN_MESH], ClientAuth::Requested).unwrap();
         let listener = self.bind(setup.me.0).await;
         let listener = listener.start(Security::Tls(tls), acceptors, ListenerLimits::default());
-        let (keyring, announcements) = (Arc::clone(&setup.keyring), Arc::clone(&setup.announcements));
+        let keyring = Arc::clone(&setup.keyring);
         let (mesh, events) = Mesh::start(setup).unwrap();
         let mesh_acceptor = MeshAcceptor::new();
         mesh_acceptor.open(&mesh);
         let running = AbortOnDropHandle::new(tokio::spawn(mesh_acceptor.clone().run(accepted)));
-        Node { mesh, events, keyring, announcements, mesh_acceptor, _running: running, _listener: listener }
+        Node { mesh, events, keyring, mesh_acceptor, _running: running, _listener: listener }
     }
 
     async fn bind(&self, member: u16) -> Listener {

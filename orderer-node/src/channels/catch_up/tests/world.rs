@@ -34,7 +34,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     RevokedCertParams, SerialNumber,
 };
-use replica_host::disk::DirDisk;
 use replica_host::net::directory::Directory;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::WorkPool;
@@ -49,7 +48,6 @@ use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::execution::validator::{BodyValidator, InForce};
 use crate::fault::{Fault, Faults};
 use crate::keys::NodeKeyring;
-use crate::sessions::credential_store::CredentialStore;
 use crate::sessions::{Caller, NewestConfig, PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 
 /// The group, with everybody's keys. We are replica 0.
@@ -345,8 +343,6 @@ impl World {
         let members = Arc::new(Directory::of_group(&self.group));
         let keyring = NodeKeyring::new(self.group.id(), Vec::new(), authorities).with_members(Arc::clone(&members));
         let keyring = Arc::new(keyring);
-        let disk = DirDisk::open(self.folder.path().join(format!("frontends{replica}"))).unwrap();
-        let credentials = CredentialStore::open(Arc::new(disk), self.group.id(), &keyring).unwrap();
         let joined = self.joined(replica, ledger, self.config.clone());
         let (in_force, validator) = BodyValidator::new(Verification::Full);
         self.in_force.lock().unwrap().push(in_force);
@@ -359,8 +355,6 @@ impl World {
             configured: tokio::sync::watch::Sender::new(0),
             keyring,
             timing: Default::default(),
-            credentials: Arc::new(credentials),
-            faults: Faults::channel().0,
             channels: JoinedChannels::from_iter([(channel(), joined)]),
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),

@@ -19,7 +19,6 @@ use tokio::time::Instant;
 
 use super::{HostedGroup, Hosting, Joining, Membership, Running, SPOOL_FOLDER, Trials};
 use crate::error_text::describe;
-use crate::execution::group::FRONTENDS;
 use crate::execution::joined::JoinedChannels;
 use crate::tasks::aside;
 
@@ -208,7 +207,7 @@ impl Hosting {
                 && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
         };
         let (dir, journal) = self.folders(group);
-        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(SPOOL_FOLDER)] {
             while is_locked(&folder) {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }
