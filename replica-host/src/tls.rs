@@ -49,13 +49,10 @@ pub use crate::tls::trusted_clients::TrustedClients;
 pub const ALPN_GRPC: &[u8] = b"h2";
 
 /// The protocol between the replicas of a group.
-pub const ALPN_MESH: &[u8] = b"ordering-mesh/1";
+pub const ALPN_MESH: &[u8] = b"ordering-mesh/2";
 
-/// The protocol between replicas, with control messages. The dialer offers [`ALPN_MESH`] too, for nodes of the first
-/// release.
-pub const ALPN_MESH_2: &[u8] = b"ordering-mesh/2";
-
-/// The protocol between a frontend and a node.
+/// The protocol between a frontend and a node, without control messages. Catch-up, trials, restores and the clients of
+/// the library dial it.
 pub const ALPN_FRONTEND: &[u8] = b"ordering-frontend/1";
 
 /// The protocol between a frontend and a node, with control messages.
@@ -66,7 +63,7 @@ pub const ALPN_FRONTEND_2: &[u8] = b"ordering-frontend/2";
 pub const ALPN_FRONTEND_3: &[u8] = b"ordering-frontend/3";
 
 /// What a node accepts from replicas and frontends, each protocol with its newest version first.
-pub const ALPN_PRIVATE: [&[u8]; 5] = [ALPN_MESH_2, ALPN_MESH, ALPN_FRONTEND_3, ALPN_FRONTEND_2, ALPN_FRONTEND];
+pub const ALPN_PRIVATE: [&[u8]; 4] = [ALPN_MESH, ALPN_FRONTEND_3, ALPN_FRONTEND_2, ALPN_FRONTEND];
 
 /// The timeout of connecting, including the handshake.
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -136,10 +133,8 @@ pub fn client_config(
         None => builder.with_no_client_auth(),
     };
     config.alpn_protocols = vec![protocol.to_vec()];
-    match protocol {
-        ALPN_MESH_2 => config.alpn_protocols.push(ALPN_MESH.to_vec()),
-        ALPN_FRONTEND_3 => config.alpn_protocols.extend([ALPN_FRONTEND_2.to_vec(), ALPN_FRONTEND.to_vec()]),
-        _ => {}
+    if protocol == ALPN_FRONTEND_3 {
+        config.alpn_protocols.extend([ALPN_FRONTEND_2.to_vec(), ALPN_FRONTEND.to_vec()]);
     }
     config.resumption = rustls::client::Resumption::disabled();
     Ok(Arc::new(config))
@@ -206,7 +201,7 @@ pub enum Protocol {
 #[must_use]
 pub fn protocol_of(connection: &CommonState) -> Protocol {
     match connection.alpn_protocol() {
-        Some(ALPN_MESH | ALPN_MESH_2) => Protocol::Mesh,
+        Some(ALPN_MESH) => Protocol::Mesh,
         Some(ALPN_FRONTEND | ALPN_FRONTEND_2 | ALPN_FRONTEND_3) => Protocol::Frontend,
         _ => Protocol::Grpc,
     }

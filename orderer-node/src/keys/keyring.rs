@@ -141,8 +141,8 @@ impl std::fmt::Debug for NodeKeyring {
     }
 }
 
-/// Bytes after an ECDSA signature are ignored, so anybody can pad a binding until the first release cannot decode it.
-/// Proofs would then hold votes that only some members can verify.
+/// Bytes after an ECDSA signature are ignored, so anybody can pad a binding. Nodes of 0.3.0 refuse a long one, so this
+/// node must too: proofs would otherwise hold votes that only some members can verify.
 fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
     let is_rsa = key.algorithm() == KeyAlgorithm::Rsa;
     PinnedKey::new(move |statement, signature| {

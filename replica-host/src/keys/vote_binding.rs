@@ -40,8 +40,8 @@ pub enum BindingReject {
 }
 
 impl VoteBinding {
-    /// The longest binding signature that the first release decodes. A [`PinnedKey`] of a kind that the first release
-    /// knows must refuse longer ones, or the releases would disagree on a binding.
+    /// The longest binding signature under a key other than RSA. A [`PinnedKey`] of such a kind must refuse longer ones,
+    /// as nodes of 0.3.0 do, or the members would disagree on a binding.
     pub const SHORT_SIGNATURE_BYTES_MAX: usize = 160;
 
     /// Binds a vote key with this replica's pinned key.
@@ -63,7 +63,7 @@ impl VoteBinding {
         Ok(Self { group, replica, vote_key, signature: sign(&preimage(group, replica, vote_key))?.into() })
     }
 
-    /// Is the signature too long for the first release to decode? Of valid bindings, only those under RSA keys are.
+    /// Does the binding need the frame for long signatures? Of valid bindings, only those under RSA keys do.
     pub(crate) const fn is_long(&self) -> bool {
         self.signature.len() > Self::SHORT_SIGNATURE_BYTES_MAX
     }

@@ -18,7 +18,7 @@ use crate::keys::BindError;
 use crate::net::directory::DialError;
 use crate::net::framing::{COALESCE_BYTES, FrameError, FrameReader, FrameWriter, HELLO_FRAME_BYTES_MAX};
 use crate::net::restart::needs_restart;
-use crate::tls::ALPN_MESH_2;
+use crate::tls::ALPN_MESH;
 
 /// After a short-lived link, the next dial waits `redial_min`, but at most this long, even if the peer shows that it is
 /// up. Otherwise the peer could have links made and cut without a pause.
@@ -98,7 +98,7 @@ async fn run_once(
     down_since: Instant,
     up: &mut watch::Receiver<u64>,
 ) -> (LinkEnd, Option<Duration>) {
-    let (mut reader, writer, control) = match dial(shared, peer).await {
+    let (mut reader, writer) = match dial(shared, peer).await {
         Ok(link) => link,
         Err(end) => {
             peer.meter.on_dial_failed(end.refusal());
@@ -118,7 +118,7 @@ async fn run_once(
     }
     let running = async {
         tokio::select! {
-            end = write_frames(shared, peer, writer, control) => end,
+            end = write_frames(shared, peer, writer) => end,
             end = read_answers(shared, peer, &mut reader) => end,
         }
     };
@@ -142,12 +142,8 @@ async fn run_once(
 async fn dial(
     shared: &Shared,
     peer: &PeerState,
-) -> Result<
-    (FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>, Option<SentControlMessages>),
-    LinkEnd,
-> {
-    let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH_2).await?;
-    let takes_control_messages = stream.get_ref().1.alpn_protocol() == Some(ALPN_MESH_2);
+) -> Result<(FrameReader<impl AsyncRead + use<>>, FrameWriter<impl AsyncWrite + use<>>), LinkEnd> {
+    let stream = peer.directory.dial(peer.replica, &shared.identity, ALPN_MESH).await?;
     let (near, far) = tokio::io::split(stream);
     let (mut reader, mut writer) = (FrameReader::new(near, HELLO_FRAME_BYTES_MAX), FrameWriter::new(far));
     let greeting = async {
@@ -164,7 +160,7 @@ async fn dial(
         on_answer(shared, peer, MeshFrame::decode(frame)?)
     };
     timeout(HELLO_TIME_MAX, greeting).await.map_err(|_| LinkEnd::Silent)??;
-    Ok((reader, writer, takes_control_messages.then(SentControlMessages::default)))
+    Ok((reader, writer))
 }
 
 /// The control messages that one connection has sent.
@@ -205,16 +201,9 @@ fn forget_outdated(peer: &PeerState) {
     peer.meter.on_dropped(dropped);
 }
 
-async fn write_frames<W: AsyncWrite + Unpin>(
-    shared: &Shared,
-    peer: &PeerState,
-    mut writer: FrameWriter<W>,
-    mut control: Option<SentControlMessages>,
-) -> LinkEnd {
+async fn write_frames<W: AsyncWrite + Unpin>(shared: &Shared, peer: &PeerState, mut writer: FrameWriter<W>) -> LinkEnd {
     let mut gossip = Gossip::new(Arc::clone(&shared.keyring), [shared.me, peer.replica]);
-    if control.is_none() {
-        gossip.stop_control_messages();
-    }
+    let mut control = SentControlMessages::default();
     let mut pings = interval(shared.limits.ping_interval);
     pings.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut urgent = shared.announcements.urgent_notices();
@@ -225,13 +214,10 @@ async fn write_frames<W: AsyncWrite + Unpin>(
                 None => return LinkEnd::Closed,
             },
             () = gossip.changed() => (gossip.new_vote_keys(), false),
-            Some(()) = async { urgent.as_mut()?.changed().await.ok() } => {
-                (control.iter_mut().flat_map(|control| control.news(shared)).collect(), false)
-            }
+            Some(()) = async { urgent.as_mut()?.changed().await.ok() } => (control.news(shared), false),
             _ = pings.tick() => {
                 peer.meter.round_trips().on_ping(Instant::now().into_std());
-                let news = control.iter_mut().flat_map(|control| control.news(shared));
-                (news.chain([MeshFrame::Ping.encode()]).collect(), false)
+                (control.news(shared).into_iter().chain([MeshFrame::Ping.encode()]).collect(), false)
             }
         };
         let (count, bytes) = (frames.len(), frames.iter().map(Bytes::len).sum());

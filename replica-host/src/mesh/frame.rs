@@ -1,8 +1,7 @@
 //! The wire format of the mesh's frames.
 //!
-//! `ordering-mesh/2` has the frames of `ordering-mesh/1`, and control messages from the dialer. A control message of an
-//! unknown kind is ignored, and so are bytes after the known fields of one: a later release may add both without
-//! asking.
+//! The protocol is `ordering-mesh/2`. The dialer also sends control messages. A control message of an unknown kind is
+//! ignored, and so are bytes after the known fields of one: a later release may add both without asking.
 //!
 //! In every version a Hello begins with the version number, so that an incompatible version can be refused by name.
 
@@ -186,8 +185,8 @@ const BINDING: u8 = 5;
 const PING: u8 = 6;
 const PONG: u8 = 7;
 
-/// The frame kind of a binding with an RSA signature. It lies among the control messages, which old nodes ignore,
-/// because a node that cannot decode a binding closes the link.
+/// The frame kind of a binding with an RSA signature. Nodes of 0.3.0 close the link if such a binding comes as
+/// [`BINDING`].
 pub(super) const LONG_BINDING: u8 = u8::MAX;
 
 const REASON_BYTES_MAX: usize = 1024;

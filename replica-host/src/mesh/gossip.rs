@@ -20,7 +20,6 @@ pub(super) struct Gossip {
     changes: watch::Receiver<u64>,
     ends: [ReplicaId; 2],
     vote_keys: BTreeSet<(ReplicaId, [u8; 32])>,
-    takes_control_messages: bool,
 }
 
 impl Gossip {
@@ -29,12 +28,7 @@ impl Gossip {
     pub(super) fn new(keyring: Arc<VoteKeys>, ends: [ReplicaId; 2]) -> Self {
         let mut changes = keyring.changes();
         changes.mark_changed();
-        Self { keyring, changes, ends, vote_keys: BTreeSet::new(), takes_control_messages: true }
-    }
-
-    /// Leaves out long bindings, which are control messages, for a peer of the first release.
-    pub(super) const fn stop_control_messages(&mut self) {
-        self.takes_control_messages = false;
+        Self { keyring, changes, ends, vote_keys: BTreeSet::new() }
     }
 
     /// Waits until there may be something to send. The first call returns at once. Cancel-safe.
@@ -52,7 +46,6 @@ impl Gossip {
         }
         let mut new = self.keyring.bindings();
         new.retain(|it| self.vote_keys.insert((it.replica, it.vote_key.0)) && !self.ends.contains(&it.replica));
-        new.retain(|binding| self.takes_control_messages || !binding.is_long());
         new.into_iter().map(|binding| MeshFrame::Binding(binding).encode()).collect()
     }
 }
@@ -69,7 +62,7 @@ mod tests {
     const GROUP: GroupId = GroupId([7; 32]);
 
     #[test]
-    fn a_binding_that_the_first_release_cannot_decode_is_passed_on_only_as_a_control_message() {
+    fn a_long_binding_is_passed_on_as_a_control_message() {
         let keyring = Arc::new(VoteKeys::new(GROUP, vec![PinnedKey::new(|_, _| true); 4]));
         let bind = |replica, bytes| {
             let sign = |_: &[u8]| Ok::<_, ()>(vec![7; bytes]);
@@ -85,8 +78,5 @@ mod tests {
         let told = |mut gossip: Gossip| gossip.new_vote_keys().into_iter().map(read).collect::<Vec<_>>();
         let both = [(false, MeshFrame::Binding(short)), (true, MeshFrame::Binding(long))];
         assert_eq!(told(gossip()), both);
-        let mut old = gossip();
-        old.stop_control_messages();
-        assert_eq!(told(old), both[..1]);
     }
 }

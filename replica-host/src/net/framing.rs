@@ -1,5 +1,5 @@
 //! Frames of the private protocols.
-//! `ordering-mesh/1` and `ordering-frontend/1` share them.
+//! `ordering-mesh/2` and `ordering-frontend/1` share them.
 //!
 //! A frame is its length in four bytes (big-endian, counting what follows), one byte that says its kind, and a payload.
 //! Reading is buffered, so that a burst of small frames costs one system call; writing coalesces, so that everything

@@ -32,7 +32,7 @@ impl Listening {
         let (mesh, links) = acceptor(MESH_CONNECTIONS_MAX);
         let places = PlaceLimits { connections_max: CONNECTIONS_MAX, ..FRONTEND_PLACES };
         let (frontend, sessions) = classifying_acceptor(places, Arc::new(classify));
-        let protocols = [tls::ALPN_MESH_2, tls::ALPN_MESH, tls::ALPN_FRONTEND];
+        let protocols = [tls::ALPN_MESH, tls::ALPN_FRONTEND];
         let tls = tls::server_config(&shared.host.key.0.identity, &protocols, ClientAuth::Requested);
         let acceptors = Acceptors { grpc: None, mesh: Some(mesh), frontend: Some(frontend) };
         let listener = listener.start(Security::Tls(tls.map_err(Error::node)?), acceptors, ListenerLimits::default());
