@@ -8,7 +8,7 @@
 //! | level | rules | snapshot format |
 //! |---|---|---|
 //! | 1 | those of the first release | 2 |
-//! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one; frontends admit what [`fabric_channel::first_release`] names | 3 |
+//! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one | 3 |
 //! | 3 | those of level 2, with a compact state and journal | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
 //! | 5 | those of level 4, and an update that fails [`crate::update_rule::check`] is skipped, as is a configuration that is too costly to read; a vote to open a channel counts unread, until it completes a quorum; all members together can close a chain; one of two consenters can leave; type BFT can come before capability V3_0; a busy channel remembers more envelopes; a leader far from the others proposes larger batches; a block has at most 99.5 MiB | 6 |

@@ -179,12 +179,6 @@ fn begin_with(
 }
 
 impl Unverified {
-    /// The claimed signer, if the channel's MSPs can deserialise it.
-    #[must_use]
-    pub fn creator(&self) -> Option<&Identity> {
-        self.signer.as_ref().ok().map(|(creator, _)| creator)
-    }
-
     /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB
     /// until then: at most [`SIGNATURES_TOGETHER_MAX`] should exist at a time.
     pub fn verify_all<'a>(unverified: impl Iterator<Item = &'a mut Self>) {

@@ -80,7 +80,6 @@ mod block;
 pub mod bounds;
 mod config;
 pub mod filters;
-pub mod first_release;
 mod genesis;
 mod keys;
 pub mod limits;

@@ -4,7 +4,6 @@
 //! `chain` of a certificate and returns a validated `identity`.
 
 pub(crate) mod chain;
-pub(crate) mod first_release;
 pub(crate) mod idemix;
 pub(crate) mod identity;
 pub(crate) mod identity_cache;

@@ -32,9 +32,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use blockcutter::limits::BLOCK_DATA_BYTES_MAX;
 use bytes::Bytes;
 use channel_life::serving::Verdict;
+use fabric_channel::ChannelConfig;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_channel::filters::{self, FilterReject, Unverified};
-use fabric_channel::{ChannelConfig, first_release};
 use fabric_proto::common::{HeaderType, Status};
 use fabric_proto::{Envelope, EnvelopeError, canonical};
 use replica_host::log::printable::printable;
@@ -153,17 +153,6 @@ pub fn report_disagreement() {
     }
 }
 
-/// Whether members of every release that the channel's level allows can verify this envelope's creator. Nodes do not
-/// check this, so a frontend must, even for envelopes that another frontend has admitted.
-#[must_use]
-pub fn is_of_level(channel: &Channel, config: &ChannelConfig, envelope: Bytes) -> bool {
-    let unsupported = || {
-        let envelope = Envelope::decode(envelope).ok()?;
-        first_release::of_identity(&config.msps().deserialise(&envelope.signature_header().ok()?.creator).ok()?)
-    };
-    channel.level().admit(config, unsupported).is_ok()
-}
-
 /// An envelope that is being validated.
 struct Validation {
     channel: Option<Arc<Channel>>,
@@ -218,7 +207,7 @@ impl Validation {
     fn close(self) -> Judged {
         let admit = |(channel, contents): (Arc<Channel>, Contents)| {
             let what = match contents {
-                Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit(&channel)?),
+                Contents::Ordinary(ordinary) => Admissible::Ordinary(ordinary.admit()?),
                 Contents::Update(update) => update,
             };
             if let Err(refusal) = check_ready(&channel, what.is_update()) {
@@ -294,12 +283,10 @@ impl Ordinary {
         Ok(Self { config, envelope: envelope.bytes().clone(), unverified })
     }
 
-    fn admit(self, channel: &Channel) -> Result<Order, Refusal> {
-        let unsupported = self.unverified.creator().and_then(first_release::of_identity);
+    fn admit(self) -> Result<Order, Refusal> {
         Stage::VerifyClient
             .within(|| self.unverified.finish(&self.config))
             .map_err(|reject| Refusal::filtered("", &reject))?;
-        channel.level().admit(&self.config, || unsupported).map_err(Refusal::unavailable)?;
         let envelope = canonical::canonicalize(self.envelope)
             .map_err(|error| Refusal::new(Status::BadRequest, error.to_string()))?;
         Ok(Order::Envelope { sequence: self.config.sequence(), envelope })

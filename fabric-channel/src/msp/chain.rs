@@ -80,11 +80,6 @@ impl CaTree {
         &self.intermediates
     }
 
-    /// Some chain from `certificate` to a root, ignoring key usage and dates. Empty if there is none.
-    pub(crate) fn some_chain(&self, certificate: &Certificate) -> Vec<Certificate> {
-        Search::new(self, None).run(certificate).ok().and_then(|mut chains| chains.pop()).unwrap_or_default()
-    }
-
     /// The one chain from `certificate` to a root.
     pub(crate) fn unique_chain(&self, certificate: &Certificate) -> Result<Chain, ChainError> {
         let now_unix_s = certificate.not_before_unix_s() + 1;

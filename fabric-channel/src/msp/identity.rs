@@ -13,7 +13,6 @@ use prost::Message as _;
 
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::public_key::{SignatureError, SigningHash, Verification};
-use crate::msp::first_release::Unsupported;
 use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::node_ous::OuIdentifier;
 use crate::x509::certificate::Certificate;
@@ -25,16 +24,10 @@ pub struct Identity(Arc<Parts>);
 struct Parts {
     key: IdentityKey,
     certificate: Certificate,
-    validation: Validation,
+    validity: Result<(), InvalidIdentity>,
     units: Vec<OuIdentifier>,
     roles: Roles,
     signing_hash: SigningHash,
-}
-
-/// The result of validating an identity, under this release's rules and under the first release's.
-pub(crate) struct Validation {
-    pub(crate) validity: Result<(), InvalidIdentity>,
-    pub(crate) unsupported: Option<Unsupported>,
 }
 
 /// What tells identities apart: the MSP and the hash of the sanitised certificate.
@@ -60,7 +53,7 @@ impl Identity {
         identifier: &[u8],
         roles: Roles,
         units: Vec<OuIdentifier>,
-        validation: Validation,
+        validity: Result<(), InvalidIdentity>,
         signing_hash: SigningHash,
         certificate: Certificate,
     ) -> Self {
@@ -68,7 +61,7 @@ impl Identity {
         Self(Arc::new(Parts {
             key: IdentityKey { msp_id, identifier },
             certificate,
-            validation,
+            validity,
             units,
             roles,
             signing_hash,
@@ -98,11 +91,7 @@ impl Identity {
     ///
     /// [`InvalidIdentity`], the first rule that the identity breaks.
     pub fn validity(&self) -> Result<(), InvalidIdentity> {
-        self.0.validation.validity.clone()
-    }
-
-    pub(crate) fn validation(&self) -> &Validation {
-        &self.0.validation
+        self.0.validity.clone()
     }
 
     /// The identity's organizational units with the chain that certifies them; empty if there is no chain.
@@ -150,7 +139,7 @@ impl Identity {
     /// decisions that are local to one process.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
         // Use no tables for an invalid identity: anybody can make those, and could use up the budget for tables.
-        if self.0.validation.validity.is_err() {
+        if self.0.validity.is_err() {
             return Verification::Done(self.verify(message, signature));
         }
         self.0.certificate.public_key().begin_verifying(self.0.signing_hash, message, signature)

@@ -17,8 +17,7 @@ use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::hashed;
 use crate::keys::public_key::SigningHash;
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
-use crate::msp::first_release;
-use crate::msp::identity::{Identity, Roles, Validation};
+use crate::msp::identity::{Identity, Roles};
 use crate::msp::identity_error::{IdentityError, InvalidIdentity};
 use crate::msp::node_ous::{NodeOus, OuIdentifier};
 use crate::msp::version::MspVersion;
@@ -177,19 +176,13 @@ impl Msp {
         let identifier = digest::digest(self.identifier_hash, certificate.der());
         let chain = self.identity_chain(&certificate);
         let units = self.units_under(&certificate, chain.as_deref().unwrap_or_default());
-        let unsupported = match &chain {
-            Ok(chain) => first_release::of_certificate(&self.authorities, &certificate, chain),
-            Err(InvalidIdentity::Chain(_)) => first_release::of_certificate(&self.authorities, &certificate, &[]),
-            // Apply the first release's rules here too, because an invalid identity can still satisfy a policy.
-            Err(_) => first_release::under(&self.authorities, &certificate),
-        };
         let validity = self.validate_with(&certificate, chain, &units);
         Ok(Identity::new(
             self.id.clone(),
             identifier.as_ref(),
             self.roles_of(&certificate, validity.is_ok(), &units),
             units,
-            Validation { validity, unsupported },
+            validity,
             self.signing_hash,
             certificate,
         ))

@@ -246,10 +246,6 @@ impl Certificate {
     pub(crate) fn extensions(&self) -> &Extensions {
         &self.0.extensions
     }
-
-    pub(crate) fn has_legacy_unit(&self) -> bool {
-        self.0.subject.has_legacy_unit
-    }
 }
 
 impl PartialEq for Certificate {

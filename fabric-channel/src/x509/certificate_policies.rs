@@ -19,10 +19,6 @@ pub(crate) struct CertificatePolicies {
 }
 
 impl CertificatePolicies {
-    pub(crate) const fn demand_explicit(&self) -> bool {
-        self.explicit_after.is_some()
-    }
-
     pub(crate) fn read_named(&mut self, mut policies: Elements<'_>) -> Option<()> {
         while !policies.is_empty() {
             let policy = policies.inside(der::SEQUENCE)?.tagged(OBJECT_IDENTIFIER)?.content;

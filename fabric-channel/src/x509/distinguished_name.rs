@@ -14,8 +14,6 @@ use crate::x509::time;
 pub(crate) struct DirectoryName {
     pub(crate) der: Bytes,
     common_name: Option<String>,
-    /// True if an organizational unit is a T61String or a BMPString.
-    pub(crate) has_legacy_unit: bool,
 }
 
 impl DirectoryName {
@@ -23,26 +21,24 @@ impl DirectoryName {
     pub(crate) fn read(elements: &mut Elements<'_>) -> Option<Self> {
         let name = elements.tagged(der::SEQUENCE)?;
         let (mut relative, mut common_name) = (Elements::new(name.content), None);
-        let mut has_legacy_unit = false;
         while !relative.is_empty() {
             let mut set = relative.inside(SET)?;
             while !set.is_empty() {
                 let mut attribute = set.inside(der::SEQUENCE)?;
                 let kind = attribute.oid()?;
                 let value = attribute.any()?;
-                has_legacy_unit |= kind == ORGANIZATIONAL_UNIT && matches!(value.tag, T61_STRING | BMP_STRING);
                 let text = text(value.tag, value.content)?;
                 if kind == COMMON_NAME {
                     common_name = Some(text);
                 }
             }
         }
-        Some(Self { der: Bytes::copy_from_slice(name.raw), common_name, has_legacy_unit })
+        Some(Self { der: Bytes::copy_from_slice(name.raw), common_name })
     }
 
     /// A name that is kept unparsed, and serves only for comparison.
     pub(crate) fn opaque(der: &[u8]) -> Self {
-        Self { der: Bytes::copy_from_slice(der), common_name: None, has_legacy_unit: false }
+        Self { der: Bytes::copy_from_slice(der), common_name: None }
     }
 
     /// The last common name.

@@ -28,8 +28,6 @@ pub(crate) struct Extensions {
     pub(crate) may_authenticate_servers: bool,
     /// False only if an extended key usage extension names others, and neither client authentication nor any.
     pub(crate) may_authenticate_clients: bool,
-    /// The extended key usage extension is present but empty.
-    pub(crate) has_empty_usage: bool,
     pub(crate) alternative_names: Option<AlternativeNames>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policies: CertificatePolicies,
@@ -48,7 +46,6 @@ impl Default for Extensions {
             authority_key_id: None,
             may_authenticate_servers: true,
             may_authenticate_clients: true,
-            has_empty_usage: false,
             alternative_names: None,
             name_constraints: None,
             policies: CertificatePolicies::default(),
@@ -136,7 +133,6 @@ impl Extensions {
         while !usages.is_empty() {
             all.push(usages.oid()?);
         }
-        self.has_empty_usage = all.is_empty();
         let allow = |usage: &[u8]| all.is_empty() || all.iter().any(|it| *it == usage || *it == ANY_USAGE);
         self.may_authenticate_servers = allow(SERVER_AUTHENTICATION);
         self.may_authenticate_clients = allow(CLIENT_AUTHENTICATION);

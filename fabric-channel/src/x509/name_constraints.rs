@@ -42,15 +42,6 @@ impl NameConstraints {
         Some(read)
     }
 
-    /// True if a constraint applies to one of these names that is not a DNS name.
-    pub(crate) fn concern_more_than_dns(&self, names: &AlternativeNames) -> bool {
-        [&self.permitted, &self.excluded].iter().any(|subtrees| {
-            !subtrees.emails.is_empty() && names.has(EMAIL)
-                || !subtrees.uris.is_empty() && names.has(URI)
-                || !subtrees.networks.is_empty() && names.has(ADDRESS)
-        })
-    }
-
     /// True if a certificate below this authority may have these names.
     pub(crate) fn allow(&self, names: &AlternativeNames) -> bool {
         let may = |permitted: &[String], excluded: &[String], is_in: &dyn Fn(&str) -> bool| {

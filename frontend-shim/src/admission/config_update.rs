@@ -20,9 +20,7 @@ use bytes::Bytes;
 use channel_life::guard::{self, Authors, Known};
 use fabric_channel::config_transaction::{EnvelopeSigner, wrap};
 use fabric_channel::filters::FilterReject;
-use fabric_channel::{
-    ChannelConfig, ConfigChange, ExpiryCheck, allowlist, bounds, consenter_set, filters, first_release,
-};
+use fabric_channel::{ChannelConfig, ConfigChange, ExpiryCheck, allowlist, bounds, consenter_set, filters};
 use fabric_proto::Envelope;
 use fabric_proto::common::Status;
 use mod_smart::settings::GroupSettings;
@@ -115,15 +113,6 @@ fn wrap_update_with(
     let next = change.check_orderable().map_err(|error| applying(error.to_string()))?;
     consenter_set::check(config, &next).map_err(|error| applying(error.to_string()))?;
     level.admit_update(config, &next).map_err(Refusal::unavailable)?;
-    level
-        .admit(config, || {
-            let of = |creator: &[u8]| first_release::of_identity(&config.msps().deserialise(creator).ok()?);
-            let of_content = first_release::of_signers(config, change.proposed()).or(first_release::of_config(&next));
-            of_content
-                .or(of(&signer.creator()))
-                .or(update.signature_header().ok().and_then(|header| of(&header.creator)))
-        })
-        .map_err(Refusal::unavailable)?;
     let wrapped = wrap(&change, signer, nonce().map_err(Refusal::unavailable)?, now)
         .map_err(|error| Refusal::unavailable(error.to_string()))?;
     check_wrapped(config, &wrapped, moment)?;

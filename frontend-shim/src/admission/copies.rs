@@ -1,7 +1,6 @@
 //! The fast path through admission for a copy of a [known](crate::channels::known) envelope.
 
 use bytes::Bytes;
-use fabric_channel::first_release;
 use fabric_proto::Envelope;
 use frontend_client::dispatch::EnvelopeDigest;
 
@@ -22,9 +21,7 @@ pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Opti
     // Use only a cached identity. Deserialising one could validate a certificate chain, which only the pool may do.
     let creator = config.msps().cached(&envelope.signature_header().ok()?.creator)?;
     let is_unexpired = |now| now < creator.certificate().not_after_unix_s();
-    let is_permitted = channel.level().admit(&config, || first_release::of_identity(&creator)).is_ok()
-        && channels.room().lack().is_none()
-        && timing.moment().expiry_unix_s().is_none_or(is_unexpired);
+    let is_permitted = channels.room().lack().is_none() && timing.moment().expiry_unix_s().is_none_or(is_unexpired);
     let what = Admissible::Ordinary(Order::Envelope { sequence: config.sequence(), envelope: bytes.clone() });
     let verdict = check_ready(&channel, false).map(|()| Admitted { channel: channel.clone(), what });
     let header_type = Some(envelope.header_type());

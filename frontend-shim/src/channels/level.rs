@@ -1,14 +1,11 @@
 //! The compatibility level of a channel.
 //!
-//! Admission refuses what the first release would validate differently, before it is acknowledged. Skipping it after
-//! ordering would lose it.
+//! Admission refuses an update that needs a higher level, because the nodes would skip it after ordering.
 
 use std::sync::atomic::{AtomicU16, Ordering};
-use std::sync::{Mutex, PoisonError};
 
 use blockcutter::Level;
 use fabric_channel::ChannelConfig;
-use fabric_channel::first_release::{self, Unsupported};
 
 /// What this process knows of the level at which a channel is ordered.
 #[derive(Debug, Default)]
@@ -21,8 +18,6 @@ pub struct ChannelLevel {
     /// The highest level that the nodes of any of the channel's groups have reported. It stands in for `carried`, which
     /// a standalone frontend lacks.
     highest_reported: AtomicU16,
-    /// The config sequence that was looked at last, and whether the first release can read its configuration.
-    readable: Mutex<Option<(u64, bool)>>,
 }
 
 impl ChannelLevel {
@@ -37,7 +32,7 @@ impl ChannelLevel {
         self.carried.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Resets the level in force: the next group may have a member of the first release until its level rises.
+    /// Resets the level in force: the next group begins at level 1.
     pub fn on_moved(&self) {
         self.executed.store(Level::FIRST.0, Ordering::Relaxed);
         self.on_reported(Level::FIRST);
@@ -60,22 +55,6 @@ impl ChannelLevel {
         self.highest_reported.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Refuses what `unsupported` finds, as long as a node of the first release may order this channel.
-    pub(crate) fn admit(
-        &self,
-        config: &ChannelConfig,
-        unsupported: impl FnOnce() -> Option<Unsupported>,
-    ) -> Result<(), String> {
-        // The first release cannot read a group mark, so it is no member of such a group. A change of settings
-        // therefore refuses no client, even though its new group stays at level 1 while a member is down.
-        if self.in_force() > Level::FIRST || config.has_group_marks() {
-            return Ok(());
-        }
-        let Some(what) = unsupported().filter(|_| self.is_readable(config)) else { return Ok(()) };
-        let (channel, remedy) = (config.channel_id(), self.remedy(Level::FORGETTING));
-        Err(format!("a certificate with {what} needs level 2, and channel {channel} is at level 1: {remedy}"))
-    }
-
     /// Refuses an update that the nodes would skip at this level.
     pub(crate) fn admit_update(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
         let level = self.in_force();
@@ -95,37 +74,11 @@ impl ChannelLevel {
             ),
         }
     }
-
-    fn is_readable(&self, config: &ChannelConfig) -> bool {
-        let mut readable = self.readable.lock().unwrap_or_else(PoisonError::into_inner);
-        readable.take_if(|(sequence, _)| *sequence != config.sequence());
-        readable.get_or_insert_with(|| (config.sequence(), first_release::of_config(config).is_none())).1
-    }
 }
 
 #[cfg(test)]
 mod tests {
-    use fabric_channel::Bundle;
-    use fabric_channel::authoring::edit::set_group_mark;
-    use fabric_proto::common::Block;
-    use prost::Message as _;
-
     use super::*;
-
-    #[test]
-    #[allow(clippy::unwrap_used)]
-    fn a_channel_with_a_group_mark_admits_the_certificates_of_level_2_at_level_1() {
-        let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
-        let plain = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
-        let mut tree = plain.bundle().tree().clone();
-        set_group_mark(&mut tree, "MOD_SMART_", Some("MOD_SMART_INCARNATION_1")).unwrap();
-        let marked = ChannelConfig::from_bundle(Bundle::from_tree(plain.channel_id().as_str(), tree).unwrap()).unwrap();
-        let admits = |config| ChannelLevel::default().admit(config, || Some(Unsupported::P224)).is_ok();
-        assert_eq!((admits(&plain), admits(&marked)), (false, true));
-        let moved = ChannelLevel::default();
-        moved.carry(Level::GUARDED);
-        assert!(moved.admit(&plain, || Some(Unsupported::P224)).unwrap_err().contains("it has moved"));
-    }
 
     #[test]
     fn a_standalone_frontend_asks_for_no_consent_that_the_nodes_gave_before_the_move() {

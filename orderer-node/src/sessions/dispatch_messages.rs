@@ -8,7 +8,6 @@ use std::sync::Arc;
 use blockcutter::Command;
 use bytes::Bytes;
 use frontend_client::limits::FORWARDED_ENVELOPE_BYTES_MAX;
-use frontend_shim::admission::is_of_level;
 use frontend_shim::links::dispatch::Dispatch;
 use frontend_shim::links::frame::ToFrontend;
 use frontend_shim::links::hint::{Arrived, Hint, Incomplete};
@@ -97,11 +96,8 @@ impl SessionHost {
         // Read after the validation, which passes over envelopes that name an earlier configuration.
         let rules = self.validator.rules();
         commands.retain(|command| {
-            let Command::Envelopes { channel, sequence, envelopes } = command else { return false };
-            let Some((config, joined)) = rules.in_force(channel, *sequence).zip(self.channels.get(channel)) else {
-                return false;
-            };
-            envelopes.iter().all(|it| is_of_level(&joined.served, config, it.clone()))
+            let Command::Envelopes { channel, sequence, .. } = command else { return false };
+            rules.in_force(channel, *sequence).is_some() && self.channels.get(channel).is_some()
         });
         commands
     }

@@ -2,9 +2,7 @@
 //! The cases are MSPs, identities, principals and policies.
 
 use aws_lc_rs::digest::{SHA256, digest};
-use fabric_channel::{
-    Identity, Msps, MspsError, Policy, PolicyTree, Principal, SignaturePolicy, SignedData, first_release,
-};
+use fabric_channel::{Identity, Msps, MspsError, Policy, PolicyTree, Principal, SignaturePolicy, SignedData};
 use fabric_proto::common::ConfigGroup;
 use fabric_proto::go;
 use fabric_proto::msp::MspPrincipal;
@@ -39,30 +37,6 @@ pub fn check_case(case: &Value) -> Result<Outcome, String> {
         check_policy(policy, &msps).err().map(|error| format!("policy {number}: {error}"))
     });
     identities.chain(policies).try_fold(Outcome::Passed, |_, difference| explain(difference, &kinds))
-}
-
-/// `kinds` records where the first release differed from Fabric.
-#[test]
-fn what_waits_for_level_2_is_what_the_first_release_refused() {
-    let issued = ["R-unit-text", "R-empty-eku", "R-p224", "R-explicit-policy", "R-name-constraints", "R-100-checks"];
-    let (mut refused, mut wrong) = (0, Vec::new());
-    for (_, line) in packed("identities-2") {
-        let case: Value = serde_json::from_str(&line).unwrap();
-        let (Ok(msps), kinds) = (set_up(&case), case["kinds"].to_string()) else { continue };
-        // An identity without any good signature cannot show whether the first release could verify one.
-        let shows =
-            |id: &&Value| elements(id, "sigs").next().is_none() || elements(id, "sigs").any(|it| it["ok"] == true);
-        let mut identities =
-            elements(&case, "ids").filter(shows).filter_map(|it| msps.deserialise(&bytes(it, "id")).ok());
-        let waits =
-            msps.iter().find_map(first_release::of_msp).or(identities.find_map(|it| first_release::of_identity(&it)));
-        let was_refused = issued.iter().any(|kind| kinds.contains(kind));
-        refused += usize::from(was_refused);
-        if waits.is_some() != was_refused {
-            wrong.push(format!("{} {kinds} {waits:?}", case["name"]));
-        }
-    }
-    assert!(refused > 25 && wrong.is_empty(), "{refused} {wrong:#?}");
 }
 
 fn set_up(case: &Value) -> Result<Msps, String> {

@@ -114,7 +114,7 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_takes_that_along() {
+async fn an_administrator_with_a_teletex_unit_is_served_and_a_channel_takes_its_level_along() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=4, LEVEL, "1");
     let mut orderers = orderers.started().await;
@@ -130,16 +130,11 @@ async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_
         StandaloneFrontend::start_with(&frontend_shim().unwrap(), &orderers.keys.orderer(1), &orderers.genesis)
             .unwrap();
     wait_until("the frontend is there", async || Ok(frontend.is_open(0).await)).await.unwrap();
-    let (embedded, [standalone, ..], envelope) =
-        (orderers.endpoint(1), frontend.endpoints().unwrap(), user.transaction_of_size(10));
-    for (at, envelope) in [(&embedded, &envelope), (&embedded, &update), (&standalone, &envelope)] {
-        let refusal = format!("{:#}", broadcast(at, [envelope.clone()]).await.unwrap_err());
-        assert!(refusal.contains("T61String or a BMPString needs level 2"), "{refusal}");
-    }
+    let ([standalone, ..], envelope) = (frontend.endpoints().unwrap(), user.transaction_of_size(10));
     orderers.restart_with(&[(LEVEL, "2")]).await;
     sent.extend(orderers.order_from(&user, 1, (5, 10)).await);
     let is_taken = async || Ok(broadcast(&standalone, [envelope.clone()]).await.is_ok());
-    wait_until("the frontend has heard of the level", is_taken).await.unwrap();
+    wait_until("the frontend takes the envelope", is_taken).await.unwrap();
     sent.push(envelope);
     orderers.put_in_force(1, update).await;
 

@@ -211,16 +211,13 @@ async fn a_node_that_trusts_frontends_takes_no_forged_envelope_from_a_forward() 
 }
 
 #[tokio::test]
-async fn an_envelope_that_the_first_release_refuses_is_not_taken_from_a_forward_at_level_1() {
+async fn an_envelope_of_a_writer_with_a_teletex_unit_is_taken_from_a_forward_at_level_1() {
     let world = World::new();
     let mut node = Node::start(&world, ME);
     let mut member = node.session(&world.tls[2]).await;
-    let (of_level_2, valid) = (world.writer_of_level_2().transaction(b"new"), world.writer().transaction(b"valid"));
-    let body = command::encode(&[envelopes(IN_FORCE, of_level_2.clone())]);
-    assert_eq!(node.host.validator.validate_in_full(&body, Client::Frontend(member.key.id())).map(drop), Ok(()));
-    member.forward(&[envelopes(IN_FORCE, of_level_2)]).await;
-    member.forward(&[envelopes(IN_FORCE, valid.clone())]).await;
-    node.submits_only(1, valid).await;
+    let envelope = world.writer_with_teletex_unit().transaction(b"new");
+    member.forward(&[envelopes(IN_FORCE, envelope.clone())]).await;
+    node.submits_only(1, envelope).await;
 }
 
 #[tokio::test]

@@ -194,12 +194,12 @@ impl World {
         EnvelopeFactory::load(channel, &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
     }
 
-    /// A writer whose unit is of a string type that the first release refuses.
-    pub(crate) fn writer_of_level_2(&self) -> EnvelopeFactory {
+    /// A writer whose unit is a T61String, which Fabric accepts.
+    pub(crate) fn writer_with_teletex_unit(&self) -> EnvelopeFactory {
         let (key, organization) =
             (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &self.organizations[0]);
         let unit = rcgen::DnValue::TeletexString("orderer".try_into().unwrap());
-        let msp = self.folder.path().join("msp-of-level-2");
+        let msp = self.folder.path().join("msp-teletex");
         write_msp(&msp, organization, &key, leaf(&key, &organization.issuer, unit).as_bytes());
         EnvelopeFactory::load(channel(), &msp, organization.msp_id).unwrap()
     }
