@@ -349,29 +349,6 @@ async fn report_disk<F: From<HostFault>>(thread: DiskThread, faults: Faults<F>) 
     }
 }
 
-pub async fn start<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    ReplicaBuilder::new(setup).start(make).await.map_err(StartError::into_cause)
-}
-
-pub async fn start_with_format<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    format: Format,
-    make: impl Fn(Option<Bytes>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    ReplicaBuilder::new(setup).journal_format(format).start(make).await.map_err(StartError::into_cause)
-}
-
-pub async fn start_from_pieces<A: Application>(
-    setup: ReplicaSetup<A::Fault>,
-    format: Format,
-    make: impl Fn(Option<Vec<Bytes>>) -> anyhow::Result<A>,
-) -> anyhow::Result<ReplicaHandle<A::Control>> {
-    ReplicaBuilder::new(setup).journal_format(format).start_from_pieces(make).await.map_err(StartError::into_cause)
-}
-
 /// The folder of checkpoints, within [`ReplicaSetup::dir`].
 pub const CHECKPOINTS: &str = "checkpoints";
 

@@ -438,7 +438,10 @@ async fn refusals<T>(prepare: impl Fn(PathBuf) -> T) -> (StartError<HostFault>, 
     let _prepared = dirs.each_ref().map(|dir| prepare(dir.path().join("journal")));
     let make = |_: Option<Bytes>| Err::<Counter, _>(HostFault::Ended("making"));
     let typed = ReplicaBuilder::new(setup(&world, 0, &dirs[0]).await.0).start(make).await;
-    let untyped = start(setup(&world, 1, &dirs[1]).await.0, |snapshot| Ok(make(snapshot)?)).await;
+    let untyped = ReplicaBuilder::new(setup(&world, 1, &dirs[1]).await.0)
+        .start(|snapshot| anyhow::Ok(make(snapshot)?))
+        .await
+        .map_err(StartError::into_cause);
     (typed.unwrap_err(), untyped.unwrap_err())
 }
 
