@@ -26,11 +26,9 @@ pub const TRIAL_TIME: Duration = Duration::from_secs(20);
 /// What has come back from a member that was asked about a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Reply {
-    /// The member is unreachable.
+    /// The member is unreachable, or has not answered.
     #[default]
     None,
-    /// The member has closed the connection, as earlier releases do.
-    Older,
     /// The member has answered.
     Standing(Standing),
 }
@@ -101,28 +99,19 @@ impl Census<'_> {
     }
 
     /// Whether a node that knows the group to have begun may give it a new channel. If the node `votes` there, it may
-    /// unless too many others say that they do not vote. Otherwise a quorum must say that it votes; a member of an
-    /// earlier release counts as voting. A lone member is no exception: the block may begin a chain that its peers
-    /// still have.
+    /// unless too many others say that they do not vote. Otherwise a quorum must say that it votes. A lone member
+    /// is no exception: the block may begin a chain that its peers still have.
     fn may_take_channel(&self, votes: bool) -> bool {
         if votes {
             return !self.lacks_journals();
         }
-        let keeps = |reply: &Reply| matches!(reply, Reply::Older | Reply::Standing(Standing { votes: true, .. }));
-        let keepers = self.view.replicas().zip(self.replies).filter(|(_, reply)| keeps(reply));
-        self.view.is_quorum(keepers.map(|(member, _)| member).collect())
+        self.view.is_quorum(self.members_with(|standing| standing.votes))
     }
 
     /// Does no member know of a decision of the group?
     #[must_use]
     pub fn may_be_new(&self) -> bool {
         self.members_with(|standing| standing.has_begun).is_empty()
-    }
-
-    /// Whether any member runs a release that takes no part in trials.
-    #[must_use]
-    pub fn has_older(&self) -> bool {
-        self.replies.contains(&Reply::Older)
     }
 
     /// Checks that the channel may move to this group, as far as the members' replies to the inquiry show.
@@ -136,7 +125,7 @@ impl Census<'_> {
             )));
         }
         let holders = self.members_with(|standing| standing.holds_channel);
-        if self.has_older() || can_begin(self.view, founders(current, next), holders) {
+        if can_begin(self.view, founders(current, next), holders) {
             return Ok(());
         }
         let unjoined = self.members_with(|standing| !standing.holds_channel);
@@ -328,7 +317,7 @@ mod tests {
 
     #[test]
     fn a_group_is_lost_when_those_who_may_still_have_their_journals_are_no_quorum() {
-        for replies in [[KEEPS, KEEPS, NEW, NEW], [LOST, LOST, LOST, Reply::None], [LOST, LOST, KEEPS, Reply::Older]] {
+        for replies in [[KEEPS, KEEPS, NEW, NEW], [LOST, LOST, LOST, Reply::None], [LOST, LOST, KEEPS, Reply::None]] {
             let remedy = "`channel update incarnation --to 1800000000`";
             assert_matches!(judged(replies), Err(Refusal::Stops(ref why)) if why.contains(remedy), "{replies:?}");
         }
@@ -339,7 +328,7 @@ mod tests {
     #[test]
     fn a_survivor_takes_no_channel_into_a_group_that_too_many_have_forgotten() {
         let takes = |last| Census { view: &view(4), replies: &[KEEPS, KEEPS, NEW, last] }.may_take_channel(true);
-        assert_eq!([NEW, Reply::None, Reply::Older].map(takes), [false, true, true]);
+        assert_eq!([NEW, Reply::None].map(takes), [false, true]);
     }
 
     #[test]
@@ -359,9 +348,9 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_may_have_kept_it() {
+    fn a_node_that_has_lost_a_group_gives_it_a_channel_only_beside_a_quorum_that_has_kept_it() {
         let takes = |last| Census { view: &view(4), replies: &[LOST, KEEPS, KEEPS, last] }.may_take_channel(false);
-        assert_eq!([KEEPS, Reply::Older, Reply::None, LOST].map(takes), [true, true, false, false]);
+        assert_eq!([KEEPS, Reply::None, LOST].map(takes), [true, false, false]);
     }
 
     #[test]
@@ -372,12 +361,11 @@ mod tests {
     }
 
     #[test]
-    fn only_members_that_have_the_channel_count_unless_one_cannot_be_asked() {
+    fn only_members_that_have_the_channel_count() {
         assert_eq!(judged([NEW, NEW, NEW, NOT_JOINED]), Ok(()));
         let names_both = |why: &str| why.contains("missing at consenter 4 at") && why.contains("from consenter 3 at");
         assert_matches!(judged([NEW, NEW, Reply::None, NOT_JOINED]), Err(Refusal::Undecided(ref why)) if names_both(why));
         assert_matches!(judged([NEW, Reply::None, NOT_JOINED, NOT_JOINED]), Err(Refusal::Stops(_)));
-        assert_eq!(judged([NEW, NEW, Reply::Older, Reply::Older]), Ok(()));
     }
 
     #[test]

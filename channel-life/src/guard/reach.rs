@@ -9,9 +9,8 @@ use blockcutter::update_rule::consenters::name;
 use fabric_channel::{ChannelConfig, Consenter};
 use mod_smart::{ReplicaId, View, Voters};
 
-use super::certifying::check_without;
-use super::{Known, Refusal};
-use crate::trial::{can_begin, founders};
+use super::Refusal;
+use crate::trial::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,34 +70,6 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sight
     judge(sightings, |sightings| {
         check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
     })
-}
-
-/// Checks a move that gets no trial, as when a member runs an earlier release. The consenters in reach must also be
-/// able to certify blocks. On type BFT a new node shows only its TLS key here, so blocks must not need its signature.
-///
-/// # Errors
-/// The consenters that are missing, and the remedy.
-pub fn check_untried(
-    view: &View,
-    (current, next): (&ChannelConfig, &ChannelConfig),
-    known: Known<'_>,
-    sightings: &[(&Consenter, Sighting)],
-) -> Result<(), Refusal> {
-    check_move(view, Voters::NONE, sightings)?;
-    // A change to type BFT pins other keys of the same nodes, and has a check of its own.
-    let is_bft = current.consenters().iter().chain(next.consenters()).all(|it| it.identity.is_some());
-    let staying = founders(current, next);
-    let check_signers = |sightings: &[(&Consenter, Sighting)], unchecked: Option<&'static str>| {
-        let absent = view.replicas().zip(sightings).filter_map(|(member, (it, seen))| {
-            let unchecked = unchecked.filter(|_| is_bft && !staying.contains(member));
-            Some((it.id, name(it) + seen.absence_from_move().or(unchecked)?))
-        });
-        let (ids, reasons): (Vec<u32>, Vec<String>) = absent.unzip();
-        check_without(next, known, &ids, &reasons)
-    };
-    // A broken connection also looks like an earlier release, so an unchecked key leaves the refusal undecided.
-    check_signers(sightings, Some(UNCHECKED_KEY))
-        .map_err(|why| Refusal::new(why, check_signers(&at_best(sightings), None).is_ok()))
 }
 
 /// Checks an update that gives members of the group `view` other addresses or TLS keys. An unchanged node that is
@@ -199,9 +170,6 @@ impl Sighting {
         Self { handshake: Handshake::NamedKey, session, ..self }
     }
 }
-
-const UNCHECKED_KEY: &str = " (its enrolment key cannot be checked beside an earlier release: upgrade all nodes first, or \
-                             bring in one new key at a time while all other consenters run)";
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -117,15 +117,14 @@ pub(super) fn of_update(now: &ValidatedConsenters<'_>, then: &ValidatedConsenter
     warnings
 }
 
-/// Warns if blocks will need a new consenter's signature. Only the nodes can check that the new node has its key, and
-/// they cannot always while a member runs an earlier release.
+/// Warns if blocks will need a new consenter's signature. Only the nodes can check that the new node has its key.
 fn needed_newcomers(now: &ValidatedConsenters<'_>, then: &ValidatedConsenters<'_>) -> Option<String> {
     let newcomers: Vec<u32> =
         then.members.iter().filter(|it| !now.has(it.consenter)).map(|it| it.consenter.id).collect();
     (now.is_bft() == then.is_bft() && then.needs(&newcomers)).then(|| {
         format!(
             "no block is valid without the new {}, so a node must run with that key and a valid certificate before the \
-             update is sent. No update can correct a wrong key, and beside an earlier release the nodes may overlook one",
+             update is sent. No update can correct a wrong key",
             name_consenters(&newcomers)
         )
     })

@@ -45,8 +45,7 @@ impl Lookout<'_> {
     }
 
     /// # Errors
-    /// The group that this update leads to is not seen to decide and to certify. Beside an earlier release, too few of
-    /// its members are found for that.
+    /// The group that this update leads to is not seen to decide and to certify.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -65,9 +64,6 @@ impl Lookout<'_> {
         let (signers, settings) =
             (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
         let known = Known { signers: &signers, settings: &settings };
-        if census.has_older() {
-            return reach::check_untried(view, (current, next), known, &sightings);
-        }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
@@ -101,11 +97,7 @@ impl Lookout<'_> {
             }
             _ => return (Reply::None, None),
         };
-        match trial::inquire(route, coming, next.channel_id()).await {
-            // No earlier release has this level, so a faulty member cannot skip the trial in this way.
-            (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
-            answer => answer,
-        }
+        trial::inquire(route, coming, next.channel_id()).await
     }
 
     async fn look_for_all<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, Sighting)> {

@@ -45,10 +45,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
             }
             Route::Own(connect) => Line::over(connect()),
         };
-        Some(match line.exchange(&inquiry.encode()).await {
-            Some(answer) => (Reply::Standing(Standing::decode(answer).ok()?), Some(line)),
-            None => (Reply::Older, None),
-        })
+        let standing = Standing::decode(line.exchange(&inquiry.encode()).await?).ok()?;
+        Some((Reply::Standing(standing), Some(line)))
     };
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }

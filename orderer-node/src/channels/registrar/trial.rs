@@ -82,7 +82,7 @@ impl Registrar {
         let lane = self.0.held(&inquiry.channel).and_then(|(config, _)| self.0.lanes.of(caller, &config));
         let standing = aside(async { self.0.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
-            // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
+            // An empty answer counts as none. A node of 0.3.0 would take a closed connection for a member that votes.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };

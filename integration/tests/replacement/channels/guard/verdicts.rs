@@ -5,7 +5,6 @@ use std::time::SystemTime;
 
 use blockcutter::update_rule::Signers;
 use bytes::Bytes;
-use channel_life::guard::reach::{Handshake, Session, Sighting, check_untried};
 use channel_life::guard::{self, Authors, Known, Refusal};
 use channel_life::trial::{Census, Outcome, Reply, Standing, check_outcomes};
 use fabric_channel::authoring::edit::{
@@ -444,8 +443,6 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
     let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), 4).unwrap();
     let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
     let passed = || Some(Outcome(Ok(())));
-    let well = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
-    let with_old_key = Sighting { is_unchanged: false, session: Session::OtherSigningKey, ..well };
     for (next, is_needed) in [
         (revoking(&bft, &[]), false),
         (revoking(&bft, &[1]), true),
@@ -454,15 +451,10 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
     ] {
         let tried =
             |last| check_outcomes(&view, &next, known, &[passed(), passed(), passed(), last], SystemTime::UNIX_EPOCH);
-        let seen = |last| {
-            let sightings: Vec<_> = next.consenters().iter().zip([well, well, well, last]).collect();
-            check_untried(&view, (&next, &next), known, &sightings)
-        };
-        assert_eq!((tried(passed()), seen(well)), (Ok(()), Ok(())));
+        assert_eq!(tried(passed()), Ok(()));
         for (verdict, reason) in [
             (tried(None), "7004: no answer"),
             (tried(Some(Outcome(Err(Refusal::Undecided("no disk".to_owned()))))), "7004: no disk"),
-            (seen(with_old_key), "7004 (its node has another enrolment key)"),
         ] {
             assert_eq!(
                 verdict.err().map(|why| why.to_string().contains(reason)),
@@ -471,43 +463,6 @@ fn a_move_may_do_without_a_consenter_that_has_not_shown_its_key_only_if_the_othe
             );
         }
     }
-}
-
-#[test]
-fn a_move_without_a_trial_does_not_count_on_the_enrolment_key_of_a_newcomer() {
-    let (bft, raft) = (Model::new(Kind::Bft), Model::new(Kind::Raft));
-    let known = Known { signers: &Signers::default(), settings: &GroupSettings::default() };
-    let well = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
-    let down = Sighting { handshake: Handshake::None, session: Session::None, ..well };
-    let new = Sighting { is_unchanged: false, session: Session::None, ..well };
-    let judged = |current: &ChannelConfig, next: &ChannelConfig, seen: &[Sighting]| {
-        let view = mod_smart::View::flat(mod_smart::GroupId([1; 32]), seen.len()).unwrap();
-        let sightings: Vec<_> = next.consenters().iter().zip(seen.iter().copied()).collect();
-        check_untried(&view, (current, next), known, &sightings)
-    };
-    for (before, after, seen, is_refused) in [
-        (1, 2, &[well, new][..], true),
-        (2, 3, &[well, well, new][..], false),
-        (2, 4, &[well, well, new, new][..], true),
-        (3, 4, &[well, well, well, new][..], false),
-        (3, 4, &[well, well, down, new][..], true),
-    ] {
-        let verdict = judged(&with_first(&bft, before), &with_first(&bft, after), seen);
-        let reason = format!("700{after} (its enrolment key cannot be checked beside an earlier release: upgrade");
-        assert_eq!(verdict.err().map(|why| why.to_string().contains(&reason)), is_refused.then_some(true), "{seen:?}");
-    }
-    let by_tls_keys = judged(&with_first(&raft, 2), &raft.config, &[well, well, new, new]);
-    assert_eq!(by_tls_keys, Ok(()), "etcdraft names no enrolment keys");
-    assert_eq!(judged(&bft.edited(make_raft), &bft.config, &[new; 4]), Ok(()), "a change of the type");
-}
-
-/// The configuration with only so many of its consenters.
-fn with_first(model: &Model, count: u32) -> ChannelConfig {
-    model.edited(|tree| {
-        for id in (count + 1..=4).rev() {
-            remove_consenter(tree, &ConsenterSelector::Id(id)).unwrap();
-        }
-    })
 }
 
 /// The etcdraft configuration with other TLS certificates for the last consenter.

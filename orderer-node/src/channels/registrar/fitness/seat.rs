@@ -5,7 +5,6 @@
 //! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
 
 use std::fmt;
-use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -162,8 +161,7 @@ impl TlsKeys {
         let vouching = enrolment_key_of(&seat.consenter);
         let Ok(mut stream) = self.dial(address, key, vouching.as_ref()).await else { return false };
         let is_sent = stream.write_all(frame).await.is_ok() && stream.flush().await.is_ok();
-        // An earlier release closes the connection.
-        is_sent && stream.read_u8().await.err().is_none_or(|error| error.kind() == ErrorKind::UnexpectedEof)
+        is_sent && stream.read_u8().await.is_ok()
     }
 
     async fn dial(
