@@ -490,8 +490,7 @@ impl Submit for FrontendHandle {
             let directory = running.directory.upgrade();
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
-            let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
-            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node, level };
+            let lookout = Lookout { group, nodes, directory: &directory, identity, own_node: running.own_node.get() };
             let checked = match running.subscriptions.channel(&channel).filter(|_| !group.is_of(&next)) {
                 Some(served) => lookout.try_move(&served, &next, &update).await,
                 None => lookout.check(&next).await,

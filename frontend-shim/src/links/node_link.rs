@@ -159,9 +159,6 @@ impl NodeLink {
         let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_3).await?;
         let (protocol, renewed) = (stream.get_ref().1.alpn_protocol(), self.next_renewal());
         let takes_control_messages = matches!(protocol, Some(ALPN_FRONTEND_2 | ALPN_FRONTEND_3));
-        if !takes_control_messages {
-            self.node.note_release(Level::FIRST);
-        }
         let binding = ConnectionBinding::of(stream.get_ref().1).filter(|_| protocol == Some(ALPN_FRONTEND_3));
         if let Some(binding) = binding {
             hello.proof = self.prove(Statement::new(binding, &hello.credential.certificate)).await;
@@ -282,12 +279,7 @@ impl NodeLink {
     async fn on_frame(&self, frame: Frame) -> Result<(), LinkError> {
         match frame.kind {
             RELEASE_NOTICE => {
-                let release_message = Notice::decode(frame.payload)?;
-                self.subscriptions.on_level(&self.node, release_message.level);
-                self.node.note_release(release_message.highest);
-                if self.node.is_of_earlier_release() {
-                    self.subscriptions.expect_no_report(&self.node);
-                }
+                self.subscriptions.on_level(&self.node, Notice::decode(frame.payload)?.level);
             }
             FrontendReport::KIND => {
                 let report = FrontendReport::decode(frame.payload)?;

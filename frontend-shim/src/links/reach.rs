@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use blockcutter::Level;
 use channel_life::guard::reach::{self, Handshake, Session, Sighting};
 use channel_life::guard::{Known, Refusal};
 use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
@@ -29,7 +28,6 @@ pub(crate) struct Lookout<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) identity: &'a TlsIdentity,
     pub(crate) own_node: Option<&'a OwnNode>,
-    pub(crate) level: Level,
 }
 
 impl Lookout<'_> {
@@ -120,10 +118,7 @@ impl Lookout<'_> {
         // A node may have replaced the keys that the channel names, but those that an update brings must be its own.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
-        // At this level only a faulty member can say that it runs an earlier release.
-        let all_take_delegates =
-            self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
-        let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
+        let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys);
         // Many a node cannot reach its own public address.
         let is_in_place = self.is_at(node.replica, &contact);
         let is_own = node.is_in_process() && is_in_place;
@@ -134,7 +129,7 @@ impl Lookout<'_> {
             _ if !node.is_connected() => Session::None,
             _ if vouching.is_some() => Session::Stands,
             Some(key) if key != *contact.client_key.der() => Session::OtherClientKey,
-            None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
+            None if answers => Session::UnknownClientKey,
             _ => Session::Stands,
         };
         // Its session may just be opening and its report on the way, as after a crash or a move.

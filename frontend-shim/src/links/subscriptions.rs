@@ -239,11 +239,6 @@ impl Subscriptions {
         }
     }
 
-    /// The level that enough nodes report as in force.
-    pub(crate) fn level_in_force(&self) -> Level {
-        self.level(&self.lock())
-    }
-
     /// One of its channels.
     pub(crate) fn channel(&self, id: &ChannelId) -> Option<Arc<Channel>> {
         Some(Arc::clone(self.lock().inboxes.get(id)?.channel()))

@@ -54,19 +54,6 @@ async fn a_node_whose_unnamed_tls_certificate_has_ended_still_takes_envelopes() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn below_level_5_an_unnamed_tls_key_is_missed_while_a_member_may_have_gone_back() {
-    let mut orderers = Orderers::prepare_with_spare_keys(5).await;
-    orderers.set(1..=4, "ORDERER_BFT_ORDERING_LEVEL", "4");
-    renew_tls_key(&orderers.keys, 1);
-    orderers.start_and_join(&[1, 2, 3, 4]).await;
-    for id in 1..=4 {
-        orderers.wait_until_ready(id).await;
-    }
-    orderers.kill(3);
-    assert_eq!(orderers.wait_for_page(1, "/readyz?all", "nodes of earlier releases").await, 503);
-}
-
-#[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
 async fn an_unnamed_tls_key_stays_fine_when_a_channel_of_level_5_moves_without_a_member() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;

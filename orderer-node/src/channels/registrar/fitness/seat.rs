@@ -93,12 +93,15 @@ impl TlsKeys {
     }
 
     /// Does this consenter's enrolment key stand in for its TLS keys?
-    pub(in crate::channels::registrar) fn is_vouched_for(&self, us: &Consenter) -> bool {
+    fn is_vouched_for(&self, us: &Consenter) -> bool {
         us.identity.is_some() && self.client.delegated().is_some()
     }
 
-    /// Which TLS key of this node is not the one that the configuration gives it, if any.
+    /// Which TLS key of this node is not the one that the configuration gives it, if that keeps the node from linking.
     pub(in crate::channels::registrar) fn mismatch(&self, us: &Consenter) -> Option<String> {
+        if self.is_vouched_for(us) {
+            return None;
+        }
         let differs = |key: &Option<Spki>, named: &Certificate| key.is_some() && !is_key_of(key, named);
         let (what, setting) = if differs(&self.server_key, &us.server_tls_cert) {
             ("server", SERVER_CERTIFICATE)
@@ -107,9 +110,8 @@ impl TlsKeys {
         } else {
             return None;
         };
-        let who = if self.is_vouched_for(us) { "nodes of earlier releases" } else { "the others" };
         Some(format!(
-            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so {who} \
+            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so the others \
              refuse its new links: correct {setting} and restart it, or name its certificate in a config update",
             us.id
         ))

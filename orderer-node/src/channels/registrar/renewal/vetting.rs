@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use blockcutter::Level;
 use fabric_channel::{Certificate, ChannelConfig, Consenter};
 use frontend_shim::identity::signing::SigningIdentity;
 use rustls::client::verify_server_name;
@@ -20,8 +19,8 @@ type Change<'a> = (&'a Certificate, &'a Certificate);
 /// A channel of this process.
 struct Joined {
     config: Arc<ChannelConfig>,
-    /// Set if this node orders it.
-    level: Option<Level>,
+    /// Whether this node is a consenter of the channel.
+    is_ordered: bool,
 }
 
 impl Inner {
@@ -50,12 +49,12 @@ impl Inner {
             return Err("a frontend, or a node that serves a followed channel, shows it to nodes only after a restart"
                 .to_owned());
         }
-        self.channels_with_levels().iter().try_for_each(|Joined { config, level }| {
+        self.joined_channels().iter().try_for_each(|Joined { config, is_ordered }| {
             let checked = match credential {
                 Credential::Enrolment(msp) => {
                     let old = msp.identity().current();
                     let new = SigningIdentity::new(old.msp_id(), new.clone(), Arc::clone(old.key()));
-                    self.keys.check_renewal((&old, &new), config, level.is_some())
+                    self.keys.check_renewal((&old, &new), config, *is_ordered)
                 }
                 Credential::Tls(Audience::Http(_), _) => Ok(()),
                 Credential::Tls(audience, identity) => {
@@ -65,9 +64,9 @@ impl Inner {
                         .and_then(
                             |()| if *audience == Audience::Dialled { Ok(()) } else { check_names(change, config) },
                         )
-                        .and_then(
-                            |()| if links_depend_on_it { check_new_key(config, *level, is_delegated) } else { Ok(()) },
-                        )
+                        .and_then(|()| {
+                            if links_depend_on_it { check_new_key(config, *is_ordered, is_delegated) } else { Ok(()) }
+                        })
                 }
             };
             checked.map_err(|why| format!("channel {}: {why}", config.channel_id()))
@@ -84,21 +83,19 @@ impl Inner {
         }
     }
 
-    fn channels_with_levels(&self) -> Vec<Joined> {
+    fn joined_channels(&self) -> Vec<Joined> {
         let (mut ordered, mut all) = (Vec::new(), Vec::new());
         for entry in self.entries().values() {
             match entry {
                 Entry::Consenter { channel, .. } => ordered.push(Arc::clone(channel)),
                 Entry::Follower { following, .. } => {
-                    all.push(Joined { config: Arc::clone(&following.progress.config.borrow()), level: None });
+                    all.push(Joined { config: Arc::clone(&following.progress.config.borrow()), is_ordered: false });
                 }
                 _ => {}
             }
         }
         // The newest configuration may have to be read from the ledger.
-        all.extend(
-            ordered.iter().map(|it| Joined { config: it.newest_config(), level: Some(it.served.level().in_force()) }),
-        );
+        all.extend(ordered.iter().map(|it| Joined { config: it.newest_config(), is_ordered: true }));
         all
     }
 }
@@ -176,11 +173,11 @@ pub(super) fn is_valid_for(certificate: &Certificate, address: &str) -> bool {
 }
 
 /// Groups that run keep the key with which they began, and fall back on the delegate of the enrolment key.
-fn check_new_key(config: &ChannelConfig, level: Option<Level>, is_delegated: bool) -> Result<(), String> {
+fn check_new_key(config: &ChannelConfig, is_ordered: bool, is_delegated: bool) -> Result<(), String> {
     let why = if config.consenters().iter().any(|consenter| consenter.identity.is_none()) {
         "type etcdraft knows a consenter by that key, so name it in a config update first".to_owned()
-    } else if level.is_some_and(|level| level < Level::GUARDED || !is_delegated) {
-        format!("below level {} other nodes may not accept it", Level::GUARDED)
+    } else if is_ordered && !is_delegated {
+        "the enrolment key could not vouch for a TLS key when this node started".to_owned()
     } else {
         return Ok(());
     };

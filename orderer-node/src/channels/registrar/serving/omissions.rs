@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use blockcutter::Level;
 use blockcutter::update_rule::Signers;
 use channel_life::guard;
 use channel_life::serving::Presence;
@@ -133,23 +132,14 @@ impl Inner {
 
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
-        let (open, presences) = (host.validator.open_channels(), hosted.presences());
-        // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
-        let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
-            || host.validator.level() >= Level::GUARDED;
-        // But none can go back in a channel that has had this level, so there only a newcomer may be of such a release.
-        let none_seems_older =
-            presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_) | Presence::Away(None)));
+        let open = host.validator.open_channels();
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
-                let has_had_level = none_seems_older && channel.served.level().carried() >= Level::GUARDED;
-                let is_vouched_for = self.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
-                let link_fault = self.link_fault(us).filter(|_| !is_vouched_for);
                 let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
                 let distrust = || self.distrust_of_peers(config, us).or_else(|| self.lost_authority(config, us));
-                let fault = link_fault.or_else(distrust).or_else(outgrown);
+                let fault = self.link_fault(us).or_else(distrust).or_else(outgrown);
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             (hosted.orders_for_others(id) && !self.entries().contains_key(id))
