@@ -46,7 +46,7 @@ pub enum Holders {
     Nobody,
     /// No reporting member holds such a chain, but some members are away.
     Unknown,
-    /// A member holds such a chain, or runs a release that does not say.
+    /// A member holds such a chain.
     Somebody,
 }
 
@@ -67,7 +67,6 @@ impl Holders {
     /// Sums up what the other members report about `channel`.
     pub fn among(others: impl IntoIterator<Item = Presence>, channel: &fabric_proto::ChannelId) -> Self {
         let of = |presence| match presence {
-            Presence::Linked => Self::Somebody,
             Presence::Reporting(report) if report.channels.contains(channel) => Self::Somebody,
             // A node that has just started has not looked at its channels yet.
             Presence::Reporting(report) if !report.signer.is_empty() => Self::Nobody,

@@ -96,7 +96,7 @@ impl Leaver<'_> {
         // A later block shows that the new group works.
         let has_gone_on = self.height > self.last + 1;
         let is_done = |presence: &Presence| match presence {
-            Presence::Away(_) | Presence::Linked => has_gone_on,
+            Presence::Away(_) => has_gone_on,
             Presence::Reporting(report) => {
                 let (signs, tip) = (report.channels.contains(self.channel), report.samples_of(self.channel).first());
                 let has_last = tip.is_some_and(|tip| tip.number >= self.last);

@@ -287,11 +287,10 @@ impl Group {
         self.linked_with(|_| true)
     }
 
-    /// The linked members whose report `is_wanted` accepts, and the linked members that send no reports.
+    /// The linked members whose report `is_wanted` accepts.
     fn linked_with(&self, is_wanted: impl Fn(&MemberReport) -> bool) -> Voters {
         let counts = |presence: &Presence| match presence {
             Presence::Away(_) => false,
-            Presence::Linked => true,
             Presence::Reporting(report) => is_wanted(report),
         };
         let members = self.view.replicas().zip(&self.members);
@@ -310,7 +309,7 @@ impl Group {
     pub(super) fn report(&self, replica: ReplicaId) -> Option<&MemberReport> {
         match &self.members.get(replica.index())?.presence {
             Presence::Reporting(report) => Some(report),
-            Presence::Away(_) | Presence::Linked => None,
+            Presence::Away(_) => None,
         }
     }
 

@@ -137,8 +137,6 @@ pub struct Member {
 pub enum Presence {
     /// The member is not linked in both directions, or has said nothing yet. Holds its reason if it refuses the link.
     Away(Option<String>),
-    /// The member is linked, and runs a release that sends no reports. It counts as voting and signing.
-    Linked,
     /// The member is linked, and this is its latest report.
     Reporting(Arc<MemberReport>),
 }
@@ -204,7 +202,7 @@ pub enum Claim {
     OtherChain,
     /// The member's current height.
     Has(u64),
-    /// The member's height when the session began. Earlier releases report no later heights.
+    /// The member's height when the session began. The member reports no later heights in this session.
     Had(u64),
 }
 

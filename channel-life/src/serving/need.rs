@@ -45,9 +45,9 @@ impl OtherMembers {
                     !lag.is_behind(now, goal.0, report.delivered.0)
                 }
                 // A member that returns has to show again that it keeps up.
-                presence => {
+                _ => {
                     *lag = Lag::default();
-                    matches!(presence, Presence::Linked)
+                    false
                 }
             };
             if works && replica != group.me {

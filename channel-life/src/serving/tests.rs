@@ -327,16 +327,8 @@ fn a_node_that_does_not_serve_promises_nothing_about_its_stop() {
 }
 
 #[test]
-fn members_of_an_earlier_release_count_as_voting_and_signing() {
+fn a_starting_node_serves_only_when_it_has_caught_up() {
     let mut world = World::starting();
-    world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);
-    assert_eq!(world.after(0), "serving");
-}
-
-#[test]
-fn a_node_among_members_of_an_earlier_release_serves_only_when_it_has_caught_up() {
-    let mut world = World::starting();
-    world.group.members[1..].iter_mut().for_each(|member| member.presence = Presence::Linked);
     world.group.believed = InstanceId(30);
     assert_eq!(world.after(1), "waiting behind");
     (world.group.delivered, world.group.executed) = (InstanceId(30), InstanceId(30));

@@ -115,7 +115,6 @@ impl NodeKeyring {
 
 impl Announcements for NodeKeyring {
     fn notices(&self, me: ReplicaId) -> Vec<Bytes> {
-        // The report goes first: who hears another control message before it takes the sender for an earlier release.
         [self.reports.frame()].into_iter().chain(self.levels.frames_of(me)).collect()
     }
 

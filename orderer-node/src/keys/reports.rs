@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use channel_life::report::{FrontendReport, MemberReport};
@@ -21,16 +20,10 @@ pub(crate) struct Reports {
     /// Raised when the others must have the own report at once.
     urgent: watch::Sender<u64>,
     for_frontends: watch::Sender<Arc<FrontendReport>>,
-    heard: Mutex<BTreeMap<ReplicaId, Heard>>,
+    /// The latest report over the present or last link of each member.
+    heard: Mutex<BTreeMap<ReplicaId, Arc<MemberReport>>>,
     /// The last instance executed; `u64::MAX` while the state is as it was restored.
     executed: AtomicU64,
-}
-
-/// What has come over the present link of a member.
-#[derive(Debug)]
-enum Heard {
-    NothingSince(Instant),
-    Report(Arc<MemberReport>),
 }
 
 impl Reports {
@@ -76,21 +69,12 @@ impl Reports {
 
     /// What is known of a member that is linked.
     pub(crate) fn presence(&self, member: ReplicaId) -> Presence {
-        match self.heard().get(&member) {
-            Some(Heard::Report(report)) => Presence::Reporting(Arc::clone(report)),
-            Some(Heard::NothingSince(since)) if since.elapsed() > FIRST_REPORT_WITHIN => Presence::Linked,
-            Some(Heard::NothingSince(_)) | None => Presence::Away(None),
-        }
+        self.heard().get(&member).cloned().map_or(Presence::Away(None), Presence::Reporting)
     }
 
     /// The latest report of each member that has sent one over its present or last link.
     pub(crate) fn all(&self, me: ReplicaId) -> Vec<(ReplicaId, Arc<MemberReport>)> {
-        let heard = self.heard();
-        let others = heard.iter().filter_map(|(member, heard)| match heard {
-            Heard::Report(report) => Some((*member, Arc::clone(report))),
-            Heard::NothingSince(_) => None,
-        });
-        others.chain([(me, self.own())]).collect()
+        self.heard().clone().into_iter().chain([(me, self.own())]).collect()
     }
 
     /// None after a restore, which brings the state to where the replica is.
@@ -108,21 +92,18 @@ impl Reports {
     }
 
     pub(super) fn on_link(&self, member: ReplicaId) {
-        self.heard().insert(member, Heard::NothingSince(Instant::now()));
+        self.heard().remove(&member);
     }
 
     pub(super) fn on_control_message(&self, member: ReplicaId, kind: u8, payload: &Bytes) -> Result<(), CodecError> {
         if kind == MemberReport::KIND {
             let report = Arc::new(MemberReport::decode(payload.clone())?);
-            self.heard().insert(member, Heard::Report(report));
+            self.heard().insert(member, report);
         }
         Ok(())
     }
 
-    fn heard(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Heard>> {
+    fn heard(&self) -> MutexGuard<'_, BTreeMap<ReplicaId, Arc<MemberReport>>> {
         self.heard.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
-
-/// A member that has sent no report by then runs an earlier release, and has told the replica how far it is.
-const FIRST_REPORT_WITHIN: Duration = Duration::from_secs(1);

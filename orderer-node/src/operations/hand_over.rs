@@ -122,7 +122,7 @@ fn unfitness(presence: &Presence) -> Option<&'static str> {
     match presence {
         Presence::Away(_) => Some("is not linked"),
         Presence::Reporting(report) if !report.votes => Some("does not vote"),
-        Presence::Reporting(_) | Presence::Linked => None,
+        Presence::Reporting(_) => None,
     }
 }
 
