@@ -40,12 +40,12 @@ impl Execution<'_> {
         };
         for command in commands {
             let (at, digests) = (self.at, digests.split_off(..command.ordinary_envelopes().len()).unwrap_or_default());
-            match self.ordering.closings.localise(command) {
+            match self.ordering.closings.subtract_base(command) {
                 Ok(command @ (Command::Envelopes { .. } | Command::CutAfterTimeout { .. })) => {
-                    self.ordering.on_command(at, client, (command, digests), self.out, note);
+                    self.ordering.on_command(at, client, command, digests, self.out, note);
                 }
                 Ok(command) => {
-                    self.at_whole_tips(|ordering, out| ordering.on_command(at, client, (command, digests), out, note));
+                    self.after_linking(|ordering, out| ordering.on_command(at, client, command, digests, out, note));
                 }
                 Err(channel) => skip(self.out, channel, SkipReason::ChannelNotOpen),
             }
@@ -66,7 +66,7 @@ impl Execution<'_> {
         self.link(hashes);
     }
 
-    fn at_whole_tips(&mut self, execute: impl FnOnce(&mut Ordering, &mut Vec<Output>)) {
+    fn after_linking(&mut self, execute: impl FnOnce(&mut Ordering, &mut Vec<Output>)) {
         self.link(&[]);
         execute(self.ordering, self.out);
         self.linked = self.out.len();

@@ -7,7 +7,7 @@ use fabric_channel::config_tree::{ConfigTree, Group};
 
 use crate::display::{Report, line};
 
-/// Names every element that has another version than the update supposes; nothing if there is none.
+/// Lists every element whose version is not the one that the update expects. Prints nothing if there is none.
 pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report: &mut Report) {
     let present = current.root.as_ref().map(versions).unwrap_or_default();
     let read = versions(update.read_set());
@@ -34,7 +34,7 @@ pub(super) fn describe_stale(current: &ConfigTree, update: &SignedUpdate, report
     }
 }
 
-/// The version of each element, under its kind and path.
+/// The version of each element of a configuration tree, keyed by the element's kind and path.
 fn versions(root: &Group) -> BTreeMap<String, u64> {
     let mut found = BTreeMap::new();
     collect("/Channel", root, &mut found);

@@ -96,10 +96,11 @@ impl Order {
 /// Why an envelope was not accepted, or why its outcome is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
-    /// Too much is waiting here or at the nodes.
+    /// Too many envelopes are waiting, in this frontend or at the nodes.
     #[error("the ordering service is overloaded, try again later")]
     Overloaded,
-    /// Not connected to enough nodes that order this channel, or they keep ignoring the requests for it.
+    /// The frontend is not connected to enough nodes that order this channel, or they keep ignoring its requests for
+    /// the channel.
     #[error("not connected to enough nodes of this channel, or they do not take the requests for it")]
     NotOpen,
     /// No confirmation came in time; the envelope may still be ordered.

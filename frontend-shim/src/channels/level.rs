@@ -15,8 +15,8 @@ pub struct ChannelLevel {
     executed: AtomicU16,
     /// The level that the nodes of the channel's present group report.
     reported: AtomicU16,
-    /// The highest level that the nodes of any of the channel's groups have reported. It stands in for `carried`, which
-    /// a standalone frontend lacks.
+    /// The highest level that the nodes of any of the channel's groups have reported. A standalone frontend uses it
+    /// instead of `carried`, which only a node knows.
     highest_reported: AtomicU16,
 }
 

@@ -33,7 +33,7 @@ pub struct SigningKey {
 
 enum Private {
     File(FileKey),
-    /// With the same key from a file, if that is still there.
+    /// A key in a token, and the same key from a file if that file still exists.
     Token(TokenKey, Option<FileKey>),
 }
 
@@ -42,16 +42,11 @@ enum Private {
 pub enum SigningKeyError {
     /// The file cannot be read.
     #[error("cannot read {}: {source}", path.display())]
-    Unreadable {
-        /// The path of the key file.
-        path: PathBuf,
-        /// The operating system's error.
-        source: std::io::Error,
-    },
-    /// No private key.
+    Unreadable { path: PathBuf, source: std::io::Error },
+    /// The input holds no private key.
     #[error("no private key in PEM or DER")]
     NotPem,
-    /// A private key of another kind.
+    /// The private key is of an unsupported kind.
     #[error("the private key is not ECDSA on P-256, P-384 or P-521, nor Ed25519, nor RSA of 2048 to 8192 bits")]
     Kind,
     /// A private key that is damaged or needs a password.
@@ -61,9 +56,6 @@ pub enum SigningKeyError {
 
 impl SigningKey {
     /// Reads the first private key of a file.
-    ///
-    /// # Errors
-    /// The file cannot be read, or holds no such key.
     pub fn load(path: &Path) -> Result<Self, SigningKeyError> {
         Self::from_pem(&read(path)?)
     }
@@ -80,7 +72,7 @@ impl SigningKey {
     /// Reads the first private key in the bytes of a file: PKCS#8, SEC 1 or PKCS#1, in PEM or DER.
     ///
     /// # Errors
-    /// There is none, or it is of a kind that cannot sign here.
+    /// The bytes hold no private key, or one of a kind that cannot sign here.
     pub fn from_pem(pem: &[u8]) -> Result<Self, SigningKeyError> {
         Ok(Self::all_in(pem)?.swap_remove(0))
     }
@@ -108,24 +100,23 @@ impl SigningKey {
         Self { private: Private::Token(key, file), spki_der: spki_der.to_vec(), msp_dir: None }
     }
 
-    /// Names the folder of the local MSP, which keeps the secrets that the key's token cannot.
+    /// Sets the folder of the local MSP. Secrets that the key's token cannot store are kept there.
     #[must_use]
     pub fn with_msp_dir(mut self, dir: &Path) -> Self {
         self.msp_dir = Some(dir.to_owned());
         self
     }
 
-    /// What [`Self::with_msp_dir`] has named.
+    /// The folder of the local MSP, if [`Self::with_msp_dir`] has set it.
     #[must_use]
     pub fn msp_dir(&self) -> Option<&Path> {
         self.msp_dir.as_deref()
     }
 
     /// Signs a message. A key from a file cannot fail. A token can, and then the signature is empty: use
-    /// [`Self::try_sign`] where the key may be in one.
+    /// [`Self::try_sign`] where the key may be in a token.
     ///
-    /// # Panics
-    /// The system has no randomness or no memory left.
+    /// # Panics The system has no randomness or no memory left.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.try_sign(message).unwrap_or_default()
@@ -147,9 +138,6 @@ impl SigningKey {
 
     /// The secret that belongs to this key under a label. It is the same at every start once [`Self::keep_secret`] has
     /// succeeded. A token blocks the thread.
-    ///
-    /// # Errors
-    /// The token fails.
     pub fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
         match &self.private {
             Private::File(key) => Ok(Secret { value: key.secret(label), origin: SecretSource::Kept }),
@@ -162,7 +150,7 @@ impl SigningKey {
         }
     }
 
-    /// The secret that this key has as a file, if there is one. A token may keep another.
+    /// The secret derived from this key's file, if there is such a file. A token may keep a different secret.
     #[must_use]
     pub fn secret_of_file(&self, label: &[u8]) -> Option<[u8; 32]> {
         match &self.private {
@@ -174,12 +162,12 @@ impl SigningKey {
     /// Makes sure that [`Self::secret`] gives this secret from now on. A token blocks the thread.
     ///
     /// # Errors
-    /// The token can neither derive nor store it.
+    /// The token can neither derive nor store the secret.
     pub fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
         self.token().map_or(Ok(()), |key| key.keep_secret(label, secret))
     }
 
-    /// The token that holds it, if any.
+    /// The token that holds this key, if any.
     #[must_use]
     pub const fn token(&self) -> Option<&TokenKey> {
         match &self.private {
@@ -194,13 +182,13 @@ impl SigningKey {
         &self.spki_der
     }
 
-    /// Is this the private key of that certificate?
+    /// Whether this is the private key of `certificate`.
     #[must_use]
     pub fn is_key_of(&self, certificate: &Certificate) -> bool {
         certificate.spki_der() == &self.spki_der[..]
     }
 
-    /// The key pair itself.
+    /// The ECDSA key pair, for direct use with the crypto library.
     ///
     /// # Panics
     /// The key is not an ECDSA key from a file.
@@ -252,7 +240,7 @@ pub struct SigningIdentity {
 }
 
 impl SigningIdentity {
-    /// The identity of the owner of a certificate, in its sanitised form, that belongs to this MSP.
+    /// Makes the identity of a certificate's owner in the MSP `msp_id`. The certificate must be in its sanitised form.
     #[must_use]
     pub fn new(msp_id: &str, certificate: Certificate, key: Arc<SigningKey>) -> Self {
         let serialised = fabric_channel::serialise(msp_id, certificate.to_pem().as_bytes());
@@ -266,30 +254,27 @@ impl SigningIdentity {
         self.current.send_replace((certificate, serialised));
     }
 
-    /// The identity as it was last renewed. A value never changes.
+    /// A copy of the identity with its newest certificate. The certificate of an existing copy never changes.
     #[must_use]
     pub fn current(&self) -> Self {
         let (certificate, serialised) = self.current.borrow().clone();
         Self { certificate, serialised, ..self.clone() }
     }
 
-    /// Changes at each renewal.
+    /// A receiver that is notified at each renewal of the certificate.
     #[must_use]
     pub fn watch_renewals(&self) -> watch::Receiver<impl Send + Sync + use<>> {
         self.current.subscribe()
     }
 
-    /// Signs a message; see [`SigningKey::sign`].
+    /// Signs a message. The signature is empty if the key's token fails; see [`SigningKey::sign`].
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.key.sign(message)
     }
 
-    /// Signs a block, and spares a frontend in this process its verification. That frontend still verifies what a
-    /// token has signed, or a key that is not the certificate's.
-    ///
-    /// # Errors
-    /// The token fails.
+    /// Signs a block, and records the signature so that a frontend in this process need not verify it. Signatures by a
+    /// token, or by a key that is not the certificate's, are still verified.
     pub fn sign_block(&self, preimage: &[u8]) -> Result<Vec<u8>, TokenError> {
         let signature = self.key.try_sign(preimage)?;
         if self.key.token().is_none() && self.key.is_key_of(&self.certificate) {
@@ -305,19 +290,17 @@ impl SigningIdentity {
         &self.serialised
     }
 
-    /// The MSP it belongs to.
     #[must_use]
     pub fn msp_id(&self) -> &str {
         &self.msp_id
     }
 
-    /// Its certificate, sanitised.
+    /// The identity's certificate, in its sanitised form.
     #[must_use]
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate
     }
 
-    /// Its private key.
     #[must_use]
     pub const fn key(&self) -> &Arc<SigningKey> {
         &self.key

@@ -1,7 +1,7 @@
 //! Hands a frontend's sealed requests to the node in its own process, which then neither copies nor hashes them.
 //!
-//! Their session carries only a reference, in the form of an abridged request. If the request is no longer here when
-//! that arrives, the node refuses it as usual and is sent the bytes.
+//! The session between the two carries only a reference, in the form of an abridged request. If the request has been
+//! evicted when the reference arrives, the node refuses the reference and is sent the bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -12,7 +12,7 @@ use mod_smart::{Digest, ReplicaId, Request, Sealed};
 
 use crate::links::hint::{Abridged, Hint};
 
-/// The requests that the node has not taken yet. Clones share them.
+/// The sealed requests that the node in this process has not taken yet. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HandOff(Arc<Shared>);
 
@@ -29,12 +29,13 @@ struct Waiting {
 }
 
 impl HandOff {
-    /// This node takes requests so from now on.
+    /// From now on, requests for this node are handed over by reference.
     pub(crate) fn open_to(&self, node: ReplicaId) {
         self.0.node.get_or_init(|| node);
     }
 
-    /// Keeps a request for this node if it is ours, and returns the frame that stands for it.
+    /// If `node` is the node in this process, keeps the request for it and returns the frame that refers to the
+    /// request.
     pub(crate) fn put(&self, node: ReplicaId, request: &Sealed<Request>) -> Option<Bytes> {
         self.0.node.get().filter(|ours| **ours == node)?;
         let mut waiting = self.waiting();
@@ -44,7 +45,7 @@ impl HandOff {
         Some(Hint::Abridged(Abridged::new(request, Bytes::new())).encode())
     }
 
-    /// Takes a request. The references to earlier ones were lost.
+    /// Takes the request with this digest. Earlier requests are dropped, because their references must have been lost.
     pub(crate) fn take(&self, digest: Digest) -> Option<Sealed<Request>> {
         let mut waiting = self.waiting();
         let earlier = waiting.oldest_first.iter().position(|request| request.digest() == digest)?;

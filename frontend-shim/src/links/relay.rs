@@ -37,13 +37,13 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
-use crate::links::chains::Chains;
+use crate::links::chains::SequenceBases;
 use crate::links::digests::RequestDigests;
 use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
 use crate::links::sealing::{Entry, Ready, Sealer};
 
-/// Where clients put envelopes.
+/// The clients' side of the relay, which gives envelopes their quota and queues them.
 #[derive(Debug)]
 pub(crate) struct Relay {
     view: View,
@@ -53,12 +53,12 @@ pub(crate) struct Relay {
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
 }
 
-/// The path to the relay's task, for envelopes that have their quota.
+/// The queue into the relay's task, for envelopes that already hold their quota.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
-    chains: Arc<Chains>,
+    chains: Arc<SequenceBases>,
     digests: RequestDigests,
     hand_off: HandOff,
 }
@@ -81,7 +81,7 @@ pub(crate) struct RelayCounters {
 pub(crate) enum LinkEvent {
     /// A session with this node has begun.
     Connected(ReplicaId),
-    /// The session has ended.
+    /// The session with this node has ended.
     Disconnected(ReplicaId),
     /// A node has answered a request.
     Answer(ReplicaId, RequestAnswer),
@@ -94,12 +94,12 @@ pub(crate) struct RelayTask {
     lanes: Lanes<Waiting>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
-    /// Has the last session that there can be ended?
-    is_shut_out: bool,
-    /// A copy of [`Lanes::blocked`] for the verdicts.
+    /// Whether the session with the highest possible number has ended, so that no further one can begin.
+    has_no_session_left: bool,
+    /// The channels whose requests the nodes keep ignoring: a copy of [`Lanes::blocked`] for the serving verdicts.
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
     sealer: Sealer,
-    /// The requests that have a number and are not sent yet.
+    /// The requests that have a sequence number and are still being sealed, in the order in which they must be sent.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
     hand_off: HandOff,
     counters: Arc<RelayCounters>,
@@ -118,14 +118,15 @@ pub(crate) struct Waiting {
 pub(crate) struct Waiter {
     /// `None` for a forwarded envelope, whose client waits at another frontend.
     done: Option<oneshot::Sender<Result<(), SubmitError>>>,
-    /// That of its request, once it is in one.
+    /// The ticket of the envelope's request, once it is in one.
     ticket: Option<Ticket>,
-    /// When its client, wherever it waits, has been told that it has timed out.
+    /// The time at which the envelope's client is answered with a timeout, whether it waits at this frontend or
+    /// another.
     deadline: Instant,
     _permit: OwnedSemaphorePermit,
 }
 
-/// Where a client learns whether its envelope is held.
+/// The receiver on which a client learns whether enough nodes have stored its envelope.
 type Outcome = oneshot::Receiver<Result<(), SubmitError>>;
 
 /// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
@@ -158,7 +159,7 @@ pub(crate) fn relay(
         lanes: Lanes::default(),
         table,
         sessions: SessionPace::default(),
-        is_shut_out: false,
+        has_no_session_left: false,
         blocked: Arc::clone(&relay.blocked),
         sealer,
         sealing: FuturesOrdered::new(),
@@ -193,12 +194,12 @@ impl Waiting {
         &self.entry.order
     }
 
-    /// Gives its client SUCCESS. Returns whether it has one at this frontend.
+    /// Answers the envelope's client with SUCCESS. Returns whether that client waits at this frontend.
     pub(crate) fn acknowledge(self, counters: &RelayCounters) -> bool {
         self.waiter.acknowledge(counters)
     }
 
-    /// Tells its client before the deadline what it would be told then.
+    /// Answers the envelope's client with a timeout now, without waiting for the deadline.
     pub(crate) fn give_up(self, counters: &RelayCounters) {
         let is_told = self.waiter.done.is_some_and(|done| done.send(Err(SubmitError::TimedOut)).is_ok());
         counters.timed_out.fetch_add(u64::from(is_told), Ordering::Relaxed);
@@ -213,7 +214,7 @@ impl Waiter {
     fn acknowledge(self, counters: &RelayCounters) -> bool {
         let Some(done) = self.done else { return false };
         counters.held.fetch_add(1, Ordering::Relaxed);
-        // The client may have gone.
+        // Sending fails only if the client has stopped waiting.
         drop(done.send(Ok(())));
         true
     }
@@ -226,7 +227,7 @@ impl Waiter {
 }
 
 impl Queue {
-    /// If the relay has ended, the clients learn that it has closed.
+    /// Queues envelopes for the relay. If the relay has ended, their clients learn that it has closed.
     pub(crate) fn push(&self, envelopes: Vec<Waiting>) {
         drop(self.waiting.send(envelopes));
     }
@@ -235,7 +236,7 @@ impl Queue {
         &self.counters
     }
 
-    pub(crate) const fn chains(&self) -> &Arc<Chains> {
+    pub(crate) const fn chains(&self) -> &Arc<SequenceBases> {
         &self.chains
     }
 
@@ -298,13 +299,13 @@ impl Relay {
         SUBMITTED_BYTES_MAX - self.quota.available_permits()
     }
 
-    /// Are there sessions with so many nodes that what they hold cannot be lost?
+    /// Whether the frontend has sessions with enough nodes to get an envelope acknowledged.
     pub(crate) fn is_in_reach(&self) -> bool {
         let connected = self.nodes.iter().filter(|node| node.is_connected());
         self.view.can_acknowledge(connected.map(|node| node.replica).collect())
     }
 
-    /// See [`Lanes::blocked`].
+    /// Whether the nodes keep ignoring this frontend's requests for the channel.
     pub(crate) fn is_blocked(&self, channel: &ChannelId) -> bool {
         self.blocked.load().contains(channel)
     }
@@ -312,7 +313,8 @@ impl Relay {
     /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
     pub(crate) fn submit_by(
         &self,
-        (channel, order): (&ChannelId, Order),
+        channel: &ChannelId,
+        order: Order,
         deadline: tokio::time::Instant,
         route: impl FnOnce(Waiting),
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
@@ -332,11 +334,12 @@ impl Relay {
     }
 
     fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<(Waiting, Outcome), SubmitError> {
-        // Too few nodes to hold it: the client does better with another orderer than with waiting for this one.
+        // Too few nodes could store the envelope, so the client should try another orderer instead of waiting.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
         }
-        // An envelope above the whole bound takes all of it: it can be sent when nothing else is.
+        // Cap the charge at the whole quota, so that an even larger envelope can still be sent when nothing else is in
+        // flight.
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes as u32) else {
             self.queue.counters.overloaded.fetch_add(1, Ordering::Relaxed);
@@ -371,7 +374,7 @@ impl RelayTask {
                 }
                 Some(sealed) = self.sealing.next() => match sealed {
                     Ok(ready) => self.send(ready),
-                    // The runtime is going down.
+                    // Sealing fails only when the tokio runtime is shutting down, or by a panic.
                     Err(_) => return,
                 },
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
@@ -391,7 +394,7 @@ impl RelayTask {
         }
     }
 
-    /// When a session may begin next, which numbers anew what was sent.
+    /// The earliest time at which a new session may begin. A new session renumbers the requests that were sent.
     fn renumbering(&self, now: Instant) -> Option<Instant> {
         self.sessions.due().into_iter().chain(self.table.gives_up_at(Waiter::deadline, now)).min()
     }
@@ -409,12 +412,12 @@ impl RelayTask {
         }
     }
 
-    /// Nothing above the last number is ever open again in this group, so another session would be refused like this
-    /// one.
+    /// Schedules a new session after the nodes have ended ours. If ours had the highest possible number, the group
+    /// would refuse any further session, so an error is logged instead.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
-        } else if !std::mem::replace(&mut self.is_shut_out, true) {
+        } else if !std::mem::replace(&mut self.has_no_session_left, true) {
             tracing::error!(
                 "{NO_SESSION_LEFT}: no envelope of this frontend is ordered any more. Frontends that have run for longer may still be served: through one of them, give the channel another set of consenters"
             );
@@ -430,7 +433,8 @@ impl RelayTask {
 
     fn give_up_if_due(&mut self, now: Instant) {
         let Some(dropped) = self.table.give_up(Waiter::deadline, session_of_now(), now) else { return };
-        // A blocked channel loses a probe every few seconds, and its verdict has said so.
+        // Do not warn while a channel is blocked. It drops a probe request every few seconds, and its serving verdict
+        // reports that already.
         if !dropped.is_empty() && self.blocked.load().is_empty() {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
         }
@@ -465,7 +469,7 @@ impl RelayTask {
             let Some(Batch { id, ticket, envelopes }) = self.lanes.take(&mut self.table, add, now) else { return };
             let (entries, waiters): (Vec<Entry>, Vec<Waiter>) =
                 envelopes.into_iter().map(|it| (it.entry, Waiter { ticket: Some(ticket), ..it.waiter })).unzip();
-            self.sealing.push_back(self.sealer.start(id, (batch, entries), waiters));
+            self.sealing.push_back(self.sealer.start(id, batch, entries, waiters));
         }
     }
 
@@ -504,7 +508,8 @@ fn ticket_of(waiters: &[Waiter]) -> Option<Ticket> {
     waiters.first()?.ticket
 }
 
-/// The first envelope always fits: admission keeps it within the bounds of a request's body.
+/// Whether the envelope fits into the batch. The first envelope always fits, because admission keeps it within the
+/// bounds of a request's body.
 fn fits(batch: &RequestBatchBuilder, next: &Entry) -> bool {
     batch.is_empty()
         || (batch.len() < BATCH_ENVELOPES_MAX
@@ -526,7 +531,7 @@ async fn sleep_until(deadline: Option<Instant>) {
     }
 }
 
-/// Envelopes, or answers, taken from their queue in one turn.
+/// The most queue entries, whether envelopes or link events, that the relay takes in one turn of its loop.
 const TAKEN_AT_ONCE: usize = 4 * BATCH_ENVELOPES_MAX;
 
 #[cfg(test)]
@@ -573,7 +578,7 @@ mod tests {
         assert_eq!(refuse(&mut task, now + SESSIONS_APART / 2), second, "however often nodes say so");
         assert!(task.sessions.due().is_some(), "the task wakes for it");
         assert!(refuse(&mut task, now + SESSIONS_APART) > second);
-        assert!(!task.is_shut_out);
+        assert!(!task.has_no_session_left);
     }
 
     #[test]
@@ -581,7 +586,7 @@ mod tests {
         let mut task = task(u64::MAX);
         for _ in 0..3 {
             refuse(&mut task, Instant::now() + SESSIONS_APART * 2);
-            assert!(task.is_shut_out && task.sessions.due().is_none());
+            assert!(task.has_no_session_left && task.sessions.due().is_none());
         }
     }
 }

@@ -63,7 +63,7 @@ impl NodeKeyring {
         self
     }
 
-    /// What verifies votes and the seals of requests.
+    /// The members' vote keys, which verify votes and the seals of requests.
     #[must_use]
     pub const fn vote_keys(&self) -> &Arc<VoteKeys> {
         &self.vote_keys
@@ -74,7 +74,8 @@ impl NodeKeyring {
         &self.levels
     }
 
-    /// Records this node's consents, and has them sent at once: a new network has the oldest rules until they arrive.
+    /// Records this node's consents, and has them sent at once, because a new network runs the oldest rules until the
+    /// consents arrive.
     pub(crate) fn announce_level(&self, me: ReplicaId, message: LevelMessage) {
         self.levels.record(me, Some(message));
         self.urgent.send_modify(|count| *count += 1);
@@ -140,8 +141,9 @@ impl std::fmt::Debug for NodeKeyring {
     }
 }
 
-/// Bytes after an ECDSA signature are ignored, so anybody can pad a binding. Nodes of 0.3.0 refuse a long one, so this
-/// node must too: proofs would otherwise hold votes that only some members can verify.
+/// Verifies vote key bindings under `key`, and rejects overlong signatures unless the key is RSA. Bytes after an ECDSA
+/// signature are ignored, so anybody can pad a binding. Nodes of 0.3.0 refuse a padded one, so this node must too:
+/// proofs would otherwise hold votes that only some members can verify.
 fn verifier_of_bindings(key: PublicKey) -> PinnedKey {
     let is_rsa = key.algorithm() == KeyAlgorithm::Rsa;
     PinnedKey::new(move |statement, signature| {

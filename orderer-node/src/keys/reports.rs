@@ -12,17 +12,17 @@ use mod_smart::{InstanceId, ReplicaId};
 use replica_host::net::framing::encode_frame;
 use tokio::sync::watch;
 
-/// The reports of one group at this node.
+/// Holds this node's own report for one group, and the latest reports of the other members.
 #[derive(Debug)]
 pub(crate) struct Reports {
-    /// Until the first judgement it says that this node does nothing.
+    /// This node's report. Until the first assessment, it says that this node does no work.
     own: watch::Sender<Arc<MemberReport>>,
-    /// Raised when the others must have the own report at once.
+    /// Incremented when this node's report must be sent at once.
     urgent: watch::Sender<u64>,
     for_frontends: watch::Sender<Arc<FrontendReport>>,
     /// The latest report over the present or last link of each member.
     heard: Mutex<BTreeMap<ReplicaId, Arc<MemberReport>>>,
-    /// The last instance executed; `u64::MAX` while the state is as it was restored.
+    /// The last instance executed; `u64::MAX` after a start or a restore, until the next decision.
     executed: AtomicU64,
 }
 
@@ -41,7 +41,8 @@ impl Reports {
         Arc::clone(&self.own.borrow())
     }
 
-    /// The delivered instance and the samples change all the time, so a report that differs only in them waits for the next ping.
+    /// Replaces this node's report, and has it sent at once if it has news. The delivered instance and the samples
+    /// change all the time, so a report that differs only in those waits for the next ping.
     pub(crate) fn set_own(&self, report: MemberReport) {
         let report = Arc::new(report);
         let before = self.own.send_replace(Arc::clone(&report));
@@ -77,7 +78,7 @@ impl Reports {
         self.heard().clone().into_iter().chain([(me, self.own())]).collect()
     }
 
-    /// None after a restore, which brings the state to where the replica is.
+    /// Records the last instance executed. Pass `None` after a restore, which brings the state level with the replica.
     pub(crate) fn note_executed(&self, instance: Option<InstanceId>) {
         self.executed.store(instance.map_or(u64::MAX, |instance| instance.0), Ordering::Relaxed);
     }
