@@ -180,17 +180,11 @@ impl Ledger {
         })
     }
 
-    /// Makes the ledger store further blocks packed: repeated X.509 certificates are replaced by references. A release
-    /// that lacks this format cannot open the ledger afterwards.
+    /// Makes the ledger store further blocks packed: repeated X.509 certificates are replaced by references.
     #[must_use]
     pub fn with_packing(self) -> Self {
-        self.start_packing();
-        self
-    }
-
-    /// Turns on [packing](Ledger::with_packing) for a ledger that is already in use.
-    pub fn start_packing(&self) {
         self.state().files.is_packing = true;
+        self
     }
 
     /// How many blocks are stored.

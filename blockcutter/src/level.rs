@@ -9,7 +9,7 @@
 //! |---|---|---|
 //! | 1 | those of the first release | 2 |
 //! | 2 | a group forgets channels that have moved, and no count of past channels or opening votes refuses a new one | 3 |
-//! | 3 | those of level 2, with a compact state and journal | 4 |
+//! | 3 | those of level 2, with a compact state | 4 |
 //! | 4 | those of level 3, and an update may bring a channel its first group mark | 5 |
 //! | 5 | those of level 4, and an update that fails [`crate::update_rule::check`] is skipped, as is a configuration that is too costly to read; a vote to open a channel counts unread, until it completes a quorum; all members together can close a chain; one of two consenters can leave; type BFT can come before capability V3_0; a busy channel remembers more envelopes; a leader far from the others proposes larger batches; a block has at most 99.5 MiB | 6 |
 //!
@@ -40,7 +40,7 @@ impl Level {
     pub const FIRST: Self = Self(1);
     /// From this level on a group garbage-collects old channels.
     pub const FORGETTING: Self = Self(2);
-    /// From this level on the state and the journal have compact formats.
+    /// From this level on the state has a compact format.
     pub const COMPACT: Self = Self(3);
     /// From this level on an update may bring a channel its first group mark.
     pub const GROUP_MARKS: Self = Self(4);

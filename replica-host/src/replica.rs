@@ -130,7 +130,6 @@ pub struct ReplicaHandle<C> {
 pub struct ReplicaBuilder<F> {
     setup: ReplicaSetup<F>,
     format: Format,
-    may_pack: Option<Arc<AtomicBool>>,
     may_enlarge: Option<Arc<AtomicBool>>,
     founding: Founding,
     bodies: Option<mpsc::Receiver<Bytes>>,
@@ -140,28 +139,13 @@ impl<F> ReplicaBuilder<F> {
     /// A replica with the default of every option.
     #[must_use]
     pub const fn new(setup: ReplicaSetup<F>) -> Self {
-        Self {
-            setup,
-            format: Format::Plain,
-            may_pack: None,
-            may_enlarge: None,
-            founding: Founding::Unknown,
-            bodies: None,
-        }
+        Self { setup, format: Format::Plain, may_enlarge: None, founding: Founding::Unknown, bodies: None }
     }
 
-    /// The format in which the journal is written, [`Format::Plain`] by default. A release that lacks the format cannot
-    /// open the journal afterwards.
+    /// The format in which the journal is written, [`Format::Plain`] by default.
     #[must_use]
     pub const fn journal_format(mut self, format: Format) -> Self {
         self.format = format;
-        self
-    }
-
-    /// The journal changes to [`Format::Packed`] once this flag is set.
-    #[must_use]
-    pub fn packing_once(mut self, may_pack: Arc<AtomicBool>) -> Self {
-        self.may_pack = Some(may_pack);
         self
     }
 
@@ -214,7 +198,7 @@ impl<F> ReplicaBuilder<F> {
 }
 
 async fn launch<A: Application, E: From<A::Fault>>(
-    ReplicaBuilder { setup, format, may_pack, may_enlarge, founding, bodies }: ReplicaBuilder<A::Fault>,
+    ReplicaBuilder { setup, format, may_enlarge, founding, bodies }: ReplicaBuilder<A::Fault>,
     form: Form,
     make: impl Fn(Option<Vec<Bytes>>) -> Result<A, E>,
 ) -> Result<ReplicaHandle<A::Control>, StartError<E>> {
@@ -248,7 +232,6 @@ async fn launch<A: Application, E: From<A::Fault>>(
     let (decisions, truncator) = (journal.reader(), journal.truncator());
     let (released, durable) = mpsc::channel(BATCHES_MAX);
     let to_effects = released.downgrade();
-    let journal = journal.packing_once(may_pack);
     let queue = CommitQueue::default();
     let (disk_thread, batches) = DiskThread::start_with(journal, queue, BATCHES_MAX, released, clock.clone())?;
     let (mut batches, durable) = batch_queue(batches, to_effects, durable);

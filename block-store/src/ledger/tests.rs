@@ -538,7 +538,7 @@ fn a_retired_ledger_fails_nobody_and_leaves_the_next_folder_of_its_name_alone() 
     let (place, aside) = (parent.path().join("channel"), parent.path().join("removed"));
     let ledger = Ledger::open(&place).unwrap();
     ledger.append(0, bare(&real(0))).unwrap();
-    ledger.start_packing();
+    let ledger = ledger.with_packing();
     ledger.retire();
     fs::rename(&place, aside).unwrap();
     ledger.append(1, bare(&real(1))).unwrap();

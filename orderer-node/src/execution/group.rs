@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
-use blockcutter::{Level, Ordering, Verification};
+use blockcutter::{Ordering, Verification};
 use bytes::Bytes;
 use channel_life::life::Departures;
 use frontend_shim::admission::authentication::{Authentication, Timing};
@@ -170,10 +170,7 @@ pub(crate) async fn start(
             counts,
         })
     };
-    // Until the operator consents to the compact level, an earlier release must still be able to open the journal.
-    let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
-    let format = if is_compact { Format::Packed } else { Format::Plain };
-    let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
+    let builder = ReplicaBuilder::new(replica_setup).journal_format(Format::Packed);
     let builder = builder.enlarging_batches_once(in_force.has_large_batches());
     let starting = builder.founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;

@@ -26,7 +26,6 @@ use crate::execution::joined::{JoinedChannels, WeakChannels};
 pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
     configurations: watch::Sender<Arc<Configurations>>,
-    is_compact: Arc<AtomicBool>,
     has_large_batches: Arc<AtomicBool>,
 }
 
@@ -48,7 +47,6 @@ impl BodyValidator {
         let in_force = InForce {
             rules: watch::Sender::default(),
             configurations: watch::Sender::default(),
-            is_compact: Arc::default(),
             has_large_batches: Arc::default(),
         };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
@@ -186,11 +184,6 @@ impl Validator for BodyValidator {
 }
 
 impl InForce {
-    /// A flag that is set once the group reaches [`Level::COMPACT`].
-    pub(crate) fn is_compact(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.is_compact)
-    }
-
     /// A flag that is set once the group reaches [`Level::GUARDED`], where every member accepts large batches.
     pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_large_batches)
@@ -198,7 +191,6 @@ impl InForce {
 
     /// Publishes the rules in force, which include the level and the configurations.
     pub fn set(&self, rules: Rules) {
-        self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
         self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
         self.configurations.send_replace(Arc::clone(rules.configurations()));
         self.rules.send_replace(Arc::new(rules));

@@ -6,9 +6,6 @@
 //! 2. A member that is linked with all others and has their signatures submits `RaiseLevel` with them.
 //! 3. Members verify the signatures before they hold the request. The new rules apply from the next command on.
 //! 4. Nodes tell frontends the level in force every five seconds, and a frontend uses the level that `f + 1` report.
-//!
-//! A node packs its journal and ledgers once the group has level 3. If it starts with its operator's consent to that
-//! level, it does so even before the group has risen.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};

@@ -46,7 +46,6 @@ mod survey;
 mod watch;
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use bodies::Bodies;
@@ -75,8 +74,6 @@ pub struct Journal {
     disk: Arc<dyn Disk>,
     group: GroupId,
     options: JournalOptions,
-    /// Once this flag is set, the journal switches to [`Format::Packed`].
-    may_pack: Option<Arc<AtomicBool>>,
     /// The replica to record as the journal's [`owner`] when the next decision is written.
     pending_owner: Option<ReplicaId>,
     shared: Arc<Shared>,
@@ -217,7 +214,6 @@ impl Journal {
             disk,
             group,
             options,
-            may_pack: None,
             pending_owner: None,
             shared,
             bodies: survey.bodies,
@@ -238,11 +234,6 @@ impl Journal {
         };
         journal.hold_closed();
         Ok((journal, replay))
-    }
-
-    /// Makes the journal switch to [`Format::Packed`] with the first commit after `may_pack` is set.
-    pub(crate) fn packing_once(self, may_pack: Option<Arc<AtomicBool>>) -> Self {
-        Self { may_pack, ..self }
     }
 
     /// Notes this replica as the [`owner`] before the next decision is written.
@@ -301,9 +292,6 @@ impl Journal {
     }
 
     fn try_append(&mut self, record: &Record) -> Result<(), JournalError> {
-        if self.may_pack.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
-            self.options.format = Format::Packed;
-        }
         if let Some(me) = self.pending_owner.take_if(|_| matches!(record, Record::Decided(_))) {
             owner::claim(&*self.disk, me)?;
         }

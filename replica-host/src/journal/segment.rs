@@ -28,7 +28,7 @@ use crate::journal::segment_name::parse;
 /// The format of a segment. A journal may have segments of both.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Format {
-    /// Records are stored unpacked. Every release reads this format.
+    /// Records are stored unpacked. The library writes this format, and the journals of orderers up to 0.3.0 begin in it.
     #[default]
     Plain = 1,
     /// Request bodies may be [packed](crate::dictionary). They refer only to their own segment.

@@ -430,8 +430,6 @@ fn ledger_dir(orderers: &Orderers, id: u16) -> PathBuf {
     orderers.data(id).join("ledger").join(CHANNEL)
 }
 
-/// It has all blocks if the node consents to its level from the start. Otherwise a new file begins when the group
-/// rises.
 fn first_file(orderers: &Orderers, id: u16) -> PathBuf {
     ledger_dir(orderers, id).join("blocks-000000.seg")
 }

@@ -624,8 +624,7 @@ impl Orderers {
 ///
 /// The group must be faster than that even on a busy machine, where it cuts only one or two blocks a second.
 async fn slow_down_ledger(orderers: &Orderers, id: u16) -> Option<Process> {
-    // The second file begins when the new network has risen to its level.
-    let files = [0, 1].map(|number| orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-00000{number}.seg")));
+    let files = [orderers.data(id).join(format!("ledger/{CHANNEL}/blocks-000000.seg"))];
     delay(orderers, id, (WRITES, Duration::from_secs(2)), &files).await
 }
 

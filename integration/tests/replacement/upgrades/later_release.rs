@@ -54,7 +54,7 @@ const CHANGES: [(&str, Change); 8] = [
 async fn what_is_unknown_stops_a_node_with_the_release_to_start_and_is_not_touched() {
     let mut orderers = Orderers::prepare_cutting(1, false).await;
     orderers.set(1..=4, "ORDERER_BFT_ORDERING_CHECKPOINTINTERVAL", "4");
-    // `append_decision` reads the journal, which higher levels pack.
+    // `next_version` knows the checksum of a checkpoint at level 1.
     orderers.set(1..=4, LEVEL, "1");
     for id in 1..=4 {
         orderers.start_again(id).await;
@@ -122,7 +122,9 @@ fn append_decision(file: &mut Vec<u8>, body: Bytes) {
     }
     let id = RequestId { client: Client::Replica(ReplicaId(0)), session: SessionId(1 << 52), sequence: Sequence(1) };
     let request = Request { id, body }.seal(GroupId([0; 32]), &Nobody);
-    let records = frames(file).map(|at| &file[at + 24 + 12 * field(file, at + 20) as usize..]);
+    // A packed body begins with all ones instead of a count.
+    let unpacked = frames(file).filter(|at| field(file, at + 20) != u32::MAX);
+    let records = unpacked.map(|at| &file[at + 24 + 12 * field(file, at + 20) as usize..]);
     let last = records.filter(|record| record[0] == DECIDED).last().unwrap();
     let mut decided = Writer::default();
     // The place of its one body is not known.

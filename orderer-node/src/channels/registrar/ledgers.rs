@@ -19,7 +19,6 @@ use std::sync::{Arc, PoisonError};
 
 use anyhow::Context as _;
 use block_store::ledger::{Ledger, LedgerError};
-use blockcutter::Level;
 use bytes::Bytes;
 use fabric_proto::ChannelId;
 use replica_host::disk::{presence, private};
@@ -109,7 +108,7 @@ impl Inner {
             }
             error => anyhow::anyhow!("{error}; {REMEDY}"),
         })?;
-        let ledger = Arc::new(if self.hosting.level() >= Level::COMPACT { ledger.with_packing() } else { ledger });
+        let ledger = Arc::new(ledger.with_packing());
         self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
         Ok(ledger)
     }

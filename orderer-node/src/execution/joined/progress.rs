@@ -22,10 +22,6 @@ impl JoinedChannel {
     pub(crate) fn on_level(&self, level: Level) {
         if self.moved.borrow().is_none() {
             self.served.level().on_executed(level);
-            // At this level, no member of the group runs a release that cannot read packed blocks.
-            if level >= Level::COMPACT {
-                self.ledger.start_packing();
-            }
         }
     }
 
