@@ -251,8 +251,8 @@ BFT:
     CheckpointInterval: 150
     # The most requests (bundles of envelopes) that this node proposes at once, from 1 to 4,096.
     BatchRequestsMax: 400
-    # The level that this node consents to. Raising it cannot be undone. Without it, a new network begins at the
-    # highest level, and an existing one keeps its own (docs/upgrading.md#raise-the-level).
+    # The level that this node consents to. Raising it cannot be undone. Without it, the node consents to the
+    # highest level (docs/upgrading.md#raise-the-level).
     Level:
     # How long a group without channels must be quiet before it ends, at least 3 s. Keep it equal on all nodes.
     RestTime: 5m

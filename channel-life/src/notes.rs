@@ -5,7 +5,6 @@
 //! ```text
 //! begun <group>                      the group has made a decision
 //! base <group> <channel> <number>    a chain of this name with a lower base is not the one that is joined here
-//! level <group> <number>             a recovery has led a channel of this level to the group
 //! removed <channel>                  the administrator has removed the channel, and it has not been taken up since
 //! ```
 
@@ -27,7 +26,6 @@ pub use self::mark::Mark;
 pub struct Notes {
     begun: BTreeSet<GroupId>,
     bases: BTreeMap<(GroupId, ChannelId), u64>,
-    levels: BTreeMap<GroupId, u16>,
     removed: BTreeSet<ChannelId>,
 }
 
@@ -38,8 +36,6 @@ pub enum Note {
     Begun(GroupId),
     /// The channel is taken up in the group while its name has the given base there.
     Base(GroupId, ChannelId, u64),
-    /// A recovery leads a channel of this level to the group.
-    Level(GroupId, u16),
     /// The administrator removes the channel.
     Removed(ChannelId),
     /// The channel is ordered or followed again.
@@ -51,7 +47,8 @@ impl Notes {
     #[must_use]
     pub fn parse(text: &str) -> (Self, Vec<&str>) {
         let (mut notes, mut damaged) = (Self::default(), Vec::new());
-        for line in text.lines() {
+        // 0.3.0 also noted the level of a recovered channel. Such a line is no damage.
+        for line in text.lines().filter(|line| !line.starts_with("level ")) {
             match Note::parse(line) {
                 Some(note) => notes.add(note),
                 None => damaged.push(line),
@@ -66,7 +63,6 @@ impl Notes {
         match note {
             Note::Begun(group) => self.has_begun(*group),
             Note::Base(group, channel, base) => self.base(*group, channel) >= *base,
-            Note::Level(group, level) => self.level(*group) >= Some(*level),
             Note::Removed(channel) => self.is_removed(channel),
             Note::TakenUp(channel) => !self.is_removed(channel),
         }
@@ -77,7 +73,6 @@ impl Notes {
             _ if self.has(&note) => {}
             Note::Begun(group) => _ = self.begun.insert(group),
             Note::Base(group, channel, base) => _ = self.bases.insert((group, channel), base),
-            Note::Level(group, level) => _ = self.levels.insert(group, level),
             Note::Removed(channel) => _ = self.removed.insert(channel),
             Note::TakenUp(channel) => _ = self.removed.remove(&channel),
         }
@@ -89,21 +84,10 @@ impl Notes {
         self.begun.contains(&group)
     }
 
-    /// The groups that are known to have made a decision.
-    pub fn begun(&self) -> impl Iterator<Item = GroupId> {
-        self.begun.iter().copied()
-    }
-
     /// The lowest base that the chain of this name can have in the group.
     #[must_use]
     pub fn base(&self, group: GroupId, channel: &ChannelId) -> u64 {
         self.bases.get(&(group, channel.clone())).copied().unwrap_or(0)
-    }
-
-    /// The highest level that a recovery has brought to the group.
-    #[must_use]
-    pub fn level(&self, group: GroupId) -> Option<u16> {
-        self.levels.get(&group).copied()
     }
 
     /// Was the channel removed here, and not taken up since?
@@ -138,7 +122,6 @@ impl Note {
         match line.split_whitespace().collect::<Vec<_>>()[..] {
             ["begun", id] => Some(Self::Begun(group(id)?)),
             ["base", id, name, base] => Some(Self::Base(group(id)?, channel(name)?, base.parse().ok()?)),
-            ["level", id, level] => Some(Self::Level(group(id)?, level.parse().ok()?)),
             ["removed", name] => Some(Self::Removed(channel(name)?)),
             _ => None,
         }
@@ -152,9 +135,6 @@ impl fmt::Display for Notes {
         }
         for ((group, channel), base) in &self.bases {
             writeln!(f, "base {} {channel} {base}", hex::encode(group.0))?;
-        }
-        for (group, level) in &self.levels {
-            writeln!(f, "level {} {level}", hex::encode(group.0))?;
         }
         self.removed.iter().try_for_each(|channel| writeln!(f, "removed {channel}"))
     }
@@ -172,11 +152,10 @@ mod tests {
         let (channel, mut notes) = (ChannelId::new("ch").unwrap(), Notes::default());
         let base = |base| Note::Base(GROUP, channel.clone(), base);
         [Note::Removed(channel.clone()), base(7), base(3), Note::Begun(GROUP)].into_iter().for_each(|it| notes.add(it));
-        [5, 4].into_iter().for_each(|level| notes.add(Note::Level(GROUP, level)));
         let id = "ab".repeat(32);
-        let text = format!("begun {id}\nbase {id} ch 7\nlevel {id} 5\nremoved ch\n");
+        let text = format!("begun {id}\nbase {id} ch 7\nremoved ch\n");
         assert_eq!(notes.to_string(), text);
-        assert_eq!(Notes::parse(&format!("begun ab\n{text}")), (notes.clone(), vec!["begun ab"]));
+        assert_eq!(Notes::parse(&format!("begun ab\nlevel {id} 5\n{text}")), (notes.clone(), vec!["begun ab"]));
         notes.add(Note::TakenUp(channel.clone()));
         assert!(!notes.is_removed(&channel) && notes.base(GROUP, &channel) == 7);
     }

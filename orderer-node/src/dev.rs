@@ -73,7 +73,7 @@ pub struct DevArgs {
     /// Who checks the signatures of clients: the frontend and every node, or the frontend alone
     #[arg(long, value_name = "WHO", value_enum, default_value_t)]
     pub verification: VerificationOption,
-    /// The level that every node consents to [default: a new network begins at the highest, and an existing one keeps its own]
+    /// The level that every node consents to [default: the highest]
     #[arg(long, value_name = "N", value_parser = parse_level)]
     pub level: Option<Level>,
     /// Also run so many frontends as processes of their own, on the ports behind the nodes'

@@ -59,7 +59,6 @@ fn told(steps: &[Step]) -> String {
         Note::Base(_, _, base) => format!("note base {base}"),
         Note::Removed(_) => "note the removal".to_owned(),
         Note::TakenUp(_) => "forget the removal".to_owned(),
-        Note::Level(_, level) => format!("note level {level}"),
     };
     let word = |step: &dyn std::fmt::Debug| format!("{step:?}").split(['(', ' ']).next().unwrap().to_owned();
     let line = |step: &Step| match step {

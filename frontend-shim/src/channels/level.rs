@@ -10,28 +10,15 @@ use fabric_channel::ChannelConfig;
 /// What this process knows of the level at which a channel is ordered.
 #[derive(Debug, Default)]
 pub struct ChannelLevel {
-    carried: AtomicU16,
     /// The level at which a replica in this process executes the channel, in its present group.
     executed: AtomicU16,
     /// The level that the nodes of the channel's present group report.
     reported: AtomicU16,
-    /// The highest level that the nodes of any of the channel's groups have reported. A standalone frontend uses it
-    /// instead of `carried`, which only a node knows.
-    highest_reported: AtomicU16,
+    /// The highest level that the channel has had in any of its groups.
+    highest: AtomicU16,
 }
 
 impl ChannelLevel {
-    /// The level that the channel takes along when it moves to another group.
-    #[must_use]
-    pub fn carried(&self) -> Level {
-        Level(self.carried.load(Ordering::Relaxed)).max(Level::FIRST)
-    }
-
-    /// Raises the level that the channel takes along to at least this one.
-    pub fn carry(&self, level: Level) {
-        self.carried.fetch_max(level.0, Ordering::Relaxed);
-    }
-
     /// Resets the level in force: the next group begins at level 1.
     pub fn on_moved(&self) {
         self.executed.store(Level::FIRST.0, Ordering::Relaxed);
@@ -47,12 +34,12 @@ impl ChannelLevel {
     /// Records that a replica in this process orders the channel at this level.
     pub fn on_executed(&self, level: Level) {
         self.executed.fetch_max(level.0, Ordering::Relaxed);
-        self.carry(level);
+        self.highest.fetch_max(level.0, Ordering::Relaxed);
     }
 
     pub(crate) fn on_reported(&self, level: Level) {
         self.reported.store(level.0, Ordering::Relaxed);
-        self.highest_reported.fetch_max(level.0, Ordering::Relaxed);
+        self.highest.fetch_max(level.0, Ordering::Relaxed);
     }
 
     /// Refuses an update that the nodes would skip at this level.
@@ -66,8 +53,10 @@ impl ChannelLevel {
     }
 
     fn remedy(&self, needed: Level) -> String {
-        match self.carried().max(Level(self.highest_reported.load(Ordering::Relaxed))) >= needed {
-            true => "it has moved, so try again once all its consenters run, or remove those that are gone".to_owned(),
+        match Level(self.highest.load(Ordering::Relaxed)) >= needed {
+            true => "it has moved, so try again once all its consenters run, or remove those that are gone. \
+                     `orderer level` shows whom the group waits for"
+                .to_owned(),
             false => format!(
                 "run `orderer level --consent {needed}` or set BFT.Ordering.Level to {needed} on all its orderers, \
                  and start or remove those that are away"
@@ -91,12 +80,12 @@ mod tests {
     }
 
     #[test]
-    fn a_level_that_is_carried_along_is_not_in_force_before_the_next_group_has_risen() {
+    fn the_level_of_the_former_group_is_not_in_force_before_the_next_group_has_risen() {
         let level = ChannelLevel::default();
         level.on_executed(Level(2));
         level.on_reported(Level(2));
         level.on_moved();
-        assert_eq!((level.carried(), level.in_force()), (Level(2), Level(1)));
+        assert_eq!(level.in_force(), Level(1));
         level.on_reported(Level(2));
         assert_eq!(level.in_force(), Level(2));
     }

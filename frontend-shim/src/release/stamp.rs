@@ -7,7 +7,7 @@
 //!
 //! A wrong checksum means damage, which a node repairs. An unknown version, record or command with a correct checksum
 //! means a later release, so the program stops and changes nothing. Some files carry no version: those in `joined`, and
-//! `left-over`, `inherited`, `vote-keys` and `settings.toml`. A release that changes one of them, or the size of a
+//! `left-over`, `vote-keys` and `settings.toml`. A release that changes one of them, or the size of a
 //! segment's header, must raise `layout`. A release that drops a format refuses it, and names the last one that reads
 //! it.
 

@@ -27,7 +27,7 @@ pub struct GroupLife {
 impl Default for GroupLife {
     fn default() -> Self {
         Self {
-            level: Level::FIRST,
+            level: Level::HIGHEST,
             is_level_written: false,
             rest_time: Duration::from_secs(300),
             ledger_bytes_max: None,
@@ -39,14 +39,9 @@ impl Default for GroupLife {
 }
 
 impl GroupLife {
-    /// Has the operator chosen the level? Otherwise a new network begins at the highest.
-    pub(crate) fn is_level_set(&self) -> bool {
-        self.is_level_written || self.level > Level::FIRST
-    }
-
-    /// Validates the configured level. The default is the first level.
+    /// Validates the configured level. The default is the highest level.
     pub fn level(written: Option<u16>) -> Result<Level, String> {
-        let (level, first, highest) = (written.map_or(Level::FIRST, Level), Level::FIRST, Level::HIGHEST);
+        let (level, first, highest) = (written.map_or(Level::HIGHEST, Level), Level::FIRST, Level::HIGHEST);
         let known = Some(level).filter(|level| (first..=highest).contains(level));
         known.ok_or_else(|| format!("this release has levels {first} to {highest}, not {level}"))
     }

@@ -196,8 +196,7 @@ mod tests {
         let ((key, public), me) = (pinned(), ReplicaId(0));
         let keyring = NodeKeyring::new(GROUP, vec![public], Vec::new());
         let (urgent, before) = (keyring.urgent_notices().unwrap(), keyring.notices(me));
-        let levels = (blockcutter::Level::HIGHEST, blockcutter::Level::FIRST);
-        keyring.announce_level(me, LevelMessage::inheriting(GROUP, me, levels, &key).unwrap());
+        keyring.announce_level(me, LevelMessage::sign(GROUP, me, blockcutter::Level::HIGHEST, &key).unwrap());
         assert!(urgent.has_changed().unwrap() && keyring.notices(me) != before);
     }
 

@@ -22,33 +22,26 @@ use mod_smart::codec::{CodecError, Reader, Writer};
 use mod_smart::{GroupId, ReplicaId};
 use replica_host::net::framing::{FIRST_NOTICE, Frame, encode_frame};
 
-/// One member's announcement: which levels it can execute, and to which its operator consents.
+/// One member's announcement: which levels it can execute, and to which it consents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct LevelMessage {
     /// The highest level that the member's release can execute.
     pub(crate) highest: Level,
-    /// One signature for each level, from the second level up to the highest that the operator consents to.
+    /// One signature for each level, from the second level up to the highest that the member consents to.
     consents: Vec<Bytes>,
-    /// The highest level that a channel has brought along to this group.
-    pub(crate) inherited: Level,
 }
 
 impl LevelMessage {
-    /// Signs the level message of a member whose operator has configured the level `set`, and whose channels have
-    /// brought the level `inherited` along. A token blocks the thread.
-    pub(crate) fn inheriting(
+    /// Signs the level message of a member that consents to the levels up to `consented`. A token blocks the thread.
+    pub(crate) fn sign(
         group: GroupId,
         me: ReplicaId,
-        (set, inherited): (Level, Level),
+        consented: Level,
         pinned: &SigningKey,
     ) -> Result<Self, TokenError> {
-        Ok(Self { inherited, ..Self::sign(group, me, set.max(inherited), pinned)? })
-    }
-
-    fn sign(group: GroupId, me: ReplicaId, consented: Level, pinned: &SigningKey) -> Result<Self, TokenError> {
         let consent = |level: Level| pinned.try_sign(&level.consent(group, me)).map(Bytes::from);
         let consents = raised_up_to(consented).map(consent).collect::<Result<_, _>>()?;
-        Ok(Self { highest: Level::HIGHEST, consents, inherited: Level::FIRST })
+        Ok(Self { highest: Level::HIGHEST, consents })
     }
 
     /// The highest level to which the member consents.
@@ -61,12 +54,14 @@ impl LevelMessage {
         writer.u16(self.highest.0);
         writer.count(self.consents.len());
         self.consents.iter().for_each(|consent| writer.bytes(consent));
-        writer.u16(self.inherited.0);
+        // Nodes of 0.3.0 read this field as the level that the group inherits, and consent to it once `f + 1` members
+        // send it. Without the field, such a node would keep a new group at level 1.
+        writer.u16(self.consented().0);
         writer.finish()
     }
 
-    /// Decodes a level message. Ignores consents to levels that this release does not know, and any fields that a later
-    /// release appends. The result shares no memory with the frame.
+    /// Decodes a level message. Ignores consents to levels that this release does not know, and any fields behind
+    /// the consents. The result shares no memory with the frame.
     pub(crate) fn decode(payload: Bytes) -> Result<Self, CodecError> {
         let mut reader = Reader::new(payload);
         let highest = Level(reader.u16()?);
@@ -76,11 +71,11 @@ impl LevelMessage {
         };
         let mut consents = reader.list(LEVELS_MAX, 4, read)?;
         consents.truncate(raised_up_to(highest.min(Level::HIGHEST)).count());
-        Ok(Self { highest, consents, inherited: reader.u16().map_or(Level::FIRST, Level) })
+        Ok(Self { highest, consents })
     }
 }
 
-/// The latest level message of each member. None for one that was never linked or runs the first release.
+/// The latest level message of each member. None for one that was never linked.
 #[derive(Debug)]
 pub(crate) struct Levels {
     members: Members,
@@ -222,6 +217,14 @@ mod tests {
         assert_eq!(verify(level, &[0, 1, 2, 3]), Ok(()));
         for (level, of) in [(level, &[0, 1, 2][..]), (level, &[0, 1, 2, 2]), (level, &[]), (Level(3), &[0, 1, 2, 3])] {
             assert_eq!(verify(level, of), Err(CommandReject::Consents.into()));
+        }
+    }
+
+    #[test]
+    fn a_level_message_ends_with_the_level_that_nodes_of_0_3_0_inherit() {
+        for level in [1, 4, 5] {
+            let message = LevelMessage::sign(GROUP, ReplicaId(0), Level(level), &pinned().0).unwrap();
+            assert!(message.encode().ends_with(&level.to_be_bytes()), "{level}");
         }
     }
 

@@ -22,8 +22,8 @@ use crate::tasks::spawn_blocking;
 pub(crate) struct OwnMember {
     pub(crate) me: ReplicaId,
     pub(crate) pinned: Arc<SigningKey>,
-    /// The level that the operator has configured, and the one that channels have brought along.
-    pub(crate) levels: (Level, Level),
+    /// The highest level to which this node consents.
+    pub(crate) level: Level,
     /// The group's folder, which lies beside those of the node's other groups, and the folder of the group's journal.
     pub(crate) folders: (PathBuf, PathBuf),
 }
@@ -45,7 +45,7 @@ impl OwnMember {
         self.check_unchanged(keyring, &secret, vote_key.public())?;
         self.vote_secret().keep(&secret)?;
         let binding = VoteBinding::try_sign(group, me, &vote_key, |statement| pinned.try_sign(statement))?;
-        keyring.announce_level(me, LevelMessage::inheriting(group, me, self.levels, pinned)?);
+        keyring.announce_level(me, LevelMessage::sign(group, me, self.level, pinned)?);
         Ok((Arc::new(vote_key), binding))
     }
 

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use mod_smart::action::{Answer, Statement};
@@ -21,7 +21,6 @@ pub struct ProtocolMetrics {
     regency_asked: AtomicU64,
     highest_believed: AtomicU64,
     highest_claimed_by_most: AtomicU64,
-    is_founder: AtomicBool,
     transfers_in_a_row: AtomicU64,
 }
 
@@ -61,12 +60,6 @@ impl ProtocolMetrics {
         InstanceId(self.highest_claimed_by_most.load(Ordering::Relaxed))
     }
 
-    /// Whether the replica knows that it has founded its group.
-    #[must_use]
-    pub fn is_founder(&self) -> bool {
-        self.is_founder.load(Ordering::Relaxed)
-    }
-
     /// Whether the replica needs one state transfer after another. A single one is usual after an absence.
     #[must_use]
     pub fn repeats_transfers(&self) -> bool {
@@ -77,7 +70,6 @@ impl ProtocolMetrics {
         self.transfers_in_a_row.store(transfers_in_a_row, Ordering::Relaxed);
         self.highest_believed.store(replica.highest_believed().0, Ordering::Relaxed);
         self.highest_claimed_by_most.store(replica.highest_claimed_by_most(now).0, Ordering::Relaxed);
-        self.is_founder.store(replica.is_founder(), Ordering::Relaxed);
     }
 }
 

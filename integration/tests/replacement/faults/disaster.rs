@@ -127,7 +127,6 @@ async fn a_channel_is_not_recovered_into_the_group_that_another_has_lost() {
     recovery.finish(&mut orderers, &[1, 2, 3, 4]).await;
     sent.extend(orderers.order(1, 5).await);
     orderers.check_chain(&sent).await;
-    // One survivor is enough for the channels to keep their level.
     orderers.reach_level_in_all_groups(5).await;
     let (msp, msp_id) = orderers.keys.user();
     let second = EnvelopeFactory::load(ChannelId::new(SECOND).unwrap(), &msp, msp_id).unwrap();

@@ -386,8 +386,6 @@ async fn a_node_that_has_lost_its_disk_says_what_it_cannot_know_before_it_signs(
     fs::write(orderers.file("genesis.block"), &orderers.genesis).unwrap();
     let options = joining(orderers.file("genesis.block")) + &format!("--ledgers {blocks}");
     Running::start(&orderers, RECOVER, 1, &options).fails(&mut orderers, "cannot know whether a channel").await;
-    Running::start(&orderers, RECOVER, 1, &options).fails(&mut orderers, "It goes on at level 1").await;
-    let said = orderers.command(1, &["recover", "propose", "--folder", &folder]).unwrap();
-    assert!(said.contains("It goes on at level 1"), "{said}");
+    orderers.command(1, &["recover", "propose", "--folder", &folder]).unwrap();
     assert!(!orderers.data(1).join("joined/FENCED").exists());
 }

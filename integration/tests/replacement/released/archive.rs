@@ -60,7 +60,7 @@ impl Network {
         let mut network = Self { archive, processes: Vec::new(), port: free_ports(archive.nodes + 1).unwrap(), folder };
         assert_is_valid(&network.keys().tls_authority());
         for id in network.ids() {
-            let name = format!("{} at level {}, node {id}", archive.name, level.unwrap_or(1));
+            let name = format!("{} at level {}, node {id}", archive.name, level.unwrap_or(5));
             network.start_process(&name, &program, id, &format!("nodes/o{id}/node.toml"), level);
         }
         if archive.has_frontend {

@@ -1,5 +1,5 @@
 //! Networks that the releases left on disk continue with nothing lost.
-//! They order on at their level and at the next.
+//! They order on at their level and at the highest.
 
 use std::collections::BTreeSet;
 use std::process::Command;
@@ -87,7 +87,7 @@ async fn a_plain_network_opens_and_orders_past_its_next_checkpoint_on_either_lev
         pass_a_checkpoint(&network).await;
         order_on(&network).await;
     };
-    tokio::join!(run(None), run(Some(2)));
+    tokio::join!(run(Some(1)), run(None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -95,7 +95,7 @@ async fn a_plain_network_opens_and_orders_past_its_next_checkpoint_on_either_lev
 async fn a_weighted_network_that_was_killed_opens_and_orders_on_either_level() {
     let tar = WEIGHTED.decompress();
     let run = async |level| order_on(&open(&WEIGHTED, &tar, level).await).await;
-    tokio::join!(run(None), run(Some(2)));
+    tokio::join!(run(Some(1)), run(None));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -190,7 +190,7 @@ async fn open(archive: &'static Archive, tar: &[u8], level: Option<u16>) -> Netw
     for &(channel, number) in archive.channels {
         assert_recorded_block(&network, channel, number, Position::Newest).await;
     }
-    let has_level = |status: &Value| status["sections"]["levels"][0]["level"] == level.unwrap_or(1);
+    let has_level = |status: &Value| status["sections"]["levels"][0]["level"] == level.unwrap_or(5);
     wait_for(&network, "the group has its level", has_level).await;
     network
 }

@@ -60,9 +60,10 @@ async fn the_data_of_the_last_release_opens_however_many_operators_deleted_a_for
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: upgrade"]
-async fn an_upgrade_raises_no_level_in_a_group_that_both_releases_have_founded() {
+async fn a_group_that_both_releases_have_founded_rises_with_nothing_set_and_is_upgraded() {
     let Some(mut orderers) = joined_with_earlier(&[1, 4], None).await else { return };
     orderers.wait_until_ready(2).await;
+    orderers.reach_level(5).await;
     let mut sent = orderers.order(2, 5).await;
     orderers.check_chain(&sent).await;
     for id in [1, 4] {
@@ -72,7 +73,7 @@ async fn an_upgrade_raises_no_level_in_a_group_that_both_releases_have_founded()
         sent.extend(orderers.order(id, 5).await);
     }
     orderers.check_chain(&sent).await;
-    wait_for_line(&orderers, 4, "level 1; level 2 waits for node 1 (level not set), node 4 (level not set)").await;
+    wait_for_line(&orderers, 4, "level 5").await;
 }
 
 /// Four nodes at the level that lets an update mark a channel. These run the last release.

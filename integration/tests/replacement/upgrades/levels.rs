@@ -51,7 +51,7 @@ async fn a_new_network_rises_although_it_is_restarted_right_after_the_join() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn a_node_that_joins_a_new_network_late_goes_along_to_the_highest_level() {
+async fn a_node_that_joins_a_new_network_late_lets_it_rise_to_the_highest_level() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     for id in 1..=3 {
         orderers.start_again(id).await;
@@ -114,7 +114,7 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn an_administrator_with_a_teletex_unit_is_served_and_a_channel_takes_its_level_along() {
+async fn an_administrator_with_a_teletex_unit_is_served_and_a_new_member_holds_the_level_by_its_setting() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=4, LEVEL, "1");
     let mut orderers = orderers.started().await;
@@ -146,7 +146,11 @@ async fn an_administrator_with_a_teletex_unit_is_served_and_a_channel_takes_its_
         ["consenter", "add", "--id", "5"].into_iter().chain(described.iter().map(String::as_str)).collect();
     orderers.change(1, &wish).await;
     orderers.wait_for_relation(5, "consenter", "active").await;
+    wait_for_line(&orderers, 5, "level 1; level 2 waits for node 5 (level not set)").await;
+    orderers.set(5..=5, LEVEL, "2");
+    orderers.crash(5).await;
     wait_for_line(&orderers, 5, "level 2").await;
+    orderers.wait_until_ready(5).await;
     sent.extend(orderers.order_from(&user, 5, (5, 10)).await);
     orderers.check_chain_at(&[1, 5], &sent).await;
 }

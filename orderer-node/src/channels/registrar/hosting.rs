@@ -105,8 +105,8 @@ pub struct Hosting {
     /// None at a standalone frontend, which starts no group.
     setup: Option<HostingSetup>,
     pub(super) relays: Relays,
-    /// The highest level to which the operator has consented, in the settings or by command.
-    consent: Mutex<Option<Level>>,
+    /// The highest level to which this node consents, by its settings or by command.
+    consent: Mutex<Level>,
     store: Arc<JoinStore>,
     pub(super) own_node: OnceLock<OwnNode>,
     pub(super) departures: Arc<ArcSwap<Departures>>,
@@ -184,7 +184,7 @@ impl Hosting {
         relays: Relays,
     ) -> Self {
         let destinations = ChannelDestinations::new(site.settings.clone(), site.dir.clone());
-        let consent = Mutex::new(life.is_level_set().then_some(life.level).max(store.consent()));
+        let consent = Mutex::new(life.level.max(store.consent().unwrap_or_default()));
         Self {
             site,
             setup,
@@ -410,12 +410,8 @@ impl Hosting {
             tracing::warn!(group = %id, "this ordering group has no weights: {misfit}");
         }
         stored_settings::keep(&setup.dir, &ordering)?;
-        let has_decided = stored_settings::has_decided(&setup.dir, id)?;
-        if ordering.moves() == 0 && !has_decided {
-            self.note_first_start(id).await;
-        }
         let keyring = Arc::new(keyring(&config, &ordering).with_members(Arc::clone(&directory)));
-        let own = OwnMember { me, pinned, levels: (self.level(), self.inherited(id)), folders: self.folders(id) };
+        let own = OwnMember { me, pinned, level: self.level(), folders: self.folders(id) };
         let (vote_key, binding) = own.enter(&keyring).await?;
         let limits = limits_of(&setup.limits, &ordering);
         keyring.levels().record_release(me, Some(Notice::among_members(&limits)));
@@ -465,7 +461,7 @@ impl Hosting {
         };
         let observer = frontend.as_ref().map(embedded::Prepared::observer).unwrap_or_default();
         let notes = self.store.notes();
-        let (founding, may_be_new) = (notes.founding(&view, founders), !has_decided && !notes.has_begun(id));
+        let founding = notes.founding(&view, founders);
         let (group, own_requests) =
             group::start(group, observer, founding, Arc::clone(&self.departures), spool.index.clone()).await?;
         traces.new_folders.clear();
@@ -487,7 +483,6 @@ impl Hosting {
             frontend,
             spool,
             own_requests,
-            may_be_new,
             trials,
             read_ahead,
             given,

@@ -99,8 +99,8 @@ impl Node {
         let mut pins = vec![crate::keys::test_authority::pinned().1; group.into()];
         pins.push(Certificate::from_der(certificate.der()).unwrap().public_key().clone());
         let (dir, me) = (self.folder(group), ReplicaId(group.into()));
-        let (folders, levels) = ((dir.clone(), dir.join("journal")), (Level::FIRST, Level::FIRST));
-        let own = OwnMember { me, pinned: Arc::new(pinned), levels, folders };
+        let folders = (dir.clone(), dir.join("journal"));
+        let own = OwnMember { me, pinned: Arc::new(pinned), level: Level::FIRST, folders };
         let keyring = NodeKeyring::new(GroupId([group; 32]), pins, Vec::new());
         let (_, binding) = own.sign(&keyring).map_err(|error| error.to_string())?;
         let mut writer = Writer::default();

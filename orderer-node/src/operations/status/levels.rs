@@ -52,7 +52,7 @@ impl std::fmt::Display for LevelReport {
         write!(f, "level {}", self.level)?;
         let lacks = |member: &MemberLevels| {
             let why = match member.highest.zip(member.consented) {
-                None => "first release, or not heard",
+                None => "not heard",
                 Some((highest, _)) if highest <= self.level => "needs an upgrade",
                 Some((_, consented)) if consented <= self.level => "level not set",
                 Some(_) if member.is_away => "away",

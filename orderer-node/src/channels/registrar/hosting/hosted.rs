@@ -35,8 +35,6 @@ pub struct HostedGroup {
     /// Envelopes of moved channels that their new groups do not accept yet.
     pub(crate) spool: Arc<resubmission::Spool>,
     pub(crate) own_requests: OwnRequests,
-    /// Did the node know of no decision of it when it started?
-    pub(super) may_be_new: bool,
     pub(crate) trials: Trials,
     pub(in crate::channels::registrar) read_ahead: ReadAhead,
     /// The channels that its executor has been given, and has not been told to leave.

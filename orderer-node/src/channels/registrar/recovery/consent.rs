@@ -8,9 +8,7 @@ use block_store::consenter_history::consenter_spans;
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, LedgerOptions, Tip};
 use block_store::verified_chain::good_signatures;
-use blockcutter::Level;
 use bytes::Bytes;
-use channel_life::notes::Note;
 use channel_life::recovery::{Fence, may_be_alive};
 use fabric_channel::BlockVerifier;
 use fabric_channel::recovery::{Memory, Proposal, Proposed};
@@ -86,7 +84,6 @@ impl StoppedNode {
         self.check_confirmed(&proposal)?;
         let (groups, certified) = (chain.groups(&proposal)?, certify_all(chain, &proposal)?);
         self.fence(chain, &proposal)?;
-        groups.last().map_or(Ok(()), |new| self.carry_level(chain, new))?;
         for (number, block, slot0) in certified {
             chain.ledger.append(number, block)?;
             chain.ledger.certify(number, slot0)?;
@@ -98,12 +95,6 @@ impl StoppedNode {
         let advice = if self.request.step.is_some() { ": start the node" } else { "" };
         chain.say(format!("stored recovery block {} ({}){advice}", tip.number, hex::encode(tip.header_hash)));
         Ok(tip)
-    }
-
-    /// Members announce the level of a channel that moves. Here too few of them may remember it.
-    fn carry_level(&self, chain: &Chain, new: &OrderingGroup) -> anyhow::Result<()> {
-        let Some(level) = chain.exchange.level()?.map(|level| level.min(Level::HIGHEST.0)) else { return Ok(()) };
-        self.store.note([Note::Level(new.id(), level)]).context("cannot note the channel's level")
     }
 
     fn check_confirmed(&self, proposal: &Proposal) -> anyhow::Result<()> {
@@ -193,17 +184,6 @@ impl StoppedNode {
         fence.add_to(&mut left);
         self.store.note_left(chain.id(), &left).context("cannot fence this node")
     }
-}
-
-/// Belongs before the signing, while an operator who has a journal can still gather.
-pub(super) fn warn_of_level(chain: &Chain) -> anyhow::Result<()> {
-    if chain.exchange.level()?.is_none() {
-        chain.say(
-            "WARNING: no journal has told the channel's level. It goes on at level 1, unless all nodes set \
-             BFT.Ordering.Level (docs/versions.md#levels)",
-        );
-    }
-    Ok(())
 }
 
 /// A proposal may begin far back in the certified chain. The groups that the channel has left there may still order

@@ -111,15 +111,6 @@ impl Exchange {
         Ok(self.0.replace(&attendance_name(key), NEW, identity)?)
     }
 
-    /// The highest level that a survivor says the channel had.
-    pub(super) fn level(&self) -> anyhow::Result<Option<u16>> {
-        Ok(self.names(LEVEL)?.iter().filter_map(|name| name[LEVEL.len()..].parse().ok()).max())
-    }
-
-    pub(super) fn write_level(&self, level: u16) -> anyhow::Result<()> {
-        Ok(self.0.replace(&format!("{LEVEL}{level}"), NEW, &[])?)
-    }
-
     /// The peers that operators have read, with their heights.
     pub(super) fn peers(&self) -> anyhow::Result<BTreeMap<String, u64>> {
         let note = |name: &String| serde_json::from_slice(&self.read(name).ok()??).ok();
@@ -243,7 +234,6 @@ const IDENTITY_BYTES_MAX: usize = 64 << 10;
 
 const LEDGER: &str = "ledger";
 const TAIL: &str = "tail-";
-const LEVEL: &str = "level-";
 const PEER: &str = "peer-";
 const UPDATE: &str = "update.pb";
 const PROPOSAL: &str = "proposal";

@@ -17,7 +17,7 @@ use frontend_shim::identity::local_msp::LocalMsp;
 use frontend_shim::identity::signing::SigningIdentity;
 
 use super::chain::{Chain, tip_of};
-use super::consent::{certify_all, warn_of_level};
+use super::consent::certify_all;
 use super::copying::{Fork, NoChain};
 use super::exchange::{Exchange, Stamp};
 use super::naming::ConsenterName;
@@ -185,7 +185,6 @@ impl StoppedNode {
                 continue;
             }
             chain.say(format!("the recovery block is number {} ({})", tip.number, hex::encode(tip.header_hash)));
-            warn_of_level(chain)?;
             match chain.recovered()? {
                 Some(_) => chain.say("others have stored it already, and run"),
                 None => say_peers(chain)?,

@@ -32,7 +32,6 @@ use frontend_shim::identity::signing::SigningIdentity;
 use replica_host::tls::identity::TlsIdentity;
 
 use self::chain::Chain;
-use self::consent::warn_of_level;
 use self::exchange::Exchange;
 pub(crate) use self::guide::{GuideArgs, note_finished};
 pub(super) use self::naming::ConsenterName;
@@ -214,10 +213,6 @@ impl StoppedNode {
                 Step::Apply => self.apply(chain).await,
             };
             let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
-            // A guided recovery warns when it asks. Only one operator proposes, so the others read it at `apply`.
-            if matches!(self.request.step, Some(Step::Propose | Step::Apply)) {
-                warn_of_level(chain)?;
-            }
             done(Done { step, channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
         }
         Ok(())

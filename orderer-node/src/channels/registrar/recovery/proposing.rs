@@ -179,7 +179,6 @@ impl StoppedNode {
         let group = group_of(&end.config).map_err(anyhow::Error::msg)?;
         if let Some(consenter) = self.keys.membership(&group).and_then(|membership| group.consenter(membership.me)) {
             let own = self.tail(chain)?;
-            own.level.map_or(Ok(()), |level| chain.exchange.write_level(level))?;
             chain.exchange.write_tail(consenter.id, &merge_tails(end.next, own.blocks).map_err(differ)?)?;
         }
         // Last, because others then stop waiting for its tail.

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use block_store::consenter_history::{ConsenterSpan, consenter_spans, span_of};
 use block_store::group::OrderingGroup;
 use block_store::ledger::{Ledger, Tip};
-use blockcutter::{Ahead, Command, CutBlock, Level, Ordering, Output, command};
+use blockcutter::{Ahead, Command, CutBlock, Ordering, Output, command};
 use channel_life::recovery::is_by_recovery;
 use fabric_channel::recovery::Hash;
 use fabric_proto::ChannelId;
@@ -46,8 +46,6 @@ pub(in crate::channels::registrar) struct Tail {
     pub blocks: Vec<Block>,
     /// The numbers and hashes of these blocks, and of one that only a checkpoint names.
     pub held: Vec<(u64, Hash)>,
-    /// That of the group, if this node has its journal.
-    pub level: Option<u16>,
     /// Does one of its groups hold an envelope of the channel that is in no block yet?
     pub has_waiting: bool,
     /// The folder of a journal that is empty or damaged.
@@ -97,10 +95,6 @@ impl Journals<'_> {
             let is_fenced =
                 span.group(&self.config.group_settings).is_ok_and(|group| fenced.contains(&group.plain_id()));
             tail.has_waiting |= other.has_waiting && !is_fenced && !last.as_ref().is_some_and(is_by_recovery);
-            // A new group stays at the first level until all its members are linked.
-            if tail.level <= Some(Level::FIRST.0) {
-                tail.level = tail.level.max(other.level);
-            }
         }
         Ok(tail)
     }
@@ -177,7 +171,6 @@ impl Journals<'_> {
         // The journal also has requests that were delivered before the checkpoint.
         let has_pending = !execution.undelivered.is_empty() && replica.pending().0 > 0;
         execution.tail.has_waiting |= has_pending || execution.ordering.open_cut(self.id).is_some();
-        execution.tail.level = execution.tail.level.max(Some(execution.ordering.rules().level().0));
         Ok(())
     }
 }
