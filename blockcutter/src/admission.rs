@@ -427,9 +427,11 @@ fn read_command<'a>(
             let is_agreed = members.is_some_and(|members| members.all_consent(*level, consents));
             if is_agreed { Ok(None) } else { Err(CommandReject::Consents) }
         }
-        (Command::CloseChain { .. }, Client::Replica(_)) if level >= Level::GUARDED => Ok(None),
-        (Command::CloseChain { .. }, Client::Replica(_)) => Err(CommandReject::NotAllowed),
-        (Command::OpenChannel { .. } | Command::TakeUpChannel { .. }, _) if level >= Level::GUARDED => Ok(None),
+        (Command::CloseChain { .. }, Client::Replica(_)) if level.refuses_closing() => Err(CommandReject::NotAllowed),
+        (Command::CloseChain { .. }, Client::Replica(_)) => Ok(None),
+        (Command::OpenChannel { .. } | Command::TakeUpChannel { .. }, _) if !level.reads_every_opening_vote() => {
+            Ok(None)
+        }
         (Command::OpenChannel { channel, genesis }, Client::Replica(_)) => {
             ConfigBlock::genesis(channel, genesis.clone())
                 .and_then(|block| marks.admit(&block.config))

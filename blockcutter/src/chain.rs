@@ -203,7 +203,7 @@ impl Chain {
         }
         let (bytes, size) = (envelope.bytes().clone(), envelope.size() as u64);
         let allowed = self.config.batch_size().absolute_max_bytes;
-        let size_max = if level >= Level::GUARDED { allowed.min(BLOCK_DATA_BYTES_MAX) } else { allowed };
+        let size_max = if level.allows_oversized_blocks() { allowed } else { allowed.min(BLOCK_DATA_BYTES_MAX) };
         if size > u64::from(size_max) {
             return Err(SkipReason::TooLarge { size, size_max });
         }
@@ -255,7 +255,7 @@ impl Chain {
         if !level.allows(&self.config, &config) {
             return Err(EnvelopeReject::FirstMark.into());
         }
-        if level >= Level::GUARDED {
+        if !level.ignores_update_rule() {
             check_effect(&self.config, &config)?;
         }
         self.remember(envelope.digest())?;

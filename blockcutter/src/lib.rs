@@ -6,7 +6,7 @@
 //! blocks.
 //!
 //! Read in this order: [`command`], [`admission`], [`cutter`], [`chain`], [`ordering`], [`ahead`], [`timers`],
-//! [`snapshot`], [`level`], [`update_rule`].
+//! [`snapshot`], [`level`], [`update_rule`]. `legacy.rs` lists how the lower levels differ.
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -16,6 +16,7 @@ pub mod closing;
 pub mod command;
 pub mod config_block;
 pub mod cutter;
+mod legacy;
 pub mod level;
 pub mod limits;
 mod opening;

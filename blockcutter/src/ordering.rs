@@ -208,7 +208,7 @@ impl Ordering {
                 self.on_raise(at, level, out);
             }
             (Command::CloseChain { channel, base, closes }, Client::Replica(replica))
-                if self.view.has(replica) && self.level >= Level::GUARDED =>
+                if self.view.has(replica) && !self.level.refuses_closing() =>
             {
                 self.on_closing_vote(replica, channel, base, closes);
             }
@@ -256,7 +256,7 @@ impl Ordering {
                     ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {
                         note(&channel, digest);
                         taken += usize::from(ordered.is_ok());
-                        if ordered.is_ok() && self.level >= Level::GUARDED {
+                        if ordered.is_ok() && !self.level.has_fixed_duplicate_window() {
                             chain.share.count();
                             self.period_envelopes += 1;
                         }
@@ -292,7 +292,7 @@ impl Ordering {
                 out.push(Output::Configured { channel: channel.clone(), config: Arc::clone(chain.config()) });
                 if chain.is_moved() {
                     out.push(Output::Moved { channel, tip: chain.tip() });
-                    if self.level >= Level::FORGETTING {
+                    if !self.level.keeps_past_channels() {
                         self.forget_moved();
                     }
                 }
@@ -351,8 +351,7 @@ impl Ordering {
         if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
-        // Earlier releases record only a vote whose block they can read.
-        if self.level < Level::GUARDED {
+        if self.level.reads_every_opening_vote() {
             let opening = mode.read(channel, self.marks)?;
             return Ok(self.record_opening_vote(vote)?.then_some(opening));
         }
@@ -366,7 +365,7 @@ impl Ordering {
 
     /// Records a vote to open a channel, and returns whether a quorum has cast the same vote.
     fn record_opening_vote(&mut self, vote: OpeningVote) -> Result<bool, SkipReason> {
-        if self.level >= Level::FORGETTING {
+        if !self.level.keeps_past_channels() {
             self.opening_votes.make_space(vote.replica);
         } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
@@ -384,7 +383,7 @@ impl Ordering {
         };
         self.opening_votes.remove(&chain.channel);
         self.chains.insert(chain.channel.clone(), Chain { active_at: at, ..chain });
-        if self.level >= Level::FORGETTING {
+        if !self.level.keeps_past_channels() {
             self.forget_idle(at);
         }
         out.push(opened);

@@ -73,7 +73,7 @@ impl Ordering {
         let mut pieces = PieceWriter::new(self.level);
         pieces.fields.u16(format_of(self.level));
         pieces.fields.raw(&self.view.group().0);
-        if self.level >= Level::COMPACT {
+        if !self.level.has_flat_snapshots() {
             let lasting = self.chains.values().flat_map(|it| it.ordered.runs().sealed().chain([&it.config_block]));
             pieces.fields.u64(lasting.map(|part| part.len() as u64).sum());
         }
@@ -89,11 +89,13 @@ impl Ordering {
             writer.u16(vote.replica.0);
             writer.raw(&vote.genesis);
         }
-        if self.level >= Level::FORGETTING {
+        if !self.level.keeps_past_channels() {
             write_past(writer, self);
         }
-        if self.level >= Level::GUARDED {
+        if !self.level.has_fixed_duplicate_window() {
             write_shares(writer, self);
+        }
+        if !self.level.refuses_closing() {
             write_closings(writer, &self.closings);
         }
         pieces.finish()
@@ -117,7 +119,7 @@ impl Ordering {
         }
         let mut ordering = Self { level, marks: self.marks, ..Self::new(self.view.clone()) };
         let mut lasting = LastingParts::split_off(&mut reader, level)?;
-        let forgets = level >= Level::FORGETTING;
+        let forgets = !level.keeps_past_channels();
         for _ in 0..read_count(&mut reader, if forgets { usize::MAX } else { CHANNELS_MAX })? {
             let chain = read_chain(&mut reader, &mut lasting, level, self)?;
             ordering.chains.insert(chain.channel.clone(), chain);
@@ -126,8 +128,10 @@ impl Ordering {
         if forgets {
             read_past(&mut reader, &mut ordering)?;
         }
-        if level >= Level::GUARDED {
+        if !level.has_fixed_duplicate_window() {
             read_shares(&mut reader, &mut ordering)?;
+        }
+        if !level.refuses_closing() {
             ordering.closings = read_closings(&mut reader, &ordering)?;
         }
         reader.finish()?;

@@ -1,17 +1,19 @@
 //! Splits a cut that is too large to be stored or sent as one block. Fabric has no such rule.
 //!
 //! Every new group begins at level 1, so the rule must help there too. Below level 5 it touches only cuts that earlier
-//! releases could not store, and so changes no chain in their ledgers. docs/upgrading.md has the caution for mixed groups.
+//! releases could not store, and so changes no chain in their ledgers.
 
 use bytes::Bytes;
 
 use crate::cutter::Cuts;
+use crate::legacy;
 use crate::level::Level;
 use crate::limits::BLOCK_DATA_BYTES_MAX;
 
 /// Turns cuts into the data of blocks, splitting each cut that is too large for one block.
 pub(super) fn split(level: Level, cuts: Cuts<Bytes>) -> Cuts<Bytes> {
-    let bytes_max = if level >= Level::GUARDED { BLOCK_DATA_BYTES_MAX as usize } else { FORMER_RECORD_BYTES_MAX };
+    let bytes_max =
+        if level.allows_oversized_blocks() { legacy::BLOCK_DATA_BYTES_MAX } else { BLOCK_DATA_BYTES_MAX as usize };
     let fits = |cut: &Vec<Bytes>| cut.iter().map(encoded_len).sum::<usize>() <= bytes_max;
     if cuts.iter().all(fits) {
         return cuts;
@@ -39,6 +41,3 @@ fn fill_blocks(entries: Vec<Bytes>) -> Cuts<Bytes> {
 fn encoded_len(entry: &Bytes) -> usize {
     1 + prost::length_delimiter_len(entry.len()) + entry.len()
 }
-
-/// The largest block that releases without level 5 store.
-const FORMER_RECORD_BYTES_MAX: usize = (100 << 20) + (64 << 10);

@@ -19,7 +19,7 @@ pub(crate) fn check_transaction(level: Level, current: &ChannelConfig, envelope:
 /// Below level 5, refuses a CONFIG envelope from a frontend whose useless signatures are too costly to verify. This
 /// cannot block the group: if one member holds the envelope anyway, the others accept it from that member.
 pub(crate) fn check_arriving(level: Level, current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigError> {
-    if level >= Level::GUARDED {
+    if !level.reads_costly_configurations() {
         return Ok(());
     }
     let refuse = |excess| ConfigError::NotAConfigBlock(format!("its update is not taken, because {excess}"));
@@ -32,7 +32,7 @@ pub(crate) fn check_block(level: Level, block: &Bytes) -> Result<(), ConfigError
 }
 
 fn check(level: Level, bound: impl FnOnce() -> Result<(), Excess>) -> Result<(), ConfigError> {
-    if level < Level::GUARDED {
+    if level.reads_costly_configurations() {
         return Ok(());
     }
     bound().map_err(|excess| ConfigError::NotAConfigBlock(format!("level {level} refuses it, because {excess}")))

@@ -21,7 +21,7 @@ pub(super) struct PieceWriter {
 
 impl PieceWriter {
     pub(super) fn new(level: Level) -> Self {
-        Self { fields: Writer::default(), pieces: Vec::new(), is_compact: level >= Level::COMPACT, level }
+        Self { fields: Writer::default(), pieces: Vec::new(), is_compact: !level.has_flat_snapshots(), level }
     }
 
     pub(super) fn config_block(&mut self, block: &Bytes) {
@@ -34,7 +34,7 @@ impl PieceWriter {
     pub(super) fn ordered(&mut self, runs: &Runs) {
         if self.is_compact {
             self.fields.count(runs.stored());
-            if self.level >= Level::GUARDED {
+            if !self.level.has_fixed_duplicate_window() {
                 self.fields.count(runs.len());
             }
             runs.sealed().for_each(|run| self.lasting(run.clone()));
@@ -68,7 +68,7 @@ pub(super) struct LastingParts(Option<Bytes>);
 impl LastingParts {
     /// Reads the total size of the lasting parts, and splits them off the end of the reader.
     pub(super) fn split_off(reader: &mut Reader, level: Level) -> Result<Self, CodecError> {
-        if level < Level::COMPACT {
+        if level.has_flat_snapshots() {
             return Ok(Self(None));
         }
         let (bytes, mut rest) = (reader.u64()?, reader.rest());
@@ -88,7 +88,7 @@ impl LastingParts {
     pub(super) fn ordered(&mut self, reader: &mut Reader, level: Level) -> Result<Option<OrderedDigests>, CodecError> {
         let stored = reader.u32()? as usize;
         let least = stored.min(ORDERED_DIGESTS_MAX);
-        let kept = if level >= Level::GUARDED { reader.u32()? as usize } else { least };
+        let kept = if level.has_fixed_duplicate_window() { least } else { reader.u32()? as usize };
         let evicted_max = if self.0.is_some() { PAGE_DIGESTS - 1 } else { 0 };
         if !(least..=stored.min(REMEMBERED_DIGESTS_MAX)).contains(&kept) || stored - kept > evicted_max {
             return Err(CodecError::Count(stored as u64));
