@@ -149,4 +149,4 @@ pub const CHANNELS_MAX: usize = 1_000;
 // One host's half of the quota must hold the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
 // A ledger record must be able to hold more than the longest gRPC message.
-const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);
+const _: () = assert!(block_store::limits::LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);

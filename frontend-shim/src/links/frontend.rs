@@ -29,7 +29,6 @@ use replica_host::session_number::session_of_now;
 use replica_host::stages::Stage;
 use replica_host::tls::identity::TlsIdentity;
 use tokio::io::DuplexStream;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
