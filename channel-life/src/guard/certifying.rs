@@ -31,8 +31,7 @@ pub(super) fn check_known(now: &ValidatedConsenters<'_>, then: &ValidatedConsent
 pub(super) fn undecided(question: &str, awaited: &[u32]) -> Refusal {
     Refusal::Undecided(format!(
         "whether {question} after it depends on the identity of {}, which this orderer has not learnt yet: \
-         see that those nodes run with the keys that the channel names, and send the update again; on type etcdraft a \
-         node of an earlier release shows its identity only when it signs a block",
+         see that those nodes run with the keys that the channel names, and send the update again",
         name_consenters(awaited)
     ))
 }

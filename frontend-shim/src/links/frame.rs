@@ -121,7 +121,7 @@ pub struct Opened {
 pub const CHANNELS_MAX: usize = 4096;
 
 /// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, heartbeats do not queue
-/// behind the requests that were sent before. A node of the first release treats this Ping like any other.
+/// behind the requests that were sent before.
 pub const HEARTBEATS_WANTED: u64 = u64::MAX;
 
 /// A Pong of this number is a heartbeat.

@@ -346,7 +346,7 @@ fn describe_votes(heard: &[(&str, Testimony)]) -> String {
     let doubt = match complaints.reduce(|all, next| format!("{all}, and {next}")) {
         Some(complaints) => complaints,
         None if heard.iter().any(|(_, said)| *said == Testimony::NoComplaint) => {
-            return "the others report no lack of votes, which nodes of 0.2.0 or earlier never do".to_owned();
+            return "the others report no lack of votes".to_owned();
         }
         None => "no orderer tells whether the others vote".to_owned(),
     };

@@ -82,7 +82,7 @@ impl StoppedNode {
         check_anchor(chain)?;
         let proposal = chain.proposal()?;
         self.check_confirmed(&proposal)?;
-        let (groups, certified) = (chain.groups(&proposal)?, certify_all(chain, &proposal)?);
+        let certified = certify_all(chain, &proposal)?;
         self.fence(chain, &proposal)?;
         for (number, block, slot0) in certified {
             chain.ledger.append(number, block)?;
