@@ -9,7 +9,7 @@ use fabric_proto::msp::MspPrincipal;
 use serde_json::Value;
 
 use super::identities::version;
-use super::mutations::{REFUSED, bytes, elements, explain, packed, text};
+use super::mutations::{REFUSED, bytes, elements, explain, text};
 use super::tally::{Outcome, Tally};
 
 pub fn check(cases: &[Value], tally: &mut Tally) {
