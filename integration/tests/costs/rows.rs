@@ -84,10 +84,10 @@ fn judged(verification: Verification) -> Figures {
 
 /// The same for envelopes whose signatures this process has not seen, of a client that sends often.
 pub fn judged_with_new_signatures() -> Figures {
-    let (configurations, user) = (input::ordering().configurations(), integration::material::user("bftch").unwrap());
+    let (rules, user) = (input::ordering().rules(), integration::material::user("bftch").unwrap());
     let new_body = |_| input::body((0..input::ENVELOPES).map(|_| user.transaction_of_size(200)).collect());
     let bodies: Vec<Bytes> = (0..WARM_UP + 1).map(new_body).collect();
-    let validate = |body| validate(body, FRONTEND, &configurations, Verification::Full).unwrap();
+    let validate = |body| rules.validate(body, FRONTEND, None, Verification::Full).unwrap();
     let (counted, first) = bodies.split_last().unwrap();
     first.iter().for_each(validate);
     measure(1, || validate(counted))
