@@ -171,12 +171,13 @@ impl Chain {
     /// moved.
     pub fn on_envelope(
         &mut self,
+        level: Level,
         at: InstanceId,
         envelope: &Envelope,
         sequence: u64,
     ) -> Result<Vec<CutBlock>, SkipReason> {
         let mut blocks =
-            self.on_envelope_with_digest(Level::FIRST, at, envelope.clone().into(), envelope.digest(), sequence)?;
+            self.on_envelope_with_digest(level, at, envelope.clone().into(), envelope.digest(), sequence)?;
         self.copy_newest(1);
         self.link_all(&mut blocks);
         Ok(blocks)
@@ -202,7 +203,7 @@ impl Chain {
         }
         let (bytes, size) = (envelope.bytes().clone(), envelope.size() as u64);
         let allowed = self.config.batch_size().absolute_max_bytes;
-        let size_max = if level >= Level::GUARDED { allowed.min(BLOCK_DATA_BYTES_MAX) } else { allowed };
+        let size_max = if level.allows_oversized_blocks() { allowed } else { allowed.min(BLOCK_DATA_BYTES_MAX) };
         if size > u64::from(size_max) {
             return Err(SkipReason::TooLarge { size, size_max });
         }
@@ -233,16 +234,6 @@ impl Chain {
     /// chain is then unchanged.
     pub fn on_config(
         &mut self,
-        at: InstanceId,
-        envelope: &Envelope,
-        sequence: u64,
-    ) -> Result<Vec<CutBlock>, SkipReason> {
-        self.on_config_at(Level::FIRST, at, envelope, sequence)
-    }
-
-    /// Like [`Self::on_config`], at any level.
-    pub(crate) fn on_config_at(
-        &mut self,
         level: Level,
         at: InstanceId,
         envelope: &Envelope,
@@ -264,7 +255,7 @@ impl Chain {
         if !level.allows(&self.config, &config) {
             return Err(EnvelopeReject::FirstMark.into());
         }
-        if level >= Level::GUARDED {
+        if !level.ignores_update_rule() {
             check_effect(&self.config, &config)?;
         }
         self.remember(envelope.digest())?;
@@ -278,24 +269,10 @@ impl Chain {
     }
 
     /// Counts a replica's time-to-cut vote for this block number. The block is cut at `f + 1` votes, when one voter
-    /// must be correct. It is one block, however large.
+    /// must be correct. The caller must [link](Self::link) the blocks.
     ///
     /// # Errors
     /// The number is not the open one.
-    pub fn on_cut_vote(
-        &mut self,
-        at: InstanceId,
-        view: &View,
-        replica: ReplicaId,
-        number: u64,
-    ) -> Result<Option<CutBlock>, SkipReason> {
-        let cuts = self.cut_by_vote(view, replica, number)?;
-        let mut block = self.number_all(at, cuts).pop();
-        self.link_all(block.as_mut_slice());
-        Ok(block)
-    }
-
-    /// Like [`Self::on_cut_vote`], for a caller that takes several blocks and [links](Self::link) them.
     pub(crate) fn count_cut_vote(
         &mut self,
         level: Level,

@@ -207,13 +207,19 @@ impl Ordering {
             (Command::RaiseLevel { level, .. }, Client::Replica(replica)) if self.view.has(replica) => {
                 self.on_raise(at, level, out);
             }
+            (Command::CloseChain { channel, base, closes }, Client::Replica(replica))
+                if self.view.has(replica) && !self.level.refuses_closing() =>
+            {
+                self.on_closing_vote(replica, channel, base, closes);
+            }
             (Command::HandOver { .. } | Command::RaiseLevel { .. }, _) => {
                 out.push(Output::Skipped { channel: None, reason: SkipReason::NotAllowed });
             }
             (
                 Command::CutAfterTimeout { channel, .. }
                 | Command::OpenChannel { channel, .. }
-                | Command::TakeUpChannel { channel, .. },
+                | Command::TakeUpChannel { channel, .. }
+                | Command::CloseChain { channel, .. },
                 _,
             ) => {
                 skip(out, channel, SkipReason::NotAllowed);
@@ -250,7 +256,7 @@ impl Ordering {
                     ordered @ (Ok(_) | Err(SkipReason::Duplicate)) => {
                         note(&channel, digest);
                         taken += usize::from(ordered.is_ok());
-                        if ordered.is_ok() && self.level >= Level::GUARDED {
+                        if ordered.is_ok() && !self.level.has_fixed_duplicate_window() {
                             chain.share.count();
                             self.period_envelopes += 1;
                         }
@@ -280,13 +286,13 @@ impl Ordering {
             return self.skip_without_chain(channel, SkipReason::Moved, out);
         };
         let admitted = admit_config(&channel, envelope).map_err(SkipReason::from);
-        match admitted.and_then(|envelope| chain.on_config_at(self.level, at, &envelope, sequence)) {
+        match admitted.and_then(|envelope| chain.on_config(self.level, at, &envelope, sequence)) {
             Ok(blocks) => {
                 out.extend(blocks.into_iter().map(Output::Block));
                 out.push(Output::Configured { channel: channel.clone(), config: Arc::clone(chain.config()) });
                 if chain.is_moved() {
                     out.push(Output::Moved { channel, tip: chain.tip() });
-                    if self.level >= Level::FORGETTING {
+                    if !self.level.keeps_past_channels() {
                         self.forget_moved();
                     }
                 }
@@ -345,8 +351,7 @@ impl Ordering {
         if self.opening_votes.contains(&vote) {
             return Ok(None);
         }
-        // Earlier releases record only a vote whose block they can read.
-        if self.level < Level::GUARDED {
+        if self.level.reads_every_opening_vote() {
             let opening = mode.read(channel, self.marks)?;
             return Ok(self.record_opening_vote(vote)?.then_some(opening));
         }
@@ -360,7 +365,7 @@ impl Ordering {
 
     /// Records a vote to open a channel, and returns whether a quorum has cast the same vote.
     fn record_opening_vote(&mut self, vote: OpeningVote) -> Result<bool, SkipReason> {
-        if self.level >= Level::FORGETTING {
+        if !self.level.keeps_past_channels() {
             self.opening_votes.make_space(vote.replica);
         } else if self.chains.len() >= CHANNELS_MAX {
             return Err(SkipReason::TooManyChannels);
@@ -378,7 +383,7 @@ impl Ordering {
         };
         self.opening_votes.remove(&chain.channel);
         self.chains.insert(chain.channel.clone(), Chain { active_at: at, ..chain });
-        if self.level >= Level::FORGETTING {
+        if !self.level.keeps_past_channels() {
             self.forget_idle(at);
         }
         out.push(opened);

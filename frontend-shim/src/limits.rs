@@ -4,9 +4,6 @@
 
 use std::time::Duration;
 
-// Re-exported because the first release defined the limits of ledgers here.
-pub use block_store::limits::*;
-
 /// Longest gRPC message in either direction: Fabric's default, and that of every Fabric client
 /// (fabric-channel/CONTRACT.md#transport).
 pub const MESSAGE_BYTES_MAX: usize = 100 * 1024 * 1024;
@@ -152,4 +149,4 @@ pub const CHANNELS_MAX: usize = 1_000;
 // One host's half of the quota must hold the longest message.
 const _: () = assert!(MESSAGES_BYTES_MAX / 2 > MESSAGE_BYTES_MAX + ENVELOPE_OVERHEAD_BYTES);
 // A ledger record must be able to hold more than the longest gRPC message.
-const _: () = assert!(LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);
+const _: () = assert!(block_store::limits::LEDGER_RECORD_BYTES_MAX > MESSAGE_BYTES_MAX);

@@ -29,12 +29,10 @@ use replica_host::session_number::session_of_now;
 use replica_host::stages::Stage;
 use replica_host::tls::identity::TlsIdentity;
 use tokio::io::DuplexStream;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use crate::admission::order::{Order, Submit, SubmitError};
-use crate::admission::submission::{Submission, impl_submit};
+use crate::admission::order::{Order, Submission, Submit, SubmitError};
 use crate::channels::{Channel, ChannelState};
 use crate::identity::signing::SigningIdentity;
 use crate::links::collector::{Collector, CollectorError, CollectorSetup, CollectorStats};
@@ -458,11 +456,8 @@ impl FrontendHandle {
     }
 }
 
-impl_submit!(FrontendHandle);
-
-impl FrontendHandle {
-    /// Passes an envelope to the dispatcher, or else straight to the relay.
-    fn take(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
+impl Submit for FrontendHandle {
+    fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
         let order = relay.queue().chains().name(channel, order);
         match (&order, self.0.dispatch.get(), connection) {
@@ -479,11 +474,11 @@ impl FrontendHandle {
         relay.submit_by(channel, order, deadline, |waiting| relay.queue().push(vec![waiting]))
     }
 
-    fn check_reach(
+    fn try_move(
         &self,
         channel: &ChannelId,
         next: Arc<ChannelConfig>,
-        update: Option<Order>,
+        update: Order,
     ) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (frontend, channel) = (self.clone(), channel.clone());
         Box::pin(async move {
@@ -491,10 +486,10 @@ impl FrontendHandle {
             let directory = running.directory.upgrade();
             let directory = directory.unwrap_or_else(|| Arc::new(Directory::of_group(&running.group)));
             let (group, nodes, identity) = (&running.group, &running.nodes, &running.identity);
-            let (own_node, level) = (running.own_node.get(), running.subscriptions.level_in_force());
-            let prober = ConsenterProber { group, nodes, directory: &directory, identity, own_node, level };
-            let checked = match update.zip(running.subscriptions.channel(&channel)).filter(|_| !group.is_of(&next)) {
-                Some((update, served)) => prober.try_move(&served, &next, &update).await,
+            let prober =
+                ConsenterProber { group, nodes, directory: &directory, identity, own_node: running.own_node.get() };
+            let checked = match running.subscriptions.channel(&channel).filter(|_| !group.is_of(&next)) {
+                Some(served) => prober.try_move(&served, &next, &update).await,
                 None => prober.check(&next).await,
             };
             checked.map_err(|refusal| {

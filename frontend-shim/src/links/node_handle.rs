@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
-use blockcutter::Level;
 use bytes::Bytes;
 use frontend_client::limits::{OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX};
 use frontend_client::link::{Link, Observation};
@@ -39,8 +38,6 @@ pub(crate) struct NodeHandle {
     /// Does the node take dispatch messages in this session?
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
-    /// Whether the node's last session showed a release that sends no reports and accepts no delegated TLS keys.
-    is_of_earlier_release: AtomicBool,
     /// The TLS client key that the node has reported as its own.
     client_key: ArcSwapOption<Bytes>,
 }
@@ -67,7 +64,6 @@ impl NodeHandle {
             is_mute: AtomicBool::new(false),
             cooperates: AtomicBool::new(false),
             is_in_process: AtomicBool::new(false),
-            is_of_earlier_release: AtomicBool::new(false),
             client_key: ArcSwapOption::empty(),
         }
     }
@@ -112,14 +108,6 @@ impl NodeHandle {
 
     pub(crate) fn is_in_process(&self) -> bool {
         self.is_in_process.load(Ordering::Relaxed)
-    }
-
-    pub(crate) fn note_release(&self, highest: Level) {
-        self.is_of_earlier_release.store(highest < Level::GUARDED, Ordering::Relaxed);
-    }
-
-    pub(crate) fn is_of_earlier_release(&self) -> bool {
-        self.is_of_earlier_release.load(Ordering::Relaxed)
     }
 
     /// Records the TLS client key that the node reports. An empty key means that it reports none.

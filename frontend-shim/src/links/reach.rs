@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use blockcutter::Level;
 use channel_life::guard::reach::{self, Handshake, Session, Sighting};
 use channel_life::guard::{Known, Refusal};
 use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
@@ -29,7 +28,6 @@ pub(crate) struct ConsenterProber<'a> {
     pub(crate) directory: &'a Directory,
     pub(crate) identity: &'a TlsIdentity,
     pub(crate) own_node: Option<&'a OwnNode>,
-    pub(crate) level: Level,
 }
 
 impl ConsenterProber<'_> {
@@ -43,8 +41,7 @@ impl ConsenterProber<'_> {
         }
     }
 
-    /// Checks a move by a trial, in which the new group must be seen to decide and to certify. If a member runs an
-    /// earlier release there is no trial, and enough members must be in reach instead.
+    /// Checks a move by a trial, in which the new group must be seen to decide and to certify.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -63,9 +60,6 @@ impl ConsenterProber<'_> {
         let (signers, settings) =
             (served.signers(), served.settings().map(|noted| noted.settings.clone()).unwrap_or_default());
         let known = Known { signers: &signers, settings: &settings };
-        if census.has_older() {
-            return reach::check_untried(view, (current, next), known, &sightings);
-        }
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
@@ -100,12 +94,7 @@ impl ConsenterProber<'_> {
             }
             _ => return (Reply::None, None),
         };
-        match trial::inquire(route, coming, next.channel_id()).await {
-            // No earlier release runs at this level, so the member is faulty. Treat it as not having replied, so that
-            // it cannot make us skip the trial.
-            (Reply::Older, _) if self.level >= Level::GUARDED => (Reply::None, None),
-            answer => answer,
-        }
+        trial::inquire(route, coming, next.channel_id()).await
     }
 
     async fn look_for_all<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, Sighting)> {
@@ -130,11 +119,7 @@ impl ConsenterProber<'_> {
         // introduces must be the ones that it really uses.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
-        // From level `GUARDED` on, only a faulty member can say that it runs an earlier release, so such a claim is
-        // ignored.
-        let all_take_delegates =
-            self.level >= Level::GUARDED || !self.nodes.iter().any(|node| node.is_of_earlier_release());
-        let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys && all_take_delegates);
+        let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys);
         // Do not dial our own node: many nodes cannot reach their own public address.
         let is_in_place = self.is_at(node.replica, &contact);
         let is_own = node.is_in_process() && is_in_place;
@@ -145,7 +130,7 @@ impl ConsenterProber<'_> {
             _ if !node.is_connected() => Session::None,
             _ if vouching.is_some() => Session::Stands,
             Some(key) if key != *contact.client_key.der() => Session::OtherClientKey,
-            None if answers && !node.is_of_earlier_release() => Session::UnknownClientKey,
+            None if answers => Session::UnknownClientKey,
             _ => Session::Stands,
         };
         // Wait briefly for the member's session and its report. Both may be on the way, as after a crash or a move.

@@ -5,7 +5,7 @@ use std::hint::black_box;
 
 use block_store::body::read_body;
 use block_store::ledger::Ledger;
-use blockcutter::{RequestBatchBuilder, Verification, validate};
+use blockcutter::{RequestBatchBuilder, Verification};
 use bytes::Bytes;
 use fabric_proto::Envelope;
 use mod_smart::InstanceId;
@@ -75,19 +75,19 @@ fn judged_in_full() -> Figures {
 /// blockcutter, fabric-channel: a request body before a replica takes it in. The client's identity is known already, and
 /// so is its signature.
 fn judged(verification: Verification) -> Figures {
-    let configurations = input::ordering().configurations();
+    let rules = input::ordering().rules();
     let body = input::body(vec![input::real(); input::ENVELOPES]);
-    let validate = || validate(&body, FRONTEND, &configurations, verification).unwrap();
+    let validate = || rules.validate(&body, FRONTEND, None, verification).unwrap();
     validate();
     measure(1, validate)
 }
 
 /// The same for envelopes whose signatures this process has not seen, of a client that sends often.
 pub fn judged_with_new_signatures() -> Figures {
-    let (configurations, user) = (input::ordering().configurations(), integration::material::user("bftch").unwrap());
+    let (rules, user) = (input::ordering().rules(), integration::material::user("bftch").unwrap());
     let new_body = |_| input::body((0..input::ENVELOPES).map(|_| user.transaction_of_size(200)).collect());
     let bodies: Vec<Bytes> = (0..WARM_UP + 1).map(new_body).collect();
-    let validate = |body| validate(body, FRONTEND, &configurations, Verification::Full).unwrap();
+    let validate = |body| rules.validate(body, FRONTEND, None, Verification::Full).unwrap();
     let (counted, first) = bodies.split_last().unwrap();
     first.iter().for_each(validate);
     measure(1, || validate(counted))

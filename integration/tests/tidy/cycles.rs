@@ -27,7 +27,6 @@ const CRATES_WITH_TANGLED_MODULES: &[&str] = &[
     "library/service-protocol",
     "library/steeldb",
     "mod-smart",
-    "packaging",
     "replica-host",
 ];
 

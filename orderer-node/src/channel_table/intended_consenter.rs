@@ -5,7 +5,6 @@
 //! follower may share that key with a consenter, so there it also sends a random number, and sees whether that arrives.
 
 use std::fmt;
-use std::io::ErrorKind;
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -94,12 +93,15 @@ impl TlsKeys {
     }
 
     /// Does this consenter's enrolment key stand in for its TLS keys?
-    pub(crate) fn is_vouched_for(&self, us: &Consenter) -> bool {
+    fn is_vouched_for(&self, us: &Consenter) -> bool {
         us.identity.is_some() && self.client.delegated().is_some()
     }
 
-    /// Which TLS key of this node is not the one that the configuration gives it, if any.
+    /// Which TLS key of this node is not the one that the configuration gives it, if that keeps the node from linking.
     pub(crate) fn mismatch(&self, us: &Consenter) -> Option<String> {
+        if self.is_vouched_for(us) {
+            return None;
+        }
         let differs = |key: &Option<Spki>, named: &Certificate| key.is_some() && !is_key_of(key, named);
         let (what, setting) = if differs(&self.server_key, &us.server_tls_cert) {
             ("server", SERVER_CERTIFICATE)
@@ -108,9 +110,8 @@ impl TlsKeys {
         } else {
             return None;
         };
-        let who = if self.is_vouched_for(us) { "nodes of earlier releases" } else { "the others" };
         Some(format!(
-            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so {who} \
+            "the TLS {what} key of this node is not the one that the channel names for consenter {}, so the others \
              refuse its new links: correct {setting} and restart it, or name its certificate in a config update",
             us.id
         ))
@@ -167,8 +168,7 @@ impl TlsKeys {
         let vouching = enrolment_key_of(&intended.consenter);
         let Ok(mut stream) = self.dial(address, key, vouching.as_ref()).await else { return false };
         let is_sent = stream.write_all(frame).await.is_ok() && stream.flush().await.is_ok();
-        // An earlier release closes the connection.
-        is_sent && stream.read_u8().await.err().is_none_or(|error| error.kind() == ErrorKind::UnexpectedEof)
+        is_sent && stream.read_u8().await.is_ok()
     }
 
     async fn dial(

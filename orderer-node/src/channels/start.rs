@@ -192,7 +192,6 @@ impl Parts {
             is_joined: Box::new(move |id| {
                 view.entries().get(id).is_some_and(|entry| !matches!(entry, Entry::Removing))
             }),
-            packs: Box::new(move || groups.level() >= Level::COMPACT),
         });
         let health = Health::new(HealthSetup {
             table: table.view(),

@@ -63,7 +63,7 @@ impl Registrar {
             self.table.config_and_ledger(&inquiry.channel).and_then(|(config, _)| self.lanes.of(caller, &config));
         let standing = aside(async { self.standing_to_tell(inquiry.group, inquiry.members) }).await;
         let Some(standing) = standing else {
-            // An empty answer counts as none. Closing without one would pass for an earlier release with its journal.
+            // An empty answer counts as none. A node of 0.3.0 would take a closed connection for a member that votes.
             writer.write_frame(encode_frame(Inquiry::KIND, &[])).await?;
             return Ok(writer.flush().await?);
         };

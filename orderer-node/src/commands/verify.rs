@@ -30,8 +30,7 @@ use crate::data_folder::journal_folder::check_named;
 use crate::data_folder::store::{JoinStore, NOTES};
 use crate::data_folder::stored_settings;
 use crate::error_text::describe;
-use crate::groups::group::{FRONTENDS, empty_state};
-use crate::keys::credential_store::CredentialStore;
+use crate::groups::group::empty_state;
 use crate::runtime::watch_command;
 
 /// The arguments of the command.
@@ -129,9 +128,6 @@ pub fn run(
         let journal = journal_dir.as_ref().map_or_else(|| dir.join("journal"), |all| all.join(&name));
         let disks = GroupDisks { checkpoints: open(&dir.join("checkpoints"))?, journal: open(&journal)? };
         tell(&format_args!("group {id}"), group(&groups, id, disks, &journal, &chains));
-        if let Some(damage) = CredentialStore::damage(&*open(&dir.join(FRONTENDS))?, id)? {
-            tell(&format_args!("frontends of group {id}"), Err(anyhow::Error::msg(damage)));
-        }
     }
     ensure!(checked > 0, "{} holds no channel, so nothing was checked", data_dir.display());
     ensure!(failed == 0, "{failed} of the checks failed (docs/backup-and-recovery.md#damaged-files)");

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use blockcutter::closing::ClosingVote;
+use blockcutter::command::is_closing_vote;
 use blockcutter::level::Members;
 use blockcutter::{Command, CommandReject, Configurations, EnvelopeReject, Level, Objection, Rules, Verification};
 use bytes::Bytes;
@@ -26,7 +26,6 @@ use crate::execution::joined::{JoinedChannels, WeakChannels};
 pub struct InForce {
     rules: watch::Sender<Arc<Rules>>,
     configurations: watch::Sender<Arc<Configurations>>,
-    is_compact: Arc<AtomicBool>,
     has_large_batches: Arc<AtomicBool>,
 }
 
@@ -48,7 +47,6 @@ impl BodyValidator {
         let in_force = InForce {
             rules: watch::Sender::default(),
             configurations: watch::Sender::default(),
-            is_compact: Arc::default(),
             has_large_batches: Arc::default(),
         };
         let (rules, configurations) = (in_force.rules.subscribe(), in_force.configurations.subscribe());
@@ -167,7 +165,7 @@ impl Validator for BodyValidator {
             Rejection::Early(Box::pin(async move { validator.wait(|rules| rules.level() >= level).await }))
         };
         let level = self.level();
-        if level < Level::GUARDED && requests.iter().any(|request| ClosingVote::is_in(&request.value().body)) {
+        if level < Level::GUARDED && requests.iter().any(|request| is_closing_vote(&request.value().body)) {
             return Err(early(Level::GUARDED));
         }
         self.validate_all(requests).map_err(|objection| match objection {
@@ -186,24 +184,13 @@ impl Validator for BodyValidator {
 }
 
 impl InForce {
-    /// A flag that is set once the group reaches [`Level::COMPACT`].
-    pub(crate) fn is_compact(&self) -> Arc<AtomicBool> {
-        Arc::clone(&self.is_compact)
-    }
-
     /// A flag that is set once the group reaches [`Level::GUARDED`], where every member accepts large batches.
     pub(crate) fn has_large_batches(&self) -> Arc<AtomicBool> {
         Arc::clone(&self.has_large_batches)
     }
 
-    /// Publishes `configurations` under the default rules.
-    pub fn set(&self, configurations: Configurations) {
-        self.set_rules(configurations.into());
-    }
-
     /// Publishes the rules in force, which include the level and the configurations.
-    pub fn set_rules(&self, rules: Rules) {
-        self.is_compact.store(rules.level() >= Level::COMPACT, Ordering::Relaxed);
+    pub fn set(&self, rules: Rules) {
         self.has_large_batches.store(rules.level() >= Level::GUARDED, Ordering::Relaxed);
         self.configurations.send_replace(Arc::clone(rules.configurations()));
         self.rules.send_replace(Arc::new(rules));
@@ -256,7 +243,7 @@ mod tests {
             async move { validator.wait_for(&channel, 0).await }
         });
         tokio::task::yield_now().await;
-        in_force.set(configurations());
+        in_force.set(configurations().into());
         assert!(timeout(DEADLINE, waiting).await.unwrap().unwrap());
         assert_eq!(
             validator.validate_with(&body(&channel), frontend, validator.verification),
@@ -267,7 +254,7 @@ mod tests {
     #[test]
     fn signatures_of_clients_are_verified_unless_this_process_has_done_so() {
         let (in_force, validator) = BodyValidator::new(Verification::Full);
-        in_force.set(configurations());
+        in_force.set(configurations().into());
         let (channel, frontend) = (ChannelId::new("bftch").unwrap(), Client::Frontend(FrontendId([1; 32])));
         // The signature is the last field.
         let mut forged = ENVELOPE.to_vec();

@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use arc_swap::ArcSwap;
 use block_store::group::OrderingGroup;
-use blockcutter::{Level, Ordering, Verification};
+use blockcutter::{Ordering, Verification};
 use bytes::Bytes;
 use channel_life::life::Departures;
 use frontend_shim::admission::authentication::{Authentication, Timing};
@@ -14,7 +13,6 @@ use frontend_shim::identity::signing::SigningIdentity;
 use mod_smart::replica::Founding;
 use mod_smart::{Limits, ReplicaId};
 use replica_host::StartError;
-use replica_host::disk::DirDisk;
 use replica_host::journal::{Durability, Format};
 use replica_host::keys::VoteKey;
 use replica_host::log::pace::LogPace;
@@ -39,7 +37,6 @@ use crate::execution::signer::{BLOCKS_SIGNING_MAX, BlockSigner};
 use crate::execution::validator::BodyValidator;
 use crate::fault::Faults;
 use crate::keys::NodeKeyring;
-use crate::keys::credential_store::CredentialStore;
 use crate::sessions::{PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 use crate::tasks::spawn;
 
@@ -51,7 +48,7 @@ pub struct GroupSetup {
     /// The group's members and settings.
     pub group: Arc<OrderingGroup>,
     pub limits: Limits,
-    /// Checkpoints and the frontends' credentials live below this folder.
+    /// Checkpoints live below this folder.
     pub dir: PathBuf,
     pub journal_dir: PathBuf,
     /// Whether the journal waits for the disk.
@@ -102,15 +99,12 @@ pub struct GroupHandle {
 
 /// Recovers the state of a group and starts its tasks. They end, one after the other, once its mesh is closed.
 ///
+/// The group reports its requests and decisions to `observer`. The registrar submits requests through the returned
+/// [`OwnRequests`].
+///
 /// # Errors
 /// See [`ReplicaBuilder::start`].
-pub async fn start(setup: GroupSetup) -> anyhow::Result<GroupHandle> {
-    Ok(start_in_node(setup, Observer::default(), Founding::Unknown, Arc::default(), SpoolIndex::default()).await?.0)
-}
-
-/// Like [`start`], but the group also reports its requests and decisions to `observer`, and the registrar can submit
-/// requests through the returned [`OwnRequests`].
-pub(crate) async fn start_in_node(
+pub(crate) async fn start(
     setup: GroupSetup,
     observer: Observer,
     founding: Founding,
@@ -124,9 +118,6 @@ pub(crate) async fn start_in_node(
     let (signing, jobs) = mpsc::channel(BLOCKS_SIGNING_MAX);
     spawn(signer::run(jobs, signer.clone().timed_by(cut_times.clone()), sign.clone(), faults.clone()));
 
-    let disk = DirDisk::open(setup.dir.join(FRONTENDS)).context("cannot use the folder of frontends' credentials")?;
-    let damage = CredentialStore::set_damage_aside(&disk, view.group())?;
-    let credentials = Arc::new(CredentialStore::open(Arc::new(disk), view.group(), &keyring)?);
     let catch_up = BlockCatchUp::new(CatchUpSetup {
         group: Arc::clone(&group),
         sources: setup.sources,
@@ -180,16 +171,10 @@ pub(crate) async fn start_in_node(
             counts,
         })
     };
-    // Until the operator consents to the compact level, an earlier release must still be able to open the journal.
-    let is_compact = keyring.levels().of(me).is_some_and(|message| message.consented() >= Level::COMPACT);
-    let format = if is_compact { Format::Packed } else { Format::Plain };
-    let builder = ReplicaBuilder::new(replica_setup).journal_format(format).packing_once(in_force.is_compact());
+    let builder = ReplicaBuilder::new(replica_setup).journal_format(Format::Packed);
     let builder = builder.enlarging_batches_once(in_force.has_large_batches());
     let starting = builder.founding(founding).submitting(bodies).start(make);
     let replica = starting.await.map_err(StartError::into_cause)?;
-    if let Some(damage) = damage {
-        replica.damage.count(&damage);
-    }
 
     let sessions = Arc::new(SessionHost {
         me,
@@ -200,8 +185,6 @@ pub(crate) async fn start_in_node(
         configured: watch::Sender::new(0),
         keyring,
         timing: Timing { authentication: setup.authentication, ..Timing::default() },
-        credentials,
-        faults,
         channels,
         departures,
         spooled,
@@ -253,6 +236,3 @@ fn report_short_ledgers(application: &Application) {
 /// What to do when the only consenter of a channel has lost its newest blocks.
 pub(crate) const LOST_END_REMEDY: &str = "restore the ledger from a backup that has them, or recover the channel from a \
                                           peer (docs/disaster-recovery.md)";
-
-/// The subfolder of a group's folder that holds the frontends' credentials.
-pub(crate) const FRONTENDS: &str = "frontends";

@@ -5,7 +5,6 @@
 
 use std::collections::BTreeMap;
 
-use blockcutter::Level;
 use blockcutter::update_rule::Signers;
 use channel_life::guard;
 use channel_life::serving::Presence;
@@ -159,26 +158,15 @@ impl Health {
 
     fn omissions_in(&self, hosted: &HostedGroup) -> Vec<(ChannelId, String)> {
         let host = &hosted.group.sessions;
-        let (open, presences) = (host.validator.open_channels(), hosted.presences());
-        // Earlier releases send no reports, and do not know this level. A member that is away may have gone back to one.
-        let all_take_delegates = presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_)))
-            || host.validator.level() >= Level::GUARDED;
-        // No member can return to an earlier release in a channel that has had this level. There, only a newcomer may
-        // be of such a release.
-        let none_seems_older =
-            presences.iter().all(|(_, it)| matches!(it, Presence::Reporting(_) | Presence::Away(None)));
+        let open = host.validator.open_channels();
         let ours = open.iter().filter(|(_, config)| host.group.is_of(config));
         let omissions = ours.filter_map(|(id, config)| {
             if let Some(channel) = host.channels.get(id) {
                 let us = config.consenters().get(hosted.me.index())?;
-                let has_had_level = none_seems_older && channel.served.level().carried() >= Level::GUARDED;
-                let is_vouched_for =
-                    self.renewals.tls_keys.load().is_vouched_for(us) && (all_take_delegates || has_had_level);
-                let link_fault = self.fitness.link_fault(us).filter(|_| !is_vouched_for);
                 let outgrown = || hosted.group.replica.checkpoints.is_outgrown().then(|| OUTGROWN.to_owned());
                 let distrust =
                     || self.renewals.distrust_of_peers(config, us).or_else(|| self.renewals.lost_authority(config, us));
-                let fault = link_fault.or_else(distrust).or_else(outgrown);
+                let fault = self.fitness.link_fault(us).or_else(distrust).or_else(outgrown);
                 return Some((id.clone(), fault.or_else(|| void_signatures(config, &channel.served.signers(), us))?));
             }
             (hosted.orders_for_others(id) && !self.table.entries().contains_key(id))

@@ -66,8 +66,6 @@ pub(crate) struct LedgersSetup {
     pub(crate) own_heights: BTreeMap<ChannelId, u64>,
     /// Tells whether a channel is joined and not being removed.
     pub(crate) is_joined: Box<dyn Fn(&ChannelId) -> bool + Send + Sync>,
-    /// Tells whether a ledger that opens now may pack its blocks.
-    pub(crate) packs: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 /// The ledgers of all channels.
@@ -87,12 +85,11 @@ pub(crate) struct Ledgers {
     pub(crate) pruning_locks: ChannelLocks,
     own_heights: Mutex<BTreeMap<ChannelId, u64>>,
     is_joined: Box<dyn Fn(&ChannelId) -> bool + Send + Sync>,
-    packs: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
 impl Ledgers {
     pub(crate) fn new(setup: LedgersSetup) -> Self {
-        let LedgersSetup { data_dir, ledgers_dir, store, life, others, own_heights, is_joined, packs } = setup;
+        let LedgersSetup { data_dir, ledgers_dir, store, life, others, own_heights, is_joined } = setup;
         Self {
             data_dir,
             ledgers_dir,
@@ -105,7 +102,6 @@ impl Ledgers {
             pruning_locks: ChannelLocks::default(),
             own_heights: Mutex::new(own_heights),
             is_joined,
-            packs,
         }
     }
 
@@ -161,7 +157,7 @@ impl Ledgers {
             }
             error => anyhow::anyhow!("{error}; {REMEDY}"),
         })?;
-        let ledger = Arc::new(if (self.packs)() { ledger.with_packing() } else { ledger });
+        let ledger = Arc::new(ledger.with_packing());
         self.open_ledgers.all().insert(id.clone(), Arc::clone(&ledger));
         Ok(ledger)
     }

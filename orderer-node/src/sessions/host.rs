@@ -22,9 +22,7 @@ use crate::execution::observer::Observer;
 use crate::execution::resubmission::SpoolIndex;
 use crate::execution::signer::BlockSigner;
 use crate::execution::validator::BodyValidator;
-use crate::fault::Faults;
 use crate::keys::NodeKeyring;
-use crate::keys::credential_store::CredentialStore;
 
 /// What all sessions of one group at this node share.
 #[derive(Debug)]
@@ -43,9 +41,6 @@ pub struct SessionHost {
     pub(crate) keyring: Arc<NodeKeyring>,
     /// The clock and the setting that decide whether a reader's certificate has expired.
     pub(crate) timing: Timing,
-    /// Stores the credentials of admitted frontends.
-    pub(crate) credentials: Arc<CredentialStore>,
-    pub(crate) faults: Faults,
     /// The channels joined here.
     pub(crate) channels: JoinedChannels,
     /// Which of the node's channels have left which groups.

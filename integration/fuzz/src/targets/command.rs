@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use blockcutter::closing::ClosingVote;
 use blockcutter::config_block::without_signatures;
-use blockcutter::{Command, Level, Output, Tip, Verification, check, command, validate};
+use blockcutter::{Command, Level, Output, Tip, Verification, check, command};
 use bytes::Bytes;
 use fabric_channel::{ConfigChange, ConfigContent, ExpiryCheck, config_transaction};
 use fabric_proto::block::check_entries;
@@ -41,7 +40,7 @@ fn body(input: &[u8]) -> Outcome {
     assert!(by_frontend.is_err() || by_replica.is_ok(), "a frontend may do what a replica may not");
     assert!(by_replica.is_err() || decoded.is_ok());
     for verification in [Verification::Full, Verification::Frontends] {
-        let validated = validate(&bytes, frontend(), &ORDERING.configurations(), verification);
+        let validated = ORDERING.rules().validate(&bytes, frontend(), None, verification);
         assert!(validated.is_err() || by_frontend.is_ok(), "what has no form is permitted");
     }
     let [first, highest] = [Level::FIRST, Level::HIGHEST].map(|level| size(execute(level, &bytes)));
@@ -80,7 +79,7 @@ pub fn take_up() -> Command {
 
 /// The body of a vote to close the channel's chain.
 pub fn closing_vote() -> Bytes {
-    ClosingVote { channel: channel(), base: 0, closes: true }.encode()
+    command::encode(&[Command::CloseChain { channel: channel(), base: 0, closes: true }])
 }
 
 /// The body that orders the channel's real update. It is wrapped anew, because Fabric's spelling is not ordered here.

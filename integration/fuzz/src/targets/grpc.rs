@@ -5,7 +5,7 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use block_store::ledger::Ledger;
-use blockcutter::{Command, Verification, command, validate};
+use blockcutter::{Command, Verification, command};
 use bytes::Bytes;
 use fabric_proto::common::HeaderType;
 use fabric_proto::orderer::seek_position::Type as Position;
@@ -14,7 +14,7 @@ use fabric_proto::orderer::{
 };
 use fabric_proto::{ChannelId, metadata};
 use frontend_shim::admission::authentication::Moment;
-use frontend_shim::admission::order::{Order, Submit, SubmitError};
+use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
 use frontend_shim::admission::{Admissible, Admitted, Rules, judge_all};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, Service};
@@ -99,8 +99,7 @@ fn check_order(channel: &ChannelId, order: &Order) {
         Order::Config { .. } => Command::Config { channel, sequence, envelope },
     };
     let body = command::encode(&[command]);
-    validate(&body, frontend(), &ORDERING.configurations(), Verification::Full)
-        .expect("a replica refuses what we take");
+    ORDERING.rules().validate(&body, frontend(), None, Verification::Full).expect("a replica refuses what we take");
 }
 
 fn broadcast(input: &[u8]) -> Outcome {
@@ -251,7 +250,7 @@ struct Desk {
 }
 
 impl Submit for Desk {
-    fn submit(&self, channel: &ChannelId, order: Order) -> BoxFuture<'static, Result<(), SubmitError>> {
+    fn submit(&self, Submission { channel, order, .. }: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         self.submitted.lock().unwrap_or_else(PoisonError::into_inner).push((channel.clone(), order));
         std::future::ready(Ok(())).boxed()
     }

@@ -51,7 +51,7 @@ async fn a_new_network_rises_although_it_is_restarted_right_after_the_join() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn a_node_that_joins_a_new_network_late_goes_along_to_the_highest_level() {
+async fn a_node_that_joins_a_new_network_late_lets_it_rise_to_the_highest_level() {
     let mut orderers = Orderers::prepare_cutting(5, false).await;
     for id in 1..=3 {
         orderers.start_again(id).await;
@@ -114,7 +114,7 @@ async fn a_group_rises_when_its_last_operator_consents_and_stays_there() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "long tier: slow"]
-async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_takes_that_along() {
+async fn an_administrator_with_a_teletex_unit_is_served_and_a_new_member_holds_the_level_by_its_setting() {
     let mut orderers = Orderers::prepare_with_spare_keys(5).await;
     orderers.set(1..=4, LEVEL, "1");
     let mut orderers = orderers.started().await;
@@ -130,16 +130,11 @@ async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_
         StandaloneFrontend::start_with(&frontend_shim().unwrap(), &orderers.keys.orderer(1), &orderers.genesis)
             .unwrap();
     wait_until("the frontend is there", async || Ok(frontend.is_open(0).await)).await.unwrap();
-    let (embedded, [standalone, ..], envelope) =
-        (orderers.endpoint(1), frontend.endpoints().unwrap(), user.transaction_of_size(10));
-    for (at, envelope) in [(&embedded, &envelope), (&embedded, &update), (&standalone, &envelope)] {
-        let refusal = format!("{:#}", broadcast(at, [envelope.clone()]).await.unwrap_err());
-        assert!(refusal.contains("T61String or a BMPString needs level 2"), "{refusal}");
-    }
+    let ([standalone, ..], envelope) = (frontend.endpoints().unwrap(), user.transaction_of_size(10));
     orderers.restart_with(&[(LEVEL, "2")]).await;
     sent.extend(orderers.order_from(&user, 1, (5, 10)).await);
     let is_taken = async || Ok(broadcast(&standalone, [envelope.clone()]).await.is_ok());
-    wait_until("the frontend has heard of the level", is_taken).await.unwrap();
+    wait_until("the frontend takes the envelope", is_taken).await.unwrap();
     sent.push(envelope);
     orderers.put_in_force(1, update).await;
 
@@ -151,7 +146,11 @@ async fn whom_the_first_release_refused_is_served_from_level_2_on_and_a_channel_
         ["consenter", "add", "--id", "5"].into_iter().chain(described.iter().map(String::as_str)).collect();
     orderers.change(1, &wish).await;
     orderers.wait_for_relation(5, "consenter", "active").await;
+    wait_for_line(&orderers, 5, "level 1; level 2 waits for node 5 (level not set)").await;
+    orderers.set(5..=5, LEVEL, "2");
+    orderers.crash(5).await;
     wait_for_line(&orderers, 5, "level 2").await;
+    orderers.wait_until_ready(5).await;
     sent.extend(orderers.order_from(&user, 5, (5, 10)).await);
     orderers.check_chain_at(&[1, 5], &sent).await;
 }

@@ -28,7 +28,6 @@ use anyhow::{Context as _, ensure};
 use fabric_proto::ChannelId;
 
 use self::chain::Chain;
-use self::consent::warn_of_level;
 use self::exchange::Exchange;
 pub(crate) use self::guide::note_finished;
 pub(crate) use self::request::{Done, Request, Step};
@@ -89,10 +88,6 @@ impl StoppedNode {
                 Step::Apply => self.apply(chain).await,
             };
             let tip = taken.with_context(|| format!("channel {}", chain.id()))?;
-            // A guided recovery warns when it asks. Only one operator proposes, so the others read it at `apply`.
-            if matches!(self.request.step, Some(Step::Propose | Step::Apply)) {
-                warn_of_level(chain)?;
-            }
             done(Done { step, channel: chain.id().clone(), block: tip.number, hash: tip.header_hash });
         }
         Ok(())

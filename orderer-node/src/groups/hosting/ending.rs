@@ -15,7 +15,6 @@ use super::hosted::{HostedGroup, holds_requests};
 use super::states::{GroupStart, Joining, PartialStart, Suspended};
 use super::{Hosting, Running, SPOOL_FOLDER};
 use crate::error_text::describe;
-use crate::groups::group::FRONTENDS;
 use crate::tasks::aside;
 
 /// Deletes the folders durably, one after the other, and stops at the first failure.
@@ -155,7 +154,7 @@ impl Hosting {
                 && DirDisk::open(folder).is_err_and(|error| error.source.kind() == ErrorKind::ResourceBusy)
         };
         let (dir, journal) = self.folders(group);
-        for folder in [journal, dir.join(CHECKPOINTS), dir.join(FRONTENDS), dir.join(SPOOL_FOLDER)] {
+        for folder in [journal, dir.join(CHECKPOINTS), dir.join(SPOOL_FOLDER)] {
             while is_locked(&folder) {
                 tokio::time::sleep(LOOK_AGAIN_AFTER).await;
             }

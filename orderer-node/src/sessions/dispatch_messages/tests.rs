@@ -68,7 +68,7 @@ impl Node {
             let organization = ApplicationOrganizationProfile { name, msp, anchor_peers: Vec::new() };
             profile.application_organizations.push(organization);
         });
-        in_force.set(Configurations::from([(channel(), Arc::new(config))]));
+        in_force.set(Configurations::from([(channel(), Arc::new(config))]).into());
         let (events, inbox) = mpsc::channel(16);
         let host = Arc::into_inner(world.host(ME.0, &world.ledger())).unwrap();
         let (ours, theirs) = tokio::io::duplex(1 << 20);
@@ -211,16 +211,13 @@ async fn a_node_that_trusts_frontends_takes_no_forged_envelope_from_a_forward() 
 }
 
 #[tokio::test]
-async fn an_envelope_that_the_first_release_refuses_is_not_taken_from_a_forward_at_level_1() {
+async fn an_envelope_of_a_writer_with_a_teletex_unit_is_taken_from_a_forward_at_level_1() {
     let world = World::new();
     let mut node = Node::start(&world, ME);
     let mut member = node.session(&world.tls[2]).await;
-    let (of_level_2, valid) = (world.writer_of_level_2().transaction(b"new"), world.writer().transaction(b"valid"));
-    let body = command::encode(&[envelopes(IN_FORCE, of_level_2.clone())]);
-    assert_eq!(node.host.validator.validate_in_full(&body, Client::Frontend(member.key.id())).map(drop), Ok(()));
-    member.forward(&[envelopes(IN_FORCE, of_level_2)]).await;
-    member.forward(&[envelopes(IN_FORCE, valid.clone())]).await;
-    node.submits_only(1, valid).await;
+    let envelope = world.writer_with_teletex_unit().transaction(b"new");
+    member.forward(&[envelopes(IN_FORCE, envelope.clone())]).await;
+    node.submits_only(1, envelope).await;
 }
 
 #[tokio::test]
@@ -308,7 +305,7 @@ async fn a_request_is_not_taken_while_the_spool_of_its_channel_is_full() {
     world.open_and_move(&mut state, &full);
     let config = world.open_and_move(&mut state, &other);
     host.channels.insert(other.clone(), world.joined(ME.0, &world.ledger(), config));
-    node.in_force.set_rules(state.rules());
+    node.in_force.set(state.rules());
 
     let sender = Sender { frontend: session.key.id(), is_ours: false, sponsor: Sponsor::named(["late"]) };
     let permit = host.verify.client(world.tls[2].spki().unwrap()).room(1).await.unwrap();

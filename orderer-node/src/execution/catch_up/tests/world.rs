@@ -34,7 +34,6 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, IsCa, Issuer, KeyIdMethod, KeyPair,
     RevokedCertParams, SerialNumber,
 };
-use replica_host::disk::DirDisk;
 use replica_host::net::directory::Directory;
 use replica_host::tls::identity::TlsIdentity;
 use replica_host::work_pool::WorkPool;
@@ -49,7 +48,6 @@ use crate::execution::signer::{BlockSigner, SignatureStyle};
 use crate::execution::validator::{BodyValidator, InForce};
 use crate::fault::{Fault, Faults};
 use crate::keys::NodeKeyring;
-use crate::keys::credential_store::CredentialStore;
 use crate::sessions::{Caller, NewestConfig, PUSH_SIGNATURES_MAX, SessionHost, SessionTable};
 
 /// The group, with everybody's keys. We are replica 0.
@@ -196,12 +194,12 @@ impl World {
         EnvelopeFactory::load(channel, &self.folder.path().join("msp1"), &self.profile.consenters[0].msp_id).unwrap()
     }
 
-    /// A writer whose unit is of a string type that the first release refuses.
-    pub(crate) fn writer_of_level_2(&self) -> EnvelopeFactory {
+    /// A writer whose unit is a T61String, which Fabric accepts.
+    pub(crate) fn writer_with_teletex_unit(&self) -> EnvelopeFactory {
         let (key, organization) =
             (KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap(), &self.organizations[0]);
         let unit = rcgen::DnValue::TeletexString("orderer".try_into().unwrap());
-        let msp = self.folder.path().join("msp-of-level-2");
+        let msp = self.folder.path().join("msp-teletex");
         write_msp(&msp, organization, &key, leaf(&key, &organization.issuer, unit).as_bytes());
         EnvelopeFactory::load(channel(), &msp, organization.msp_id).unwrap()
     }
@@ -345,8 +343,6 @@ impl World {
         let members = Arc::new(Directory::of_group(&self.group));
         let keyring = NodeKeyring::new(self.group.id(), Vec::new(), authorities).with_members(Arc::clone(&members));
         let keyring = Arc::new(keyring);
-        let disk = DirDisk::open(self.folder.path().join(format!("frontends{replica}"))).unwrap();
-        let credentials = CredentialStore::open(Arc::new(disk), self.group.id(), &keyring).unwrap();
         let joined = self.joined(replica, ledger, self.config.clone());
         let (in_force, validator) = BodyValidator::new(Verification::Full);
         self.in_force.lock().unwrap().push(in_force);
@@ -359,8 +355,6 @@ impl World {
             configured: tokio::sync::watch::Sender::new(0),
             keyring,
             timing: Default::default(),
-            credentials: Arc::new(credentials),
-            faults: Faults::channel().0,
             channels: JoinedChannels::from_iter([(channel(), joined)]),
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),
