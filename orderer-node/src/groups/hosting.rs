@@ -4,7 +4,7 @@
 
 mod ending;
 mod hosted;
-mod inheritance;
+mod consent;
 mod setup;
 mod standing;
 mod states;
