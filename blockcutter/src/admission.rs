@@ -139,12 +139,12 @@ impl Rules {
         members: Option<&Members>,
         verification: Verification,
     ) -> Result<Vec<Command>, Objection> {
-        self.admit_knowing(body, origin, members, (verification, &[]))
+        self.admit_with_verified(body, origin, members, (verification, &[]))
     }
 
     /// Like [`Self::admit`], but does not verify the envelopes again that this process has verified already. `admitted`
     /// has one flag for each ordinary envelope of the body: see [`Self::admit_arriving`].
-    pub fn admit_knowing(
+    pub fn admit_with_verified(
         &self,
         body: &Bytes,
         origin: Client,

@@ -47,7 +47,7 @@ impl Artifact {
         kinds.into_iter().find_map(|kind| Self::decode(bytes, kind)).ok_or_else(|| {
             let unknown =
                 "not recognised as a block, an envelope, a configuration or an update (--as says which it is)";
-            anyhow!(mistaken_form(bytes).unwrap_or(unknown))
+            anyhow!(wrong_format_hint(bytes).unwrap_or(unknown))
         })
     }
 
@@ -80,10 +80,10 @@ impl Artifact {
 
 /// Replaces a decoding error by a hint if `bytes` are recognisably in another format, such as JSON, PEM or Base64.
 pub(crate) fn explained<T, E: Into<anyhow::Error>>(decoded: Result<T, E>, bytes: &[u8]) -> anyhow::Result<T> {
-    decoded.map_err(|error| mistaken_form(bytes).map_or_else(|| error.into(), |what| anyhow!(what)))
+    decoded.map_err(|error| wrong_format_hint(bytes).map_or_else(|| error.into(), |what| anyhow!(what)))
 }
 
-fn mistaken_form(bytes: &[u8]) -> Option<&'static str> {
+fn wrong_format_hint(bytes: &[u8]) -> Option<&'static str> {
     let text = replica_host::files::text::decode(bytes).unwrap_or_default();
     let text = text.trim();
     let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=\n".contains(&byte);

@@ -26,7 +26,7 @@ pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfi
         root_certs,
         intermediate_certs: pem_files(&folder.join("intermediatecerts"))?,
         admins: pem_files(&folder.join("admincerts"))?,
-        revocation_list: files_holding(&folder.join("crls"), credentials::revocation_lists_for_fabric)?,
+        revocation_list: credentials_in_folder(&folder.join("crls"), credentials::revocation_lists_for_fabric)?,
         signing_identity: None,
         organizational_unit_identifiers: units.organizational_unit_identifiers,
         crypto_config: Some(FabricCryptoConfig {
@@ -42,12 +42,12 @@ pub(crate) fn definition(folder: &Path, msp_id: &str) -> anyhow::Result<MspConfi
 
 /// The certificates of a folder in order of their files' names; none if there is no such folder.
 fn pem_files(folder: &Path) -> anyhow::Result<Vec<Bytes>> {
-    files_holding(folder, credentials::certificates_for_fabric)
+    credentials_in_folder(folder, credentials::certificates_for_fabric)
 }
 
 /// The credentials in a folder's files, as PEM. Files without a credential are skipped, as in Fabric. So is a copy of a
 /// certificate in another encoding.
-fn files_holding(folder: &Path, to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>) -> anyhow::Result<Vec<Bytes>> {
+fn credentials_in_folder(folder: &Path, to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>) -> anyhow::Result<Vec<Bytes>> {
     let (mut found, mut originals) = (Vec::new(), Vec::new());
     for path in files_of(folder)? {
         let bytes = files::read(&path)?;

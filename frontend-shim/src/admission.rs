@@ -132,7 +132,7 @@ pub struct ValidationResult {
 /// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread for the
 /// verification, and for milliseconds on a configuration update.
 #[must_use]
-pub fn judge_all(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
+pub fn validate_envelopes(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
     let mut validations: Vec<Validation> =
         envelopes.into_iter().map(|bytes| Validation::open(channels, bytes, rules)).collect();
     Stage::VerifyClient.within(|| Unverified::verify_all(validations.iter_mut().filter_map(Validation::unverified)));
@@ -186,7 +186,7 @@ impl Validation {
         let contents = match &channel {
             // Anybody may get this answer, so it gives no details. The operator finds them in the status report.
             None if channels.is_expected(envelope.channel_id()) => {
-                Err(reject_here(envelope.channel_id(), "the channel is out of service at this node"))
+                Err(reject_try_another_orderer(envelope.channel_id(), "the channel is out of service at this node"))
             }
             None => Err(Refusal::new(Status::BadRequest, "channel does not exist")),
             Some(channel) => match lack.filter(|_| header_type != CONFIG_UPDATE) {
@@ -219,7 +219,7 @@ impl Validation {
             Ok(Admitted { channel, what })
         };
         let verdict = self.contents.and_then(admit).map_err(|refusal| match &self.channel {
-            Some(channel) => final_only_if_served(channel, refusal),
+            Some(channel) => retryable_unless_served(channel, refusal),
             None => refusal,
         });
         ValidationResult { channel: self.channel, header_type: self.header_type, verdict }
@@ -228,14 +228,14 @@ impl Validation {
 
 /// Turns a 400 or 403 into a 503 if this process does not serve the channel, because its configuration may be outdated.
 /// Anybody may get this answer, so it does not say why the channel is not served.
-fn final_only_if_served(channel: &Channel, refusal: Refusal) -> Refusal {
+fn retryable_unless_served(channel: &Channel, refusal: Refusal) -> Refusal {
     let is_final = matches!(refusal.status, Status::BadRequest | Status::Forbidden);
     // A node that only lacks disk space still takes updates and has the newest configuration, so its refusal is final.
     if !is_final || channel.verdict().is_none_or(|verdict| verdict.takes_updates()) {
         return refusal;
     }
     let why = format!("its configuration here may be outdated, and refuses the envelope: {}", refusal.info);
-    reject_here(channel.id().as_str(), &why)
+    reject_try_another_orderer(channel.id().as_str(), &why)
 }
 
 fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<Contents, Refusal> {
@@ -309,13 +309,13 @@ pub(crate) fn reject_without_signer() -> Refusal {
     Refusal::new(Status::ServiceUnavailable, info)
 }
 
-fn reject_here(channel: &str, why: &str) -> Refusal {
+fn reject_try_another_orderer(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
 /// The refusal for a channel that is not served. It includes the code of the reason, which `orderer restore` reads.
 fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
-    let refusal = reject_here(channel.id().as_str(), &verdict.to_string());
+    let refusal = reject_try_another_orderer(channel.id().as_str(), &verdict.to_string());
     match verdict.reason() {
         Some(reason) => Refusal::new(refusal.status, reason.coded(&refusal.info)),
         None => refusal,
@@ -347,15 +347,15 @@ pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refu
         return Err(reject_unserved(channel, &verdict));
     }
     if channel.has_outage(Outage::Unserved) {
-        let why = channel.naming_absent(Outage::Unserved, "too few of its nodes serve it");
-        return Err(reject_here(channel.id().as_str(), &format!("{why}; /readyz of those that run says why")));
+        let why = channel.with_missing_nodes(Outage::Unserved, "too few of its nodes serve it");
+        return Err(reject_try_another_orderer(channel.id().as_str(), &format!("{why}; /readyz of those that run says why")));
     }
     if channel.has_outage(Outage::RejectedIdentity) {
-        return Err(reject_here(channel.id().as_str(), "the channel does not accept the identity of this node"));
+        return Err(reject_try_another_orderer(channel.id().as_str(), "the channel does not accept the identity of this node"));
     }
     if channel.has_outage(Outage::NoQuorum) {
-        let why = channel.naming_absent(Outage::NoQuorum, "no quorum of the consenters is in reach");
-        return Err(reject_here(channel.id().as_str(), &why));
+        let why = channel.with_missing_nodes(Outage::NoQuorum, "no quorum of the consenters is in reach");
+        return Err(reject_try_another_orderer(channel.id().as_str(), &why));
     }
     if channel.state() == ChannelState::Open {
         return Ok(());
@@ -379,7 +379,7 @@ mod tests {
 
     use super::*;
     use crate::admission::authentication::{Authentication, Timing};
-    use crate::channels::room::Lack;
+    use crate::channels::room::DiskShortage;
 
     const PERMITTED: &[u8] = include_bytes!("../../integration/tests/data/bft/endorser_tx_envelope.pb");
 
@@ -428,7 +428,7 @@ mod tests {
         let refusal = |verdict: Verdict| {
             channel.set_verdict(&verdict);
             let rules = Rules { signer: None, moment: Moment::at(SystemTime::now()) };
-            judge_all(channels, vec![unsigned(channel)], rules).remove(0).verdict.unwrap_err()
+            validate_envelopes(channels, vec![unsigned(channel)], rules).remove(0).verdict.unwrap_err()
         };
         assert_eq!(refusal(Verdict::Serving), Refusal::new(Status::ServiceUnavailable, text));
         let Refusal { status, info } = refusal(Verdict::Waiting(Reason::TooFewVote.into()));
@@ -443,7 +443,7 @@ mod tests {
     #[tokio::test]
     async fn a_nearly_full_disk_does_not_hide_from_a_restore_that_too_few_vote() {
         let (_folder, channels, channel) = joined();
-        channels.room().close(Lack { reason: "there is no space".to_owned(), is_urgent: false });
+        channels.room().close(DiskShortage { reason: "there is no space".to_owned(), is_urgent: false });
         check_code_precedes("there is no space", &channels, &channel);
     }
 
@@ -490,7 +490,7 @@ mod tests {
         let refusal = |verdict: Verdict| {
             channel.set_verdict(&verdict);
             let rules = Rules { signer: None, moment: Moment::at(SystemTime::now()) };
-            judge_all(&channels, vec![unsigned(&channel)], rules).remove(0).verdict.unwrap_err()
+            validate_envelopes(&channels, vec![unsigned(&channel)], rules).remove(0).verdict.unwrap_err()
         };
         let (served, lagging) = (refusal(Verdict::Serving), refusal(Verdict::Waiting(Reason::Behind.into())));
         assert_eq!((served.status, lagging.status), (Status::Forbidden, Status::ServiceUnavailable));
@@ -504,7 +504,7 @@ mod tests {
 
     fn judge(channels: &Channels, envelope: &[u8]) -> ValidationResult {
         let rules = Rules { signer: None, moment: without_expiry().moment() };
-        judge_all(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
+        validate_envelopes(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
     }
 
     /// The leader's request brings the envelope again, and a node that is behind has no time to verify it twice.

@@ -37,11 +37,11 @@ use replica_host::disk::private::AUDIT_FOLDER_MODE;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-pub use self::entry::{Answer, Caller, Entry, Way};
+pub use self::entry::{Answer, Caller, Entry, EventSource};
 use self::files::Files;
 use self::replays::Replays;
 pub use self::text::Text;
-pub use self::update::{Scrutiny, Update};
+pub use self::update::{SignatureScope, Update};
 use self::writer::Writer;
 
 /// Where the audit log is kept.
@@ -68,7 +68,7 @@ impl AuditSettings {
 
 /// Selects the log that gets an entry: `administrators.log` or `others.log`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Standing {
+pub enum AuditLogKind {
     /// Only an administrator can have caused the event.
     Administrator,
     /// Anybody may have caused the event, any number of times.
@@ -135,21 +135,21 @@ impl AuditLog {
             replays: Replays::default(),
             closed: CancellationToken::new(),
         }));
-        log.record(Standing::Administrator, &Entry::new(Way::Process, "start"));
+        log.record(AuditLogKind::Administrator, &Entry::new(EventSource::Process, "start"));
         Ok((log.clone(), AuditGuard { log, _lock: lock }))
     }
 
     /// Records an entry with the present time.
-    pub fn record(&self, standing: Standing, entry: &Entry) {
+    pub fn record(&self, standing: AuditLogKind, entry: &Entry) {
         match standing {
-            Standing::Administrator => self.0.administrators.push(entry.line()),
-            Standing::Other => self.0.others.push(entry.line()),
+            AuditLogKind::Administrator => self.0.administrators.push(entry.line()),
+            AuditLogKind::Other => self.0.others.push(entry.line()),
         }
     }
 
     /// Begins the entry of a call that is not answered yet.
     #[must_use]
-    pub fn begin(&self, standing: Standing, entry: Entry) -> Call {
+    pub fn begin(&self, standing: AuditLogKind, entry: Entry) -> Call {
         Call { log: self.clone(), standing, is_caller_known: false, entry }
     }
 
@@ -157,7 +157,7 @@ impl AuditLog {
     /// stays valid for as long as it is not ordered. So only its first submission goes into the administrators' log.
     pub(crate) fn begin_update(&self, is_valid: bool, entry: Entry) -> Call {
         let is_first = is_valid && entry.update.as_ref().is_none_or(|update| self.0.replays.is_first(update.content));
-        self.begin(if is_first { Standing::Administrator } else { Standing::Other }, entry)
+        self.begin(if is_first { AuditLogKind::Administrator } else { AuditLogKind::Other }, entry)
     }
 
     /// The state of both logs.
@@ -177,7 +177,7 @@ impl AuditLog {
 pub struct Call {
     log: AuditLog,
     /// Which log gets the entry.
-    pub standing: Standing,
+    pub standing: AuditLogKind,
     /// Whether the operating system has identified the caller. If so, the answer does not change which log gets the
     /// entry.
     is_caller_known: bool,
@@ -191,7 +191,7 @@ impl Call {
     pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
         self.entry.answer = Some(answer);
         if has_changed && !self.is_caller_known {
-            self.standing = Standing::Administrator;
+            self.standing = AuditLogKind::Administrator;
         }
     }
 }
@@ -205,7 +205,7 @@ impl Drop for Call {
 
 impl Drop for AuditGuard {
     fn drop(&mut self) {
-        self.log.record(Standing::Administrator, &Entry::new(Way::Process, "stop"));
+        self.log.record(AuditLogKind::Administrator, &Entry::new(EventSource::Process, "stop"));
         let Logs { administrators, others, closed, .. } = &*self.log.0;
         closed.cancel();
         let deadline = Instant::now() + CLOSE_TIME_MAX;

@@ -47,7 +47,7 @@ use self::service::Service;
 use self::settings::{ChannelSettings, FileSettings};
 use crate::audit::AuditLog;
 use crate::channels::config_difference::difference;
-use crate::channels::room::Room;
+use crate::channels::room::AdmissionSwitch;
 use crate::channels::traffic::ChannelTraffic;
 use crate::limits::{CHANNELS_MAX, SIGNER_BYTES_MAX};
 use crate::recorders::Recorders;
@@ -74,7 +74,7 @@ struct Registry {
     /// The audit log and the tracer. Each new channel gets the tracer, and clones of `known` and `room`.
     recorders: Recorders,
     known: KnownEnvelopes,
-    room: Room,
+    room: AdmissionSwitch,
 }
 
 /// A test of whether a channel of this name should be served here, although it is missing from the registry.
@@ -112,7 +112,7 @@ pub struct Channel {
     traffic: ChannelTraffic,
     /// The registry's revision counter, which a new configuration raises.
     revision: watch::Sender<u64>,
-    room: Room,
+    room: AdmissionSwitch,
     known: KnownEnvelopes,
     tracer: Option<Tracer>,
     /// Rate-limits the warnings about config updates.
@@ -180,12 +180,12 @@ impl Channels {
     /// # Errors
     /// When the system gives no thread.
     pub fn new() -> io::Result<Self> {
-        Self::from_parts(Recorders::default(), Room::default())
+        Self::from_parts(Recorders::default(), AdmissionSwitch::default())
     }
 
     /// A registry whose channels use these recorders and this switch for low disk space. Add channels inside a tokio
     /// runtime.
-    pub fn from_parts(recorders: Recorders, room: Room) -> io::Result<Self> {
+    pub fn from_parts(recorders: Recorders, room: AdmissionSwitch) -> io::Result<Self> {
         let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
         thread::Builder::new()
@@ -269,7 +269,7 @@ impl Channels {
 
     /// The switch that pauses admission on all channels while the disk is nearly full.
     #[must_use]
-    pub fn room(&self) -> &Room {
+    pub fn room(&self) -> &AdmissionSwitch {
         &self.registry.room
     }
 
@@ -383,7 +383,7 @@ impl Channel {
 
     /// The switch that pauses admission in this process while the disk is nearly full.
     #[must_use]
-    pub const fn room(&self) -> &Room {
+    pub const fn room(&self) -> &AdmissionSwitch {
         &self.room
     }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::audit;
 use frontend_shim::audit::AuditLog;
-use frontend_shim::channels::room::Room;
+use frontend_shim::channels::room::AdmissionSwitch;
 use frontend_shim::channels::{Channels, UnsyncedLedger};
 use frontend_shim::identity::client_chains;
 use frontend_shim::identity::local_msp::LocalMsp;
@@ -64,7 +64,7 @@ struct Node {
     tls_key: Arc<SigningKey>,
     channels: Channels,
     audit: Option<AuditLog>,
-    room: Room,
+    room: AdmissionSwitch,
     recorders_guard: RecordersGuard,
     /// Join blocks that the configuration names.
     join_blocks: Vec<(PathBuf, Bytes)>,
@@ -104,7 +104,7 @@ impl Node {
         }
         VoteSecret::of(msp.identity().key(), &config.data_dir).check_at_start();
         let (recorders, recorders_guard) = Recorders::start(config.audit.as_ref(), &config.traces)?;
-        let (audit, room) = (recorders.audit.clone(), Room::default());
+        let (audit, room) = (recorders.audit.clone(), AdmissionSwitch::default());
         let channels = Channels::from_parts(recorders, room.clone())?;
         let read = |path: &PathBuf| -> anyhow::Result<(PathBuf, Bytes)> {
             let block = std::fs::read(path).with_context(|| format!("cannot read join block {}", path.display()))?;

@@ -47,7 +47,7 @@ pub(crate) use self::host::PUSH_SIGNATURES_MAX;
 pub use self::host::{Caller, SessionHost};
 use self::inbound::{ANSWERS_MAX, Session};
 use self::outbound::{refuse, write_all};
-use self::table::Leaving;
+use self::table::SessionGuard;
 pub use crate::execution::joined::NewestConfig;
 
 /// Serves one session, with the host of the group that its hello names, until either side ends it. The stream has no
@@ -115,7 +115,7 @@ where
     let work = if caller.is_member() { work.of_member() } else { work };
     // The session is registered before the welcome, so that no answer is lost between the two.
     let seat = host.table.insert_with((frontend, owner), answers.clone(), || work.sit(host.view.group(), frontend));
-    let _leaving = Leaving { table: &host.table, frontend, answers: &answers };
+    let _leaving = SessionGuard { table: &host.table, frontend, answers: &answers };
     let welcome = Welcome { version: VERSION, replica: host.me, channels: host.opened(&caller) };
     let first = ToFrontend::Welcome(welcome).encode();
     let refusal = watch::Sender::new(None);
@@ -159,7 +159,7 @@ impl SessionHost {
         let reason = tokio::select! {
             biased;
             reason = of_a_channel => reason,
-            reason = self.loses_session(caller) => reason,
+            reason = self.wait_until_session_refused(caller) => reason,
         };
         refusal.send_replace(Some(reason.clone()));
         tokio::time::sleep(REFUSAL_TIME_MAX).await;
@@ -167,7 +167,7 @@ impl SessionHost {
     }
 
     /// Whether the group has joined channels and all of them have moved to other consenters.
-    fn is_deserted(&self) -> bool {
+    fn have_all_channels_moved(&self) -> bool {
         let channels = self.channels.list();
         !channels.is_empty() && channels.values().all(|channel| channel.moved.borrow().is_some())
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex};
 use frontend_shim::api::service::{Service, ServiceLimits};
 use frontend_shim::audit;
 use frontend_shim::channels::Channels;
-use frontend_shim::channels::room::Room;
+use frontend_shim::channels::room::AdmissionSwitch;
 use frontend_shim::identity::signing::SigningKey;
 use frontend_shim::identity::token::TokenKey;
 use frontend_shim::links::frontend::FrontendHandle;
@@ -76,7 +76,7 @@ impl Standalone {
         let setup =
             spawn_blocking(move || Setup::load(config).inspect(|it| tighten_data(&it.config.data_dir))).await??;
         let (recorders, recorders_guard) = Recorders::start(setup.config.audit.as_ref(), &setup.config.traces)?;
-        let (channels, router) = (Channels::from_parts(recorders, Room::default())?, Arc::new(Router::new()));
+        let (channels, router) = (Channels::from_parts(recorders, AdmissionSwitch::default())?, Arc::new(Router::new()));
         let mut running = Self {
             registrar: registrar(&setup, channels.clone(), Arc::clone(&router), reports.clone()).await?,
             key: Arc::clone(setup.msp.identity().key()),

@@ -14,7 +14,7 @@ use crate::trial::can_begin;
 
 /// What a frontend has found out about a consenter of the next configuration.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sighting {
+pub struct ConsenterProbe {
     /// The result of a TLS handshake with the consenter's address.
     pub handshake: Handshake,
     /// Whether the present group has this consenter, with the same address and TLS keys.
@@ -53,7 +53,7 @@ pub enum Session {
 
 /// Whether an update changes a member, an address or a TLS key.
 #[must_use]
-pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
+pub fn needs_probes(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let described = |it: &Consenter| {
         let keys = [it.pinned_certificate(), &it.client_tls_cert, &it.server_tls_cert].map(|it| it.spki_der().clone());
         (it.id, it.address(), keys)
@@ -66,9 +66,9 @@ pub fn needs_sightings(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 ///
 /// # Errors
 /// The consenters that are missing, and the remedy.
-pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
+pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
     check_or_undecided(sightings, |sightings| {
-        check(sightings, Sighting::absence_from_move, |there| can_begin(view, founders, there))
+        check(sightings, ConsenterProbe::absence_from_move, |there| can_begin(view, founders, there))
     })
 }
 
@@ -78,8 +78,8 @@ pub fn check_move(view: &View, founders: Voters, sightings: &[(&Consenter, Sight
 ///
 /// # Errors
 /// The consenters that would be cut off, and the remedy.
-pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result<(), Refusal> {
-    let absence = |it: Sighting| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
+pub fn check_relink(view: &View, sightings: &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal> {
+    let absence = |it: ConsenterProbe| it.absence().filter(|_| !it.is_unchanged || it.session != Session::None);
     check_or_undecided(sightings, |sightings| {
         let misnamed = sightings.iter().filter(|(_, it)| absence(*it).is_some()).count();
         check(sightings, absence, |there| misnamed <= 1 || view.is_quorum(there))
@@ -87,19 +87,19 @@ pub fn check_relink(view: &View, sightings: &[(&Consenter, Sighting)]) -> Result
 }
 
 fn check_or_undecided<'c>(
-    sightings: &[(&'c Consenter, Sighting)],
-    check: impl Fn(&[(&'c Consenter, Sighting)]) -> Result<(), String>,
+    sightings: &[(&'c Consenter, ConsenterProbe)],
+    check: impl Fn(&[(&'c Consenter, ConsenterProbe)]) -> Result<(), String>,
 ) -> Result<(), Refusal> {
     check(sightings).map_err(|why| Refusal::new(why, check(&at_best(sightings)).is_ok()))
 }
 
-fn at_best<'c>(sightings: &[(&'c Consenter, Sighting)]) -> Vec<(&'c Consenter, Sighting)> {
+fn at_best<'c>(sightings: &[(&'c Consenter, ConsenterProbe)]) -> Vec<(&'c Consenter, ConsenterProbe)> {
     sightings.iter().map(|(consenter, seen)| (*consenter, seen.at_best())).collect()
 }
 
 fn check(
-    sightings: &[(&Consenter, Sighting)],
-    absence: impl Fn(Sighting) -> Option<&'static str>,
+    sightings: &[(&Consenter, ConsenterProbe)],
+    absence: impl Fn(ConsenterProbe) -> Option<&'static str>,
     suffice: impl FnOnce(Voters) -> bool,
 ) -> Result<(), String> {
     let there = (0..).zip(sightings).filter(|(_, (_, it))| absence(*it).is_none());
@@ -130,7 +130,7 @@ fn check(
     Err(why)
 }
 
-impl Sighting {
+impl ConsenterProbe {
     /// Like [`Self::absence`], but accepts an unchanged member whose TLS client key is unknown. A member that has just
     /// restarted may have no link yet, and the trial shows whether its key is right.
     fn absence_from_move(self) -> Option<&'static str> {
@@ -182,23 +182,23 @@ mod tests {
 
     use super::*;
 
-    const WELL: Sighting = Sighting { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
-    const DOWN: Sighting = Sighting { session: Session::None, ..PAUSED };
-    const PAUSED: Sighting = Sighting { handshake: Handshake::None, ..WELL };
-    const MOVED: Sighting = Sighting { is_unchanged: false, ..PAUSED };
-    const FOLLOWING: Sighting = Sighting { session: Session::None, ..WELL };
-    const STARTED_FIRST: Sighting = Sighting { is_unchanged: false, ..FOLLOWING };
-    const MISNAMED_BEFORE: Sighting = Sighting { handshake: Handshake::OtherKey, ..WELL };
-    const MISNAMED: Sighting = Sighting { is_unchanged: false, ..MISNAMED_BEFORE };
-    const CLIENT_KEY: Sighting = Sighting { session: Session::OtherClientKey, ..WELL };
-    const UNLINKED: Sighting = Sighting { session: Session::UnknownClientKey, ..WELL };
-    const UNPROVEN: Sighting = Sighting { is_unchanged: false, ..UNLINKED };
-    const SIGNING_KEY: Sighting = Sighting { session: Session::OtherSigningKey, ..STARTED_FIRST };
-    const SERVER_KEY: Sighting = Sighting { session: Session::None, ..MISNAMED };
+    const WELL: ConsenterProbe = ConsenterProbe { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
+    const DOWN: ConsenterProbe = ConsenterProbe { session: Session::None, ..PAUSED };
+    const PAUSED: ConsenterProbe = ConsenterProbe { handshake: Handshake::None, ..WELL };
+    const MOVED: ConsenterProbe = ConsenterProbe { is_unchanged: false, ..PAUSED };
+    const FOLLOWING: ConsenterProbe = ConsenterProbe { session: Session::None, ..WELL };
+    const STARTED_FIRST: ConsenterProbe = ConsenterProbe { is_unchanged: false, ..FOLLOWING };
+    const MISNAMED_BEFORE: ConsenterProbe = ConsenterProbe { handshake: Handshake::OtherKey, ..WELL };
+    const MISNAMED: ConsenterProbe = ConsenterProbe { is_unchanged: false, ..MISNAMED_BEFORE };
+    const CLIENT_KEY: ConsenterProbe = ConsenterProbe { session: Session::OtherClientKey, ..WELL };
+    const UNLINKED: ConsenterProbe = ConsenterProbe { session: Session::UnknownClientKey, ..WELL };
+    const UNPROVEN: ConsenterProbe = ConsenterProbe { is_unchanged: false, ..UNLINKED };
+    const SIGNING_KEY: ConsenterProbe = ConsenterProbe { session: Session::OtherSigningKey, ..STARTED_FIRST };
+    const SERVER_KEY: ConsenterProbe = ConsenterProbe { session: Session::None, ..MISNAMED };
 
-    type Check = fn(&View, &[(&Consenter, Sighting)]) -> Result<(), Refusal>;
+    type Check = fn(&View, &[(&Consenter, ConsenterProbe)]) -> Result<(), Refusal>;
 
-    fn judged(check: Check, sightings: &[Sighting]) -> Result<(), Refusal> {
+    fn judged(check: Check, sightings: &[ConsenterProbe]) -> Result<(), Refusal> {
         let genesis = include_bytes!("../../../fabric-channel/tests/data/bft/genesis.block");
         let config = ChannelConfig::from_block(&Block::decode(&genesis[..]).unwrap()).unwrap();
         let sightings: Vec<_> = config.consenters().iter().zip(sightings.iter().copied()).collect();

@@ -64,7 +64,7 @@ impl Executed<'_> {
 
 /// Reports a restored state to the dispatcher, which then answers the clients of the envelopes that this state has
 /// ordered.
-pub fn tell_restored<E: Envelope>(ordering: &Ordering, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
+pub fn report_restored<E: Envelope>(ordering: &Ordering, dispatcher: &mut Dispatcher<E>, outlet: &mut impl Outlet<E>) {
     ordering.closings().bases().for_each(|(channel, base)| dispatcher.on_base(channel, base));
     dispatcher.on_restored(|channel, digest| has_ordered(ordering, channel, digest), outlet);
 }

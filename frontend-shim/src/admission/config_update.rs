@@ -47,7 +47,7 @@ pub struct WrappedUpdate {
     pub changes: String,
     /// The next configuration, if its consenters must be dialled before the update is submitted. That is the case if it
     /// changes a consenter, an address or a TLS key.
-    pub moves_to: Option<Arc<ChannelConfig>>,
+    pub config_to_probe: Option<Arc<ChannelConfig>>,
 }
 
 impl WrappedUpdate {
@@ -136,14 +136,14 @@ fn wrap_update_with(
             tracing::warn!(held_back, "channel {channel}: after the update to {changes}: {warning}");
         }
     }
-    let needs_dialling = !consenter_set::is_same(config, &next) || guard::reach::needs_sightings(config, &next);
+    let needs_dialling = !consenter_set::is_same(config, &next) || guard::reach::needs_probes(config, &next);
     Ok(WrappedUpdate {
         sequence: config.sequence(),
         config: wrapped,
         update: update.clone(),
         submitter: submitter(config, update),
         changes: changes(&change),
-        moves_to: needs_dialling.then(|| Arc::new(next)),
+        config_to_probe: needs_dialling.then(|| Arc::new(next)),
     })
 }
 

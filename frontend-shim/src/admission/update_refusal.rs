@@ -9,7 +9,7 @@ use crate::admission::Refusal;
 
 /// The refusal of an invalid update. As in Fabric, the beginning of the text shows at which stage the update failed.
 pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refusal {
-    let why = fabrics_cause(error).map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"));
+    let why = fabric_error_text(error).map_or_else(|| error.to_string(), |cause| format!("{cause}: {error}"));
     let stage = match error {
         ChangeError::Update(error) => format!("{}: ", error.step()),
         ChangeError::Bundle(_) => "initializing channelconfig failed: ".to_owned(),
@@ -32,7 +32,7 @@ pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refu
     Refusal::new(Status::BadRequest, info)
 }
 
-fn fabrics_cause(error: &ChangeError) -> Option<String> {
+fn fabric_error_text(error: &ChangeError) -> Option<String> {
     Some(match error {
         ChangeError::Bundle(BundleError::GlobalOrdererAddresses) => {
             "global OrdererAddresses are not allowed with V3_0 capability, use org specific addresses only".to_owned()
@@ -50,12 +50,12 @@ fn fabrics_cause(error: &ChangeError) -> Option<String> {
         ChangeError::Maintenance(MaintenanceError::Target { from, to }) => {
             format!("attempted to change consensus type from {from} to {to}, transition not supported")
         }
-        ChangeError::Maintenance(error) => of_maintenance(error)?.to_owned(),
+        ChangeError::Maintenance(error) => maintenance_error_text(error)?.to_owned(),
         _ => return None,
     })
 }
 
-fn of_maintenance(error: &MaintenanceError) -> Option<&'static str> {
+fn maintenance_error_text(error: &MaintenanceError) -> Option<&'static str> {
     Some(match error {
         MaintenanceError::OtherChange { what, .. } if what.contains("groups within") => {
             "config update contains changes to groups within the Orderer group"

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::admission::authentication::Timing;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Submission, Submit, SubmitError};
-use crate::admission::{Refusal, Signer, final_only_if_served, reject_here, reject_submitted};
+use crate::admission::{Refusal, Signer, retryable_unless_served, reject_try_another_orderer, reject_submitted};
 use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};
@@ -97,12 +97,12 @@ impl Tracked {
             match tokio::task::spawn_blocking(move || tracked.outcome()).await.map_err(|_| unknown_outcome())? {
                 UpdateOutcome::InForce(block) => return Ok(block),
                 UpdateOutcome::Unknown if is_closed => return Err(unknown_outcome()),
-                UpdateOutcome::Unknown => sleep(LEDGER_CHECKED_AFTER).await,
+                UpdateOutcome::Unknown => sleep(LEDGER_POLL_INTERVAL).await,
                 UpdateOutcome::Overtaken(_) | UpdateOutcome::Refused(_) if is_closed => {
                     let why = "another config update came first, and this orderer has left the channel";
-                    return Err(reject_here(self.channel.id().as_str(), why));
+                    return Err(reject_try_another_orderer(self.channel.id().as_str(), why));
                 }
-                UpdateOutcome::Refused(refusal) => return Err(final_only_if_served(&self.channel, refusal)),
+                UpdateOutcome::Refused(refusal) => return Err(retryable_unless_served(&self.channel, refusal)),
                 UpdateOutcome::Overtaken(update) => {
                     self.update = *update;
                     self.log_resubmission();
@@ -121,7 +121,7 @@ impl Tracked {
             Err(error) = self.submit() => error,
         };
         // The submission may have failed because of a new configuration that reaches this process a moment later.
-        timeout(CHANGE_ARRIVES_WITHIN, self.wait_for_change()).await.map_err(|_| match error {
+        timeout(CONFIG_CHANGE_WAIT, self.wait_for_change()).await.map_err(|_| match error {
             SubmitError::TimedOut | SubmitError::Closed => unknown_outcome(),
             error => reject_submitted(&self.channel, error),
         })
@@ -131,7 +131,7 @@ impl Tracked {
     /// group that can decide.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
-        if let Some(next) = &self.update.moves_to {
+        if let Some(next) = &self.update.config_to_probe {
             self.submit.try_move(id, Arc::clone(next), self.update.order()).await?;
         }
         self.submit.submit(Submission::new(id, self.update.order())).await
@@ -149,7 +149,7 @@ impl Tracked {
     /// are served. The update is decided whether or not the signatures come in time.
     async fn wait_for_certificate(&self, block: u64) {
         let mut certified = self.channel.ledger().watch_certified();
-        drop(timeout(CERTIFIED_WITHIN, certified.wait_for(|height| *height > block)).await);
+        drop(timeout(CERTIFICATE_WAIT, certified.wait_for(|height| *height > block)).await);
     }
 
     /// Finds out what became of the update. Reads the ledger and evaluates the update, which is too slow for an async
@@ -190,8 +190,8 @@ fn unknown_outcome() -> Refusal {
     Refusal::new(Status::ServiceUnavailable, info)
 }
 
-const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(10);
+const LEDGER_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
-const CHANGE_ARRIVES_WITHIN: Duration = Duration::from_millis(250);
+const CONFIG_CHANGE_WAIT: Duration = Duration::from_millis(250);
 
-const CERTIFIED_WITHIN: Duration = Duration::from_secs(3);
+const CERTIFICATE_WAIT: Duration = Duration::from_secs(3);

@@ -27,7 +27,7 @@ impl Host {
 }
 
 #[derive(Debug)]
-pub(crate) struct Allowance {
+pub(crate) struct SharedQuota {
     total_max: usize,
     taken: Mutex<Taken>,
 }
@@ -41,32 +41,32 @@ struct Taken {
 /// An amount that one host holds of a shared quota. Dropping it releases the amount.
 #[derive(Debug)]
 pub(crate) struct Share {
-    allowance: Arc<Allowance>,
+    allowance: Arc<SharedQuota>,
     host: Host,
     amount: usize,
 }
 
 /// Which bound is reached: the total, or that of one host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lack {
+pub(crate) enum LimitReached {
     OfAll,
     OfHost(Host),
 }
 
-impl Allowance {
+impl SharedQuota {
     pub(crate) fn new(total_max: usize) -> Arc<Self> {
         Arc::new(Self { total_max, taken: Mutex::default() })
     }
 
     /// Takes `amount` of the quota for a host, unless too little is left in total or for this host.
-    pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, Lack> {
+    pub(crate) fn take(self: &Arc<Self>, host: Host, amount: usize) -> Result<Share, LimitReached> {
         let mut taken = self.lock();
         let of_host = taken.by_host.get(&host).copied().unwrap_or(0);
-        if amount > self.bound(Lack::OfHost(host)).saturating_sub(of_host) {
-            return Err(Lack::OfHost(host));
+        if amount > self.bound(LimitReached::OfHost(host)).saturating_sub(of_host) {
+            return Err(LimitReached::OfHost(host));
         }
         if amount > self.total_max.saturating_sub(taken.total) {
-            return Err(Lack::OfAll);
+            return Err(LimitReached::OfAll);
         }
         taken.total += amount;
         taken.by_host.insert(host, of_host + amount);
@@ -74,10 +74,10 @@ impl Allowance {
     }
 
     /// The limit that this kind of shortage refers to: the total, or one host's part.
-    pub(crate) const fn bound(&self, lack: Lack) -> usize {
+    pub(crate) const fn bound(&self, lack: LimitReached) -> usize {
         match lack {
-            Lack::OfAll | Lack::OfHost(Host::Here) => self.total_max,
-            Lack::OfHost(Host::At(_)) => self.total_max.div_ceil(2),
+            LimitReached::OfAll | LimitReached::OfHost(Host::Here) => self.total_max,
+            LimitReached::OfHost(Host::At(_)) => self.total_max.div_ceil(2),
         }
     }
 
@@ -90,12 +90,12 @@ impl Allowance {
 impl Share {
     /// Whether this share belongs to `allowance` and counts towards the limit that was reached, so that releasing it
     /// would help.
-    pub(crate) fn is_blocking(&self, allowance: &Arc<Allowance>, lack: Lack) -> bool {
+    pub(crate) fn is_blocking(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }
 }
 
-impl Lack {
+impl LimitReached {
     /// Whether this host's shares count towards the limit that was reached.
     pub(crate) fn concerns(self, host: Host) -> bool {
         self == Self::OfAll || self == Self::OfHost(host)
@@ -122,12 +122,12 @@ mod tests {
 
     #[test]
     fn no_host_takes_all_and_what_is_given_back_can_be_had_again() {
-        let allowance = Allowance::new(12);
+        let allowance = SharedQuota::new(12);
         let (one, other) = (Host::of("10.0.0.1:1000"), Host::of("10.0.0.2:1000"));
         let held = [allowance.take(one, 4).unwrap(), allowance.take(Host::of("10.0.0.1:2000"), 2).unwrap()];
-        assert_eq!(allowance.take(one, 1).unwrap_err(), Lack::OfHost(one));
+        assert_eq!(allowance.take(one, 1).unwrap_err(), LimitReached::OfHost(one));
         let rest = allowance.take(other, 5).unwrap();
-        assert_eq!(allowance.take(Host::Here, 2).unwrap_err(), Lack::OfAll);
+        assert_eq!(allowance.take(Host::Here, 2).unwrap_err(), LimitReached::OfAll);
         drop(held);
         assert!(allowance.take(one, 6).is_ok());
         drop(rest);

@@ -52,7 +52,7 @@ use crate::api::received::{Authorisation, InFlightShare, Received};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
-use crate::channels::traffic::{BroadcastTimes, CountedWith, Counters};
+use crate::channels::traffic::{BroadcastTimes, TrafficTarget, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, UPDATE_DECISION_WAIT, VALIDATION_LONG_BYTES_MIN};
 use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
@@ -174,7 +174,7 @@ impl BroadcastHandler {
 
     fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
         self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
-        let with = CountedWith::Unknown(self.counters.clone());
+        let with = TrafficTarget::Unknown(self.counters.clone());
         let telemetry = Telemetry { with, header_type: None, times: BroadcastTimes::default(), trace };
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
@@ -182,7 +182,7 @@ impl BroadcastHandler {
     /// Validates an envelope as soon as the pool has capacity. At `deadline` the envelope is refused as overloaded,
     /// while its client can still try another orderer. The envelope holds its share of the message quota while it
     /// waits.
-    fn validate_in_turn(
+    fn validate_when_capacity_frees(
         &self,
         bytes: Bytes,
         in_flight: InFlightShare,
@@ -233,7 +233,7 @@ impl BroadcastHandler {
                 Err(_) => refused(SubmitError::Overloaded.into()),
             };
             let ValidationResult { channel, header_type, verdict } = validation;
-            let with = channel.map_or(CountedWith::Unknown(counters), CountedWith::Channel);
+            let with = channel.map_or(TrafficTarget::Unknown(counters), TrafficTarget::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
                 match what {
@@ -269,7 +269,7 @@ impl BroadcastHandler {
             (Admissible::Update(update), Some((signer, _))) => {
                 // A change of consenters gets extra time for its trial. The trial's refusal names the remedy, so the
                 // client must get that refusal instead of a timeout.
-                let trial = if update.moves_to.is_some() { trial::TIME_MAX } else { Duration::ZERO };
+                let trial = if update.config_to_probe.is_some() { trial::TIME_MAX } else { Duration::ZERO };
                 let deadline = deadline + trial + UPDATE_DECISION_WAIT;
                 return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
             }
@@ -286,7 +286,7 @@ impl BroadcastHandler {
 
 /// The labels and times for an envelope's metrics, and its trace.
 struct Telemetry {
-    with: CountedWith,
+    with: TrafficTarget,
     header_type: Option<i32>,
     times: BroadcastTimes,
     trace: Traced,
@@ -373,7 +373,7 @@ where
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
-                None => self.awaiting_capacity = Some(self.handler.validate_in_turn(bytes, in_flight, deadline, trace)),
+                None => self.awaiting_capacity = Some(self.handler.validate_when_capacity_frees(bytes, in_flight, deadline, trace)),
             }
         }
     }

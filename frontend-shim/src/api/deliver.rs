@@ -42,9 +42,9 @@ use crate::admission::pool::ValidationPool;
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Authorisation, Received};
 use crate::api::refusals::{RefusalLog, Refused};
-use crate::api::stream_limits::{Place, Pools};
+use crate::api::stream_limits::{PoolSlot, Pools};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, CountedWith, Counters, Pool};
+use crate::channels::traffic::{CountedRequest, TrafficTarget, Counters, Pool};
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]
@@ -132,7 +132,7 @@ impl DeliverHandler {
         stream::unfold(session, async |mut session| session.next().await.map(|item| (item, session)))
     }
 
-    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, Place), Status> {
+    async fn begin(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, PoolSlot), Status> {
         let bytes = if let Received::Whole(bytes, _) = &request { bytes.clone() } else { Bytes::new() };
         self.check(request, client).await.map_err(|reject| {
             let (what, status) = ("a deliver request", reject.status());
@@ -144,8 +144,8 @@ impl DeliverHandler {
 
     /// Runs all checks that precede a request's first block. Returns the range to serve, and the stream's slot under
     /// the operator's limits.
-    async fn check(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, Place), RequestReject> {
-        let unknown = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&self.counters)));
+    async fn check(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, PoolSlot), RequestReject> {
+        let unknown = || CountedRequest::new(TrafficTarget::Unknown(Arc::clone(&self.counters)));
         let (request, _in_flight) = match request {
             Received::Whole(request, in_flight) => (request, in_flight),
             Received::TooLong { bytes, .. } => {
@@ -155,10 +155,10 @@ impl DeliverHandler {
         };
         let opened = request::open(request, &self.channels, client, &self.timing);
         let (envelope, channel) = opened.inspect_err(|_| drop(unknown()))?;
-        let counted = CountedRequest::new(CountedWith::Channel(Arc::clone(&channel)));
+        let counted = CountedRequest::new(TrafficTarget::Channel(Arc::clone(&channel)));
         let (seek, tolerance) = request::seek(&envelope, &channel)?;
         let mut access = Access::new(envelope, self.pool.clone(), self.timing.clone());
-        let is_outdated = tolerance.finds_outdated(&channel);
+        let is_outdated = tolerance.is_strict_and_ledger_behind(&channel);
         let unless_outdated = |reject: RequestReject| match reject.status() {
             Status::Forbidden | Status::NotFound if is_outdated => RequestReject::Unavailable,
             _ => reject,
@@ -175,7 +175,7 @@ impl DeliverHandler {
         Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, place))
     }
 
-    fn enter_waiting(&self, client: &ClientConnection) -> Option<Place> {
+    fn enter_waiting(&self, client: &ClientConnection) -> Option<PoolSlot> {
         let is_consenter = || client.key.is_some() && self.channels.list().iter().any(|it| client.is_consenter_of(it));
         self.pools.enter_waiting(is_consenter).ok()
     }
@@ -199,7 +199,7 @@ struct Session<R> {
     /// The client's requests. `None` once the stream is to end.
     requests: Option<R>,
     /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
-    place: Option<Place>,
+    place: Option<PoolSlot>,
     range: Option<BlockRange>,
     /// The unsent part of a block that is being sent in pieces.
     block: Option<BlockPieces>,

@@ -23,7 +23,7 @@ impl Handshakes {
         while self.tasks.try_join_next().is_some() {}
         while self.tasks.len() >= HANDSHAKES_MAX {
             self.running.retain(|(_, task)| !task.is_finished());
-            let fair_until = self.running.front().map_or_else(Instant::now, |(since, _)| *since + FAIR_TIME);
+            let fair_until = self.running.front().map_or_else(Instant::now, |(since, _)| *since + HANDSHAKE_GRACE);
             tokio::select! {
                 _ = self.tasks.join_next() => {}
                 () = sleep_until(fair_until) => {
@@ -49,7 +49,7 @@ impl Handshakes {
 /// each takes only milliseconds.
 const HANDSHAKES_MAX: usize = 1_000;
 /// How long a handshake is safe from being aborted.
-const FAIR_TIME: Duration = Duration::from_secs(1);
+const HANDSHAKE_GRACE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {
@@ -59,7 +59,7 @@ mod tests {
     async fn silent_clients_give_way_after_a_fair_time() {
         let (mut handshakes, since) = (Handshakes::default(), Instant::now());
         (0..HANDSHAKES_MAX).for_each(|_| handshakes.begin(std::future::pending()));
-        assert!(tokio::time::timeout(2 * FAIR_TIME, handshakes.wait_for_capacity()).await.is_ok());
-        assert!(since.elapsed() >= FAIR_TIME);
+        assert!(tokio::time::timeout(2 * HANDSHAKE_GRACE, handshakes.wait_for_capacity()).await.is_ok());
+        assert!(since.elapsed() >= HANDSHAKE_GRACE);
     }
 }

@@ -284,11 +284,11 @@ impl Service {
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call, deadline)
             }
             Method::Deliver => {
-                let (client, messages) = (ClientConnection::clone(&client), self.pools.time_seeks(messages));
+                let (client, messages) = (ClientConnection::clone(&client), self.pools.with_seek_timeout(messages));
                 let blocks =
                     self.deliver.answer_received(messages, client, authorisation, BlockChunking::PiecesUnderPressure);
                 stream_response(
-                    Stage::Deliver.follow_stream(self.transport.bound_sent(blocks, counts)),
+                    Stage::Deliver.follow_stream(self.transport.limit_sent_size(blocks, counts)),
                     stream,
                     call,
                     deadline,

@@ -44,10 +44,10 @@ pub(crate) struct Pools {
 
 /// A stream's slot in a pool, released on drop. It holds nothing if the pool has no limit.
 #[derive(Debug)]
-pub(crate) struct Place(Option<(Arc<Counters>, Pool)>);
+pub(crate) struct PoolSlot(Option<(Arc<Counters>, Pool)>);
 
 /// The slot of a Broadcast stream, which is held until the last answer. `None` if no limit applies to Broadcast.
-pub(crate) type BroadcastPlace = Option<Arc<Mutex<Place>>>;
+pub(crate) type BroadcastSlot = Option<Arc<Mutex<PoolSlot>>>;
 
 /// A pool has no slot left for a stream. The text is Fabric's.
 #[derive(Debug, thiserror::Error)]
@@ -63,13 +63,13 @@ impl Pools {
     }
 
     /// Takes a slot in a pool. If the pool is full, counts and logs the rejection.
-    pub(crate) fn enter(&self, pool: Pool) -> Result<Place, PoolFull> {
+    pub(crate) fn enter(&self, pool: Pool) -> Result<PoolSlot, PoolFull> {
         self.try_enter(pool).inspect_err(|full| self.reject(full))
     }
 
     /// Takes a slot for a Deliver stream that waits for a request. Consenters have a reserve, so that idle streams of
     /// other clients cannot keep them from their blocks.
-    pub(crate) fn enter_waiting(&self, is_consenter: impl Fn() -> bool) -> Result<Place, PoolFull> {
+    pub(crate) fn enter_waiting(&self, is_consenter: impl Fn() -> bool) -> Result<PoolSlot, PoolFull> {
         match self.try_enter(Pool::DeliverWaiting) {
             Err(_) if is_consenter() => self.enter(Pool::ConsenterWaiting),
             entered => entered.inspect_err(|full| self.reject(full)),
@@ -81,7 +81,7 @@ impl Pools {
     pub(crate) fn enter_broadcast<M, S>(
         &self,
         envelopes: S,
-    ) -> Result<(impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>, BroadcastPlace), PoolFull>
+    ) -> Result<(impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>, BroadcastSlot), PoolFull>
     where
         S: Stream<Item = Result<M, Status>> + Unpin,
     {
@@ -102,7 +102,7 @@ impl Pools {
     }
 
     /// Ends a stream of Deliver requests with an error if one is awaited for longer than the operator allows.
-    pub(crate) fn time_seeks<M, S>(&self, requests: S) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
+    pub(crate) fn with_seek_timeout<M, S>(&self, requests: S) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
     where
         S: Stream<Item = Result<M, Status>> + Unpin,
     {
@@ -110,7 +110,7 @@ impl Pools {
         end_when_idle(requests, self.limits.seek_timeout, idle)
     }
 
-    fn try_enter(&self, pool: Pool) -> Result<Place, PoolFull> {
+    fn try_enter(&self, pool: Pool) -> Result<PoolSlot, PoolFull> {
         let limit = match pool {
             Pool::DeliverWaiting => self.limits.deliver_waiting,
             Pool::DeliverBlocks => self.limits.deliver_blocks,
@@ -120,9 +120,9 @@ impl Pools {
             Pool::BroadcastActive => self.limits.broadcast_active,
         };
         match limit {
-            None => Ok(Place(None)),
+            None => Ok(PoolSlot(None)),
             Some(limit) if self.counters.pool(pool).try_enter(limit.get()) => {
-                Ok(Place(Some((Arc::clone(&self.counters), pool))))
+                Ok(PoolSlot(Some((Arc::clone(&self.counters), pool))))
             }
             Some(limit) => Err(PoolFull { pool, limit }),
         }
@@ -140,7 +140,7 @@ impl From<PoolFull> for Status {
     }
 }
 
-impl Drop for Place {
+impl Drop for PoolSlot {
     fn drop(&mut self) {
         if let Some((counters, pool)) = &self.0 {
             counters.pool(*pool).on_left();

@@ -77,7 +77,7 @@ async fn serve(
                 Ok(stream) => {
                     let client = client_connection(address, stream.get_ref().1, binding);
                     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-                    let service = service.called_by(|| caller_showing(&client.address, chain, binding));
+                    let service = service.called_by(|| caller_with_chain(&client.address, chain, binding));
                     tokio::spawn(async move { service.serve_connection(stream, client, shutdown).await });
                 }
                 // Count only failures of the TLS protocol. A health probe that merely connects fails with another kind
@@ -92,13 +92,13 @@ async fn serve(
 /// Describes the client of a TLS connection by its address and its certificate.
 #[must_use]
 pub fn client_connection(address: String, connection: &CommonState, binding: CertificateBinding) -> ClientConnection {
-    client_showing(address, connection.peer_certificates().unwrap_or_default(), binding)
+    client_with_chain(address, connection.peer_certificates().unwrap_or_default(), binding)
 }
 
 /// Describes a client by its address and its certificate chain, which begins with its own certificate. If the listener
 /// requires no certificate, requests need not name it, but its holder is still throttled.
 #[must_use]
-pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
+pub fn client_with_chain(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
     match (binding, chain.first()) {
         (CertificateBinding::Required, Some(certificate)) => ClientConnection::over_tls(address, certificate),
         (CertificateBinding::NotRequired, Some(certificate)) => ClientConnection::showing(address, certificate),
@@ -109,7 +109,7 @@ pub fn client_showing(address: String, chain: &[CertificateDer<'_>], binding: Ce
 /// Describes a client that has shown this chain, for the audit log. Only a listener that requires certificates verifies
 /// them.
 #[must_use]
-pub fn caller_showing(address: &str, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> Caller {
+pub fn caller_with_chain(address: &str, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> Caller {
     Caller::over_tls(
         address,
         chain.first().map(|certificate| &certificate[..]),

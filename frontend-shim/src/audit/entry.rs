@@ -21,7 +21,7 @@ use super::update::Update;
 /// One event in the audit log.
 #[derive(Debug, Serialize)]
 pub struct Entry {
-    way: Way,
+    way: EventSource,
     action: Text,
     /// The channel, as the caller named it.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -58,7 +58,7 @@ pub struct Entry {
 /// How an event reached this process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Way {
+pub enum EventSource {
     /// The channel participation API.
     Osnadmin,
     /// A command on the status socket.
@@ -73,7 +73,7 @@ pub enum Way {
 
 impl Entry {
     #[must_use]
-    pub fn new(way: Way, action: &str) -> Self {
+    pub fn new(way: EventSource, action: &str) -> Self {
         Self {
             way,
             action: Text::name(action),

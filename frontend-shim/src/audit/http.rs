@@ -12,7 +12,7 @@ use axum::response::Response;
 use axum::serve::IncomingStream;
 use tokio::net::UnixListener;
 
-use super::{Answer, AuditLog, Call, Caller, Entry, Standing, Text, Way};
+use super::{Answer, AuditLog, Call, Caller, Entry, AuditLogKind, Text, EventSource};
 use crate::status::PeerUser;
 
 /// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.
@@ -59,7 +59,7 @@ async fn on_command(
     request: Request,
     next: Next,
 ) -> Response {
-    let mut entry = Entry::new(Way::StatusSocket, request.uri().path().split('/').nth(1).unwrap_or_default());
+    let mut entry = Entry::new(EventSource::StatusSocket, request.uri().path().split('/').nth(1).unwrap_or_default());
     let channel = parameters.iter().flatten().find(|(name, _)| *name == "channel");
     entry.channel = channel.map(|(_, channel)| Text::name(channel));
     entry.caller = request.extensions().get::<ConnectInfo<Caller>>().map(|caller| Arc::new(caller.0.clone()));
@@ -67,7 +67,7 @@ async fn on_command(
     // must not displace an administrator's entries.
     let user = request.extensions().get::<PeerUser>().copied();
     let is_owner = user.is_some_and(PeerUser::is_owner_or_root);
-    let mut call = log.begin(if is_owner { Standing::Administrator } else { Standing::Other }, entry);
+    let mut call = log.begin(if is_owner { AuditLogKind::Administrator } else { AuditLogKind::Other }, entry);
     call.is_caller_known = user.is_some();
     answer(call, request, next).await
 }

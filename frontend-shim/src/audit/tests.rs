@@ -39,7 +39,7 @@ fn until(is_so: impl Fn() -> bool) {
 #[test]
 fn text_of_clients_stays_one_bounded_string() {
     let hostile = "a\"}\n{\"action\":\"forged\"}\r\u{1b}[2J\u{9b}\u{2028}\u{202e}\\";
-    let mut entry = Entry::new(Way::Osnadmin, "join");
+    let mut entry = Entry::new(EventSource::Osnadmin, "join");
     entry.channel = Some(Text::name(hostile));
     entry.answer = Some(Answer::new(400, &"é".repeat(1 << 20)));
     let line = entry.line();
@@ -76,15 +76,15 @@ fn a_flood_of_others_displaces_nothing_of_administrators_and_its_losses_are_coun
     let dir = tempfile::tempdir().unwrap();
     // On a busy machine the flood takes long, and must not be rotated away meanwhile.
     let (log, guard) = AuditLog::open(&AuditSettings { dir: dir.path().to_owned(), bytes_max: 1 << 30 }).unwrap();
-    log.record(Standing::Administrator, &Entry::new(Way::Osnadmin, "join"));
-    let mut refused = Entry::new(Way::Broadcast, "update");
+    log.record(AuditLogKind::Administrator, &Entry::new(EventSource::Osnadmin, "join"));
+    let mut refused = Entry::new(EventSource::Broadcast, "update");
     refused.answer = Some(Answer::new("FORBIDDEN", &"x".repeat(2000)));
     let mut sent = 0;
     while log.report()[1].lost < 10 {
-        log.record(Standing::Other, &refused);
+        log.record(AuditLogKind::Other, &refused);
         sent += 1;
     }
-    log.record(Standing::Administrator, &Entry::new(Way::Osnadmin, "remove"));
+    log.record(AuditLogKind::Administrator, &Entry::new(EventSource::Osnadmin, "remove"));
     until(|| log.report()[0].written == 3);
     drop(guard);
     log.0.administrators.close(Instant::now() + Duration::from_secs(60));
@@ -120,7 +120,7 @@ fn entries_wait_while_the_disk_fails_and_a_line_stands_for_those_that_found_no_s
 fn a_call_that_ends_without_an_answer_is_recorded() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _guard) = open(dir.path());
-    drop(log.begin(Standing::Administrator, Entry::new(Way::Osnadmin, "remove")));
+    drop(log.begin(AuditLogKind::Administrator, Entry::new(EventSource::Osnadmin, "remove")));
     until(|| log.report()[0].written == 2);
     assert_eq!(read(dir.path(), "administrators.log")[1]["answer"]["status"], "NONE");
 }
@@ -150,8 +150,8 @@ fn update(content: &'static str, tx_id: &str) -> Entry {
     let data = ConfigUpdateEnvelope { config_update: content.into(), signatures: Vec::new() }.encode_to_vec().into();
     let payload = Payload { header: Some(Header { channel_header, ..Header::default() }), data }.encode_to_vec();
     let envelope = Envelope::decode(canonical::encode(&payload, b"signature")).unwrap();
-    let mut entry = Entry::new(Way::Broadcast, "update");
-    entry.update = Some(Update::examine(None, &envelope, Scrutiny::Brief));
+    let mut entry = Entry::new(EventSource::Broadcast, "update");
+    entry.update = Some(Update::examine(None, &envelope, SignatureScope::Brief));
     entry
 }
 
@@ -164,12 +164,12 @@ fn replays_of_a_valid_update_stay_out_of_the_administrators_log_unless_they_are_
         call.answered(Answer::new("any", ""), is_taken);
         call.standing
     };
-    assert_eq!(standing(false, update("a", "1"), false), Standing::Other);
-    assert_eq!(standing(true, update("a", "1"), false), Standing::Administrator);
-    assert_eq!(standing(true, update("a", "1"), false), Standing::Other);
-    assert_eq!(standing(true, update("a", "2"), false), Standing::Other);
-    assert_eq!(standing(true, update("a", "2"), true), Standing::Administrator);
-    assert_eq!(standing(true, update("b", "1"), false), Standing::Administrator);
+    assert_eq!(standing(false, update("a", "1"), false), AuditLogKind::Other);
+    assert_eq!(standing(true, update("a", "1"), false), AuditLogKind::Administrator);
+    assert_eq!(standing(true, update("a", "1"), false), AuditLogKind::Other);
+    assert_eq!(standing(true, update("a", "2"), false), AuditLogKind::Other);
+    assert_eq!(standing(true, update("a", "2"), true), AuditLogKind::Administrator);
+    assert_eq!(standing(true, update("b", "1"), false), AuditLogKind::Administrator);
 }
 
 #[test]

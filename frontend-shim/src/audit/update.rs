@@ -26,7 +26,7 @@ pub struct Update {
 
 /// How many of an update's signatures the audit log verifies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Scrutiny {
+pub enum SignatureScope {
     /// Verify as many signatures as an update of its size may have. For an update that is valid, or comes from an
     /// administrator.
     Full,
@@ -50,17 +50,17 @@ impl Update {
     /// Verifies the signatures of a CONFIG_UPDATE envelope under the configuration that it is to change. Without a
     /// configuration, no signature counts. Blocks the thread.
     #[must_use]
-    pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: Scrutiny) -> Self {
+    pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: SignatureScope) -> Self {
         let creator = envelope.signature_header().map(|header| &header.creator[..]).unwrap_or_default();
         let msps = config.map(ChannelConfig::msps).ok_or("the channel is not served here");
         let signed = SignedData { data: envelope.payload(), identity: creator, signature: envelope.signature() };
         let submitter = Party::new(creator, flaw(&mut msps.map(SignatureVerdicts::new), &signed));
         let (msps, examined_max) = match scrutiny {
-            Scrutiny::Full => {
+            SignatureScope::Full => {
                 (msps, msps.map_or(SIGNERS_MAX, |msps| bounds::update_signatures_max(msps, envelope.data())))
             }
-            Scrutiny::Brief if submitter.counted => (msps, BRIEF_SIGNERS_MAX),
-            Scrutiny::Brief => {
+            SignatureScope::Brief if submitter.counted => (msps, BRIEF_SIGNERS_MAX),
+            SignatureScope::Brief => {
                 (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
             }
         };

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
 use super::AuditReport;
-use super::entry::{Entry, Way};
+use super::entry::{Entry, EventSource};
 use super::files::Files;
 
 /// Queues the lines of one log for a thread that writes them, so that no caller waits for the disk. The thread ends
@@ -144,7 +144,7 @@ impl Queue {
 
     fn report_losses(&mut self) {
         if self.unreported > 0 {
-            let mut entry = Entry::new(Way::Process, "lost");
+            let mut entry = Entry::new(EventSource::Process, "lost");
             entry.entries = Some(mem::take(&mut self.unreported));
             self.push(entry.line());
         }

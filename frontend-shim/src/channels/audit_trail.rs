@@ -15,7 +15,7 @@ use prost::Message as _;
 
 use super::config_difference::difference;
 use super::{Channel, ChannelState};
-use crate::audit::{AuditLog, Entry, Scrutiny, Standing, Text, Update, Way};
+use crate::audit::{AuditLog, Entry, SignatureScope, AuditLogKind, Text, Update, EventSource};
 
 /// Tracks which configurations of one channel the audit log has recorded.
 pub(super) struct AuditTrail {
@@ -55,7 +55,7 @@ impl AuditTrail {
             let Ok((reached, trail)) = recording.await else { return };
             self = Self { recorded: reached, ..trail };
             if reached < in_force {
-                tokio::time::sleep(LEDGER_CHECKED_AFTER).await;
+                tokio::time::sleep(LEDGER_POLL_INTERVAL).await;
             }
         }
     }
@@ -65,7 +65,7 @@ impl AuditTrail {
     fn record_up_to(&mut self, in_force: u64) -> u64 {
         let is_closed = self.channel.state() == ChannelState::Closed;
         self.record_stored(in_force).filter(|reached| *reached == in_force || !is_closed).unwrap_or_else(|| {
-            self.log.record(Standing::Administrator, &self.entry(in_force));
+            self.log.record(AuditLogKind::Administrator, &self.entry(in_force));
             in_force
         })
     }
@@ -95,13 +95,13 @@ impl AuditTrail {
             let mut entry = self.entry(sequence);
             entry.block = Some(number);
             describe(ledger, number, &mut entry);
-            self.log.record(Standing::Administrator, &entry);
+            self.log.record(AuditLogKind::Administrator, &entry);
         }
         Some(reached)
     }
 
     fn entry(&self, sequence: u64) -> Entry {
-        let mut entry = Entry::new(Way::Ordering, "in-force");
+        let mut entry = Entry::new(EventSource::Ordering, "in-force");
         entry.channel = Some(Text::name(self.channel.id().as_str()));
         entry.sequence = Some(sequence);
         entry
@@ -119,11 +119,11 @@ fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
     let wrapped = Envelope::decode(block.entries().first()?.clone()).ok()?;
     let update = ConfigContent::outline(wrapped.data()).ok()?.last_update?;
     let update = Envelope::decode(canonical::encode(&update.payload, &update.signature)).ok()?;
-    entry.update = Some(Update::examine(Some(&before), &update, Scrutiny::Full));
+    entry.update = Some(Update::examine(Some(&before), &update, SignatureScope::Full));
     Some(())
 }
 
-const LEDGER_CHECKED_AFTER: Duration = Duration::from_millis(100);
+const LEDGER_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

@@ -26,7 +26,7 @@ struct Shared {
 struct Entries {
     /// The envelopes by their last eight bytes, each with the number of its entry in `oldest_first`. A key that is
     /// added again has several entries there.
-    by_end: HashMap<u64, (u64, Known)>,
+    by_last_bytes: HashMap<u64, (u64, Known)>,
     /// The keys in the order of insertion, each with the memory that it is charged.
     oldest_first: VecDeque<(u64, usize)>,
     /// How many entries have been evicted, which is also the number of the oldest remaining one.
@@ -71,7 +71,7 @@ impl KnownEnvelopes {
     #[must_use]
     pub fn find(&self, envelope: &[u8]) -> Option<Known> {
         let end = end_of(envelope).filter(|_| self.is_enabled())?;
-        let known = self.entries().by_end.get(&end).map(|(_, known)| known.clone());
+        let known = self.entries().by_last_bytes.get(&end).map(|(_, known)| known.clone());
         known.filter(|known| known.envelope == envelope)
     }
 
@@ -96,15 +96,15 @@ impl KnownEnvelopes {
             let (end, charge) =
                 (end_of(&known.envelope).unwrap_or(0), ENTRY_BYTES + if at == last { bytes } else { 0 });
             let number = entries.forgotten + entries.oldest_first.len() as u64;
-            entries.by_end.insert(end, (number, known));
+            entries.by_last_bytes.insert(end, (number, known));
             entries.oldest_first.push_back((end, charge));
             entries.bytes += charge;
         }
         while entries.bytes > KNOWN_BYTES_MAX
             && let Some((end, charge)) = entries.oldest_first.pop_front()
         {
-            if entries.by_end.get(&end).is_some_and(|(number, _)| *number == entries.forgotten) {
-                entries.by_end.remove(&end);
+            if entries.by_last_bytes.get(&end).is_some_and(|(number, _)| *number == entries.forgotten) {
+                entries.by_last_bytes.remove(&end);
             }
             entries.forgotten += 1;
             entries.bytes -= charge;

@@ -64,7 +64,7 @@ impl Channel {
     }
 
     /// The cause of an outage, followed by the names of the missing nodes if they are known.
-    pub(crate) fn naming_absent(&self, outage: Outage, cause: &str) -> String {
+    pub(crate) fn with_missing_nodes(&self, outage: Outage, cause: &str) -> String {
         let absent = self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner);
         absent.get(&outage.bit()).map_or_else(|| cause.to_owned(), |names| format!("{cause} (missing: {names})"))
     }

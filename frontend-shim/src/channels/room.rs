@@ -6,11 +6,11 @@ use arc_swap::ArcSwapOption;
 
 /// The switch that pauses admission for lack of disk space. The disk monitor and admission share it.
 #[derive(Clone, Debug, Default)]
-pub struct Room(Arc<ArcSwapOption<Lack>>);
+pub struct AdmissionSwitch(Arc<ArcSwapOption<DiskShortage>>);
 
 /// Why admission is paused.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Lack {
+pub struct DiskShortage {
     /// The explanation for clients and the log.
     pub reason: String,
     /// Whether space is so low that requests of remote frontends are refused too. Those frontends are told no reason,
@@ -18,9 +18,9 @@ pub struct Lack {
     pub is_urgent: bool,
 }
 
-impl Room {
+impl AdmissionSwitch {
     /// Pauses the admission of envelopes.
-    pub fn close(&self, lack: Lack) {
+    pub fn close(&self, lack: DiskShortage) {
         self.0.store(Some(Arc::new(lack)));
     }
 
@@ -31,7 +31,7 @@ impl Room {
 
     /// Why admission is paused, if it is.
     #[must_use]
-    pub fn lack(&self) -> Option<Arc<Lack>> {
+    pub fn lack(&self) -> Option<Arc<DiskShortage>> {
         self.0.load_full()
     }
 }

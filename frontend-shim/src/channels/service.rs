@@ -19,7 +19,7 @@ use super::{Channel, ChannelState};
 pub(super) struct Service {
     /// The serving verdict. `None` in a program that has no registrar to compute one.
     verdict: ArcSwapOption<Verdict>,
-    is_said_to_be_open: AtomicBool,
+    is_reported_open: AtomicBool,
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
@@ -49,8 +49,8 @@ impl Channel {
 
     /// Whether enough nodes have ever told this frontend that the channel is open.
     #[must_use]
-    pub fn is_said_to_be_open(&self) -> bool {
-        self.service.is_said_to_be_open.load(Ordering::Relaxed)
+    pub fn is_reported_open(&self) -> bool {
+        self.service.is_reported_open.load(Ordering::Relaxed)
     }
 
     /// Records the height from which the group's state continues the channel. The ledger gets the blocks below that
@@ -129,8 +129,8 @@ impl Channel {
         verdict.as_deref().filter(|verdict| !takes(verdict) && !verdict.takes_probes()).cloned()
     }
 
-    pub(crate) fn on_said_to_be_open(&self) {
-        self.service.is_said_to_be_open.store(true, Ordering::Relaxed);
+    pub(crate) fn on_reported_open(&self) {
+        self.service.is_reported_open.store(true, Ordering::Relaxed);
         if self.service.verdict.load().is_none() {
             self.open();
         }

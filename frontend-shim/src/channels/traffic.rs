@@ -152,12 +152,12 @@ impl ChannelTraffic {
 
 /// The counts that a request adds to: its channel's, or those for unknown channels.
 #[derive(Clone, Debug)]
-pub(crate) enum CountedWith {
+pub(crate) enum TrafficTarget {
     Channel(Arc<Channel>),
     Unknown(Arc<Counters>),
 }
 
-impl Deref for CountedWith {
+impl Deref for TrafficTarget {
     type Target = ChannelTraffic;
 
     fn deref(&self) -> &ChannelTraffic {
@@ -171,12 +171,12 @@ impl Deref for CountedWith {
 /// A Deliver request that is being served. It counts as failed unless `succeed` is called before it is dropped.
 #[derive(Debug)]
 pub(crate) struct CountedRequest {
-    with: CountedWith,
+    with: TrafficTarget,
     has_succeeded: bool,
 }
 
 impl CountedRequest {
-    pub(crate) fn new(with: CountedWith) -> Self {
+    pub(crate) fn new(with: TrafficTarget) -> Self {
         add_one(&with.deliver_requests_received);
         Self { with, has_succeeded: false }
     }
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_request_that_is_left_has_failed() {
         let counters = Arc::new(Counters::default());
-        let request = || CountedRequest::new(CountedWith::Unknown(Arc::clone(&counters)));
+        let request = || CountedRequest::new(TrafficTarget::Unknown(Arc::clone(&counters)));
         let mut served = request();
         served.succeed();
         drop((served, request()));

@@ -144,7 +144,7 @@ impl Dispatch {
     /// Reports a state that our node has restored, so that the clients of the envelopes which that state has ordered
     /// are answered.
     pub fn on_restored(&self, state: &GroupState) {
-        self.with(|dispatcher, _, outlet| frontend_client::executed::tell_restored(state, dispatcher, outlet));
+        self.with(|dispatcher, _, outlet| frontend_client::executed::report_restored(state, dispatcher, outlet));
     }
 
     /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.
@@ -173,13 +173,13 @@ impl Dispatch {
     /// The bytes of the waiting envelope with this digest, if this member may refer to it by digest.
     #[must_use]
     pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
-        self.with_referred(member, digest, |waiting| waiting.order().envelope().clone())
+        self.with_referenced_envelope(member, digest, |waiting| waiting.order().envelope().clone())
     }
 
     /// Completes a member's abridged request with the envelopes that wait in this frontend.
     pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
         abridged.restore(|digest, named| {
-            self.with_referred(member, digest, |waiting| {
+            self.with_referenced_envelope(member, digest, |waiting| {
                 let (channel, order) = (frontend_client::dispatch::Envelope::channel(waiting), waiting.order());
                 (order.envelope().clone(), (channel, order.sequence()) == named)
             })
@@ -198,7 +198,7 @@ impl Dispatch {
         self.queue.hand_off().open_to(self.me);
     }
 
-    fn with_referred<T>(&self, member: ReplicaId, digest: &EnvelopeDigest, read: impl Fn(&Waiting) -> T) -> Option<T> {
+    fn with_referenced_envelope<T>(&self, member: ReplicaId, digest: &EnvelopeDigest, read: impl Fn(&Waiting) -> T) -> Option<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
         self.queue.counters().restored.fetch_add(1, Ordering::Relaxed);

@@ -341,7 +341,7 @@ impl FrontendHandle {
     }
 
     /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.
-    pub async fn is_taking(&self, id: &ChannelId) {
+    pub async fn wait_until_taking(&self, id: &ChannelId) {
         while !(self.0.relay.is_in_reach() && self.0.subscriptions.is_open(id)) {
             tokio::time::sleep(LOOK_AGAIN_AFTER).await;
         }

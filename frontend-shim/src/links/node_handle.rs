@@ -34,7 +34,7 @@ pub(crate) struct NodeHandle {
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
     /// Whether the node's heartbeats have been missing for some seconds.
-    pub(crate) is_mute: AtomicBool,
+    pub(crate) are_heartbeats_missing: AtomicBool,
     /// Does the node take dispatch messages in this session?
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
@@ -61,7 +61,7 @@ impl NodeHandle {
             received_bytes: AtomicU64::new(0),
             is_asked: AtomicBool::new(false),
             has_heartbeat: AtomicBool::new(false),
-            is_mute: AtomicBool::new(false),
+            are_heartbeats_missing: AtomicBool::new(false),
             cooperates: AtomicBool::new(false),
             is_in_process: AtomicBool::new(false),
             client_key: ArcSwapOption::empty(),
@@ -85,7 +85,7 @@ impl NodeHandle {
     }
 
     /// Records that bytes have arrived from the node, which is a sign of life.
-    pub(crate) fn on_heard(&self, bytes: usize) {
+    pub(crate) fn on_bytes_received(&self, bytes: usize) {
         self.is_heard.store(true, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }

@@ -93,7 +93,7 @@ enum LinkError {
     #[error("the node is silent")]
     Silent,
     #[error("the node has named many channels, so the session begins anew")]
-    Outgrown,
+    ChannelListFull,
     #[error("the enrolment certificate has been renewed, so the session begins anew")]
     Renewed,
     #[error("the node refused: {0}")]
@@ -303,8 +303,8 @@ impl NodeLink {
         match message {
             ToFrontend::Answer(answer) => self.tell_relay(LinkEvent::Answer(self.node.replica, answer)).await,
             ToFrontend::Push(push) => self.subscriptions.on_push(&self.node, push),
-            ToFrontend::Opened(opened) if self.subscriptions.is_outgrown(&self.node, &opened.channel) => {
-                return Err(LinkError::Outgrown);
+            ToFrontend::Opened(opened) if self.subscriptions.has_too_many_channels(&self.node, &opened.channel) => {
+                return Err(LinkError::ChannelListFull);
             }
             ToFrontend::Opened(opened) => self.subscriptions.on_opened(&self.node, opened),
             ToFrontend::Pong(HEARTBEAT) => self.node.on_heartbeat(),
@@ -359,7 +359,7 @@ impl<R: AsyncRead + Unpin> AsyncRead for ActivityReader<'_, R> {
         let before = buffer.filled().len();
         let read = Pin::new(&mut self.reading).poll_read(cx, buffer);
         if read.is_ready() {
-            self.node.on_heard(buffer.filled().len() - before);
+            self.node.on_bytes_received(buffer.filled().len() - before);
         }
         read
     }

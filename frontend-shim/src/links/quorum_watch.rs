@@ -68,7 +68,7 @@ impl QuorumWatch {
             let is_connected = linked.map_or_else(|| node.is_connected(), |linked| linked.contains(node.replica));
             let is_in_reach = !node.take_silence() && is_connected;
             *silence = if is_in_reach { Duration::ZERO } else { silence.saturating_add(TICK) };
-            node.is_mute.store(is_connected && *silence >= MUTE_AFTER, Ordering::Relaxed);
+            node.are_heartbeats_missing.store(is_connected && *silence >= HEARTBEATS_MISSING_AFTER, Ordering::Relaxed);
         }
     }
 
@@ -108,4 +108,4 @@ const TICK: Duration = Duration::from_millis(250);
 
 /// How long a connected node must be silent before its heartbeats count as missing. Long enough for TCP to retransmit a
 /// lost heartbeat several times.
-const MUTE_AFTER: Duration = Duration::from_secs(5);
+const HEARTBEATS_MISSING_AFTER: Duration = Duration::from_secs(5);

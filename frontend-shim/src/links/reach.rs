@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use channel_life::guard::reach::{self, Handshake, Session, Sighting};
+use channel_life::guard::reach::{self, Handshake, Session, ConsenterProbe};
 use channel_life::guard::{Known, Refusal};
 use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::admission::order::Order;
 use crate::channels::Channel;
 use crate::links::node_handle::NodeHandle;
-use crate::links::trial::{self, ANSWER_TIMEOUT, Line, OwnNode, Route};
+use crate::links::trial::{self, ANSWER_TIMEOUT, TrialConnection, OwnNode, Route};
 
 /// Probes the consenters of a new configuration, using the frontend's sessions with the present group.
 pub(crate) struct ConsenterProber<'a> {
@@ -34,7 +34,7 @@ impl ConsenterProber<'_> {
     /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
         let coming = self.coming(next)?;
-        let sightings = self.look_for_all(next).await;
+        let sightings = self.probe_all_consenters(next).await;
         match self.group.is_of(next) {
             true => reach::check_relink(coming.view(), &sightings),
             false => reach::check_move(coming.view(), Voters::NONE, &sightings),
@@ -46,12 +46,12 @@ impl ConsenterProber<'_> {
         let config = served.config();
         let current: &ChannelConfig = &config;
         let coming = self.coming(next)?;
-        let (view, sightings) = (coming.view(), self.look_for_all(next).await);
+        let (view, sightings) = (coming.view(), self.probe_all_consenters(next).await);
         reach::check_move(view, founders(current, next), &sightings)?;
         let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
         let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
         let census = Census { view, replies: &replies };
-        if census.lacks_only_a_join(current, next) && self.answer_at_their_addresses(next).await {
+        if census.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
             let channel = next.channel_id();
             tracing::warn!("channel {channel}: after this update it orders nothing until its new consenter has joined");
             return Ok(());
@@ -73,7 +73,7 @@ impl ConsenterProber<'_> {
 
     /// Whether every consenter of `next` answers at its address with the TLS key that `next` names. This node is
     /// dialled too, because nobody may have had to reach it so far.
-    async fn answer_at_their_addresses(&self, next: &ChannelConfig) -> bool {
+    async fn do_all_consenters_answer(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
     }
@@ -81,10 +81,10 @@ impl ConsenterProber<'_> {
     async fn inquire(
         &self,
         consenter: &Consenter,
-        seen: Sighting,
+        seen: ConsenterProbe,
         coming: &OrderingGroup,
         next: &ChannelConfig,
-    ) -> (Reply, Option<Line>) {
+    ) -> (Reply, Option<TrialConnection>) {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let is_own = self.nodes.iter().any(|node| node.is_in_process() && self.is_at(node.replica, &contact));
         let route = match self.own_node {
@@ -97,11 +97,11 @@ impl ConsenterProber<'_> {
         trial::inquire(route, coming, next.channel_id()).await
     }
 
-    async fn look_for_all<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, Sighting)> {
-        join_all(next.consenters().iter().map(async |it| (it, self.look_for(it).await))).await
+    async fn probe_all_consenters<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, ConsenterProbe)> {
+        join_all(next.consenters().iter().map(async |it| (it, self.probe_consenter(it).await))).await
     }
 
-    async fn look_for(&self, consenter: &Consenter) -> Sighting {
+    async fn probe_consenter(&self, consenter: &Consenter) -> ConsenterProbe {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
             // Look for a member with another signing key at this consenter's address. A change from etcdraft to BFT is
@@ -111,7 +111,7 @@ impl ConsenterProber<'_> {
             };
             let is_taken = self.member(in_its_place).is_some_and(NodeHandle::is_connected);
             let session = if is_taken { Session::OtherSigningKey } else { Session::None };
-            return Sighting { handshake: self.dial(&contact, None).await, is_unchanged: false, session };
+            return ConsenterProbe { handshake: self.dial(&contact, None).await, is_unchanged: false, session };
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
@@ -142,7 +142,7 @@ impl ConsenterProber<'_> {
             }
         };
         drop(timeout(ANSWER_TIMEOUT, settled).await);
-        Sighting { handshake, is_unchanged, session: session() }
+        ConsenterProbe { handshake, is_unchanged, session: session() }
     }
 
     fn member(&self, is_it: impl Fn(&Consenter, ReplicaId) -> bool) -> Option<&NodeHandle> {

@@ -86,7 +86,7 @@ impl Subscriptions {
         }
         inbox.channel().level().on_reported(self.level(&state));
         state.inboxes.insert(id.clone(), inbox.clone());
-        self.follow_nodes(&mut state, &inbox);
+        self.apply_node_reports(&mut state, &inbox);
         drop(state);
         inbox.extend_credit();
         true
@@ -109,7 +109,7 @@ impl Subscriptions {
     pub(crate) fn is_open(&self, id: &ChannelId) -> bool {
         let state = self.lock();
         let Some(inbox) = state.inboxes.get(id) else { return false };
-        self.is_said_to_be_open(&state, inbox)
+        self.is_reported_open(&state, inbox)
     }
 
     /// The channels that are subscribed to.
@@ -148,7 +148,7 @@ impl Subscriptions {
 
     /// Whether a node has reported so many channels that one more needs a new session, whose Welcome leaves out those
     /// that are gone. The bound differs from node to node, so that the sessions do not end together.
-    pub(crate) fn is_outgrown(&self, node: &NodeHandle, id: &ChannelId) -> bool {
+    pub(crate) fn has_too_many_channels(&self, node: &NodeHandle, id: &ChannelId) -> bool {
         let (state, at) = (self.lock(), node.replica.index());
         state.opened[at].len() >= CHANNELS_MAX / 2 + at && !state.opened[at].contains_key(id)
     }
@@ -158,7 +158,7 @@ impl Subscriptions {
         let mut state = self.lock();
         state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
         let inbox = state.inboxes.get(&opened.channel).cloned();
-        inbox.iter().for_each(|inbox| self.follow_nodes(&mut state, inbox));
+        inbox.iter().for_each(|inbox| self.apply_node_reports(&mut state, inbox));
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
@@ -171,7 +171,7 @@ impl Subscriptions {
         }
         state.reports[node.replica.index()] = report;
         for inbox in state.inboxes.clone().values() {
-            self.follow_nodes(&mut state, inbox);
+            self.apply_node_reports(&mut state, inbox);
         }
     }
 
@@ -183,7 +183,7 @@ impl Subscriptions {
     }
 
     /// Updates a channel from the nodes' reports: its signers, its sequence base, and whether it is open and served.
-    fn follow_nodes(&self, state: &mut State, inbox: &Inbox) {
+    fn apply_node_reports(&self, state: &mut State, inbox: &Inbox) {
         let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
         for node in inbox.nodes() {
             inbox.note_genesis(node, state.opened[node.replica.index()].get(id).map(|opened| opened.genesis));
@@ -215,9 +215,9 @@ impl Subscriptions {
                 tracing::warn!("channel {id}: too few of its nodes serve it; envelopes are refused");
             }
         }
-        if self.is_said_to_be_open(state, inbox) {
+        if self.is_reported_open(state, inbox) {
             state.were_open.insert(id.clone());
-            channel.on_said_to_be_open();
+            channel.on_reported_open();
         }
     }
 
@@ -231,7 +231,7 @@ impl Subscriptions {
     /// What a node says of one of the channels.
     pub(crate) fn claim(&self, node: &NodeHandle, id: &ChannelId) -> Claim {
         let (state, at) = (self.lock(), node.replica.index());
-        let report = state.reports[at].as_ref().filter(|_| !node.is_mute.load(Ordering::Relaxed));
+        let report = state.reports[at].as_ref().filter(|_| !node.are_heartbeats_missing.load(Ordering::Relaxed));
         let Some(report) = report else { return Claim::Away };
         let Some((opened, inbox)) = state.opened[at].get(id).zip(state.inboxes.get(id)) else { return Claim::Lacks };
         match state.tips[at].get(id) {
@@ -272,7 +272,7 @@ impl Subscriptions {
         }
     }
 
-    fn is_said_to_be_open(&self, state: &State, inbox: &Inbox) -> bool {
+    fn is_reported_open(&self, state: &State, inbox: &Inbox) -> bool {
         let says_so = |replica: &ReplicaId| state.has_opened(*replica, inbox);
         let has_reported = |replica: &ReplicaId| state.reports[replica.index()].is_some();
         let voters: Voters = self.group.view().replicas().filter(says_so).filter(has_reported).collect();

@@ -31,21 +31,21 @@ pub enum Route<'a> {
 }
 
 /// The connection to a member that has answered an inquiry.
-pub struct Line {
+pub struct TrialConnection {
     reader: FrameReader<Box<dyn AsyncRead + Send + Unpin>>,
     writer: Box<dyn AsyncWrite + Send + Unpin>,
 }
 
 /// Asks a future member of `group` for its state in that group and channel. Returns the reply, and the connection if
 /// the member has answered.
-pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<Line>) {
+pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<TrialConnection>) {
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
         let mut line = match route {
             Route::Dial(contact, key, identity) => {
-                Line::over(contact.dial_member(key.as_ref(), identity, ALPN_FRONTEND).await.ok()?)
+                TrialConnection::over(contact.dial_member(key.as_ref(), identity, ALPN_FRONTEND).await.ok()?)
             }
-            Route::Own(connect) => Line::over(connect()),
+            Route::Own(connect) => TrialConnection::over(connect()),
         };
         let standing = Standing::decode(line.exchange(&inquiry.encode()).await?).ok()?;
         Some((Reply::Standing(standing), Some(line)))
@@ -59,7 +59,7 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
 /// # Errors
 /// Too few members have seen the group decide.
 pub(crate) async fn propose(
-    lines: Vec<Option<Line>>,
+    lines: Vec<Option<TrialConnection>>,
     mut outcomes: Vec<Option<Outcome>>,
     group: &OrderingGroup,
     next: &ChannelConfig,
@@ -67,7 +67,7 @@ pub(crate) async fn propose(
     proposal: &Proposal,
 ) -> Result<(), Refusal> {
     let payload = &proposal.encode();
-    let try_at = |(at, line): (usize, Option<Line>)| async move {
+    let try_at = |(at, line): (usize, Option<TrialConnection>)| async move {
         let answer = timeout(TRIAL_TIME + ANSWER_TIMEOUT, line?.exchange(payload)).await.ok()??;
         Some((at, Outcome::decode(answer).ok()?))
     };
@@ -85,7 +85,7 @@ pub(crate) async fn propose(
     }
 }
 
-impl Line {
+impl TrialConnection {
     fn over(stream: impl AsyncRead + AsyncWrite + Send + 'static) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         Self { reader: FrameReader::new(Box::new(reader), HELLO_FRAME_BYTES_MAX), writer: Box::new(writer) }

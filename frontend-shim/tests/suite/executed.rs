@@ -54,7 +54,7 @@ fn a_copy_that_comes_after_the_transfer_that_skipped_its_decision_is_answered_at
     order_envelopes(&mut ordering, vec![envelope(1)]);
     let (mut dispatcher, mut exits, now) = (Dispatcher::new(ReplicaId(1), 4), Exits::default(), Instant::now());
     dispatcher.follow(Leader::Other { replica: ReplicaId(0), cooperates: false }, now, &mut exits);
-    frontend_client::executed::tell_restored(&ordering, &mut dispatcher, &mut exits);
+    frontend_client::executed::report_restored(&ordering, &mut dispatcher, &mut exits);
 
     for bytes in [envelope(1), envelope(2)] {
         // It waits because a request holds it.

@@ -49,7 +49,7 @@ use fastrand::Rng;
 use frontend_shim::admission::authentication::Moment;
 use frontend_shim::admission::config_update::wrap_update;
 use frontend_shim::api::client::deliver_response;
-use frontend_shim::audit::{Scrutiny, Update};
+use frontend_shim::audit::{SignatureScope, Update};
 use prost::Message as _;
 use replica_host::net::framing::Frame;
 
@@ -225,7 +225,7 @@ fn update(input: &[u8]) -> Outcome {
 fn admit(config: &ChannelConfig, envelope: &Envelope) -> Result<&'static str, String> {
     let moment = Moment::at(UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S.unsigned_abs()));
     let wrapped = wrap_update(config, envelope, &ADMINISTRATORS[2], moment);
-    drop(Update::examine(Some(config), envelope, Scrutiny::Full));
+    drop(Update::examine(Some(config), envelope, SignatureScope::Full));
     wrapped.map(|_| "an update").map_err(|refusal| refusal.info)
 }
 

@@ -176,7 +176,7 @@ impl Asking {
         let Some(hosted) = registrar.hosting.find(self.group) else { return Ok(()) };
         let ledger = Arc::clone(&self.channel.ledger);
         let open = self.channel.open.subscribe();
-        let Some(answers) = hosted.group.catch_up.level_until_open(&self.id, &ledger, open).await else {
+        let Some(answers) = hosted.group.catch_up.sync_tips_until_open(&self.id, &ledger, open).await else {
             return Ok(());
         };
         if *self.channel.open.borrow() {

@@ -183,7 +183,7 @@ impl Registrar {
         let mut status = hosted.group.replica.status.clone();
         let voting = async { status.wait_for(|status| !status.is_silent).await.is_ok() };
         ensure!(timeout_at(deadline, voting).await == Ok(true), "it has not been admitted to the group");
-        let deciding = timeout_at(deadline, hosted.own_requests.see_decision());
+        let deciding = timeout_at(deadline, hosted.own_requests.wait_for_own_decision());
         deciding.await.ok().context("the group has decided nothing in time")?;
         let freeing = timeout_at(deadline, free_name(&hosted, id));
         let base = freeing.await.ok();

@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use fabric_proto::ChannelId;
-use frontend_shim::audit::{Answer, AuditLog, Entry, Standing, Text, Way};
+use frontend_shim::audit::{Answer, AuditLog, Entry, AuditLogKind, Text, EventSource};
 use frontend_shim::release::Stamp;
 use frontend_shim::status::fetch;
 use tokio::runtime::{Builder, Runtime};
@@ -86,7 +86,7 @@ fn work<T>(
 ) -> anyhow::Result<T> {
     let stamp = Stamp::read(&config.data_dir)?;
     let audit = config.audit.as_ref().map(AuditLog::open).transpose()?;
-    let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(Standing::Administrator, &entry));
+    let record = |entry: Entry| audit.iter().for_each(|(log, _guard)| log.record(AuditLogKind::Administrator, &entry));
     // Record each step at once, because the operator may interrupt a later wait.
     let taken = take(&mut node, &mut |Done { step, channel, block, hash }| {
         let mut entry = entry(Some(step), Answer::new("done", ""));
@@ -102,7 +102,7 @@ fn work<T>(
 
 fn entry(step: Option<Step>, answer: Answer) -> Entry {
     let action = step.map_or_else(|| "recover".to_owned(), |step| format!("recover-{step:?}").to_lowercase());
-    let mut entry = Entry::new(Way::Process, &action);
+    let mut entry = Entry::new(EventSource::Process, &action);
     entry.answer = Some(answer);
     entry
 }

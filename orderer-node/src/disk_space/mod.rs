@@ -18,7 +18,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use frontend_shim::channels::room::{Lack, Room};
+use frontend_shim::channels::room::{DiskShortage, AdmissionSwitch};
 use replica_host::HostFault;
 use tokio::sync::watch;
 
@@ -39,7 +39,7 @@ impl Disks {
     }
 
     /// Refuses envelopes while a disk is nearly full. Never ends.
-    pub async fn watch(self, room: Room) {
+    pub async fn watch(self, room: AdmissionSwitch) {
         loop {
             let factor = if room.lack().is_some() { REOPENED_AT } else { CLOSED_AT };
             match (self.lack(factor), room.lack()) {
@@ -47,7 +47,7 @@ impl Disks {
                     if before.is_none() {
                         tracing::error!("{reason}: this node takes no more envelopes until there is");
                     }
-                    room.close(Lack { reason, is_urgent: self.lack(SHUT_AT).is_some() });
+                    room.close(DiskShortage { reason, is_urgent: self.lack(SHUT_AT).is_some() });
                 }
                 (None, Some(_)) if self.0.iter().all(|dir| DiskSpace::of(existing(dir)).is_some()) => {
                     room.open();

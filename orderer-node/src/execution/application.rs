@@ -117,13 +117,13 @@ impl Application {
     }
 
     /// Makes the application report its decisions to `observer`.
-    pub(crate) fn reporting_to(self, observer: Observer) -> Self {
+    pub(crate) fn with_observer(self, observer: Observer) -> Self {
         observer.on_closings(&self.closings);
         Self { observer, ..self }
     }
 
     /// Makes the application record in `cut_times` when each block was cut.
-    pub(crate) fn timing_into(self, cut_times: CutTimes) -> Self {
+    pub(crate) fn with_cut_times(self, cut_times: CutTimes) -> Self {
         Self { cut_times, ..self }
     }
 

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::application::{Application, ApplicationCounts};
 use super::joined::JoinedChannel;
 use super::opening_votes::OpeningVotes;
-use super::own_requests::Witness;
+use super::own_requests::DecidedSignal;
 use crate::fault::Fault;
 use crate::keys::NodeKeyring;
 use crate::tasks::spawn_blocking;
@@ -30,7 +30,7 @@ pub(crate) struct OrderingService {
     pub mesh: MeshHandle,
     pub keyring: Arc<NodeKeyring>,
     pub opening_votes: OpeningVotes,
-    pub witness: Witness,
+    pub decided_signal: DecidedSignal,
     pub counts: watch::Sender<ApplicationCounts>,
 }
 
@@ -81,13 +81,13 @@ impl replica_host::Application for OrderingService {
 
     async fn deliver(&mut self, decision: Decision) -> Result<(), Fault> {
         let (instance, level) = (decision.instance, self.application.level());
-        let is_witnessed = Witness::sees(self.me, &decision);
+        let has_own_request = DecidedSignal::has_own_empty_request(self.me, &decision);
         self.keyring.reports().note_executed(Some(InstanceId(instance.0.saturating_sub(1))));
         self.application.deliver(decision).await?;
         self.keyring.reports().note_executed(Some(instance));
         self.counts.send_replace(self.application.counts());
-        if is_witnessed {
-            self.witness.report();
+        if has_own_request {
+            self.decided_signal.report();
         }
         if self.application.level() > level {
             self.opening_votes.check_now();
@@ -124,7 +124,7 @@ impl replica_host::Application for OrderingService {
         let (ledgers, resubmissions) = (self.application.ledgers(), self.application.resubmissions().clone());
         let taken = resubmissions.taken();
         Box::pin(async move {
-            resubmissions.are_passed_on(taken).await;
+            resubmissions.wait_until_passed_on(taken).await;
             let mut stored = Vec::new();
             for (channel, height) in &ledgers {
                 // A channel that is removed meanwhile needs no more blocks. A channel that is stuck on missing blocks
@@ -132,7 +132,7 @@ impl replica_host::Application for OrderingService {
                 // that were cut after the gap.
                 let is_in_backlog = async {
                     if !channel.ledger.has_shortfall() {
-                        channel.lacks_blocks_for_good().await;
+                        channel.wait_until_blocks_unavailable().await;
                     }
                     channel.ledger.wait_until_taken(*height).await;
                 };

@@ -84,7 +84,7 @@ impl JoinedChannel {
     }
 
     /// Waits until the channel is stuck on missing blocks that no other node supplies.
-    pub(crate) async fn lacks_blocks_for_good(&self) {
+    pub(crate) async fn wait_until_blocks_unavailable(&self) {
         let mut changes = self.served.watch_state();
         let is_lacking =
             |verdict: &Verdict| matches!(verdict, Verdict::Stuck(it) if it.reason == Reason::BlocksUnavailable);

@@ -21,17 +21,17 @@ pub(crate) struct OwnRequests {
 
 /// Lets the application signal that an empty request of this node has been decided and executed.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Witness(watch::Sender<()>);
+pub(crate) struct DecidedSignal(watch::Sender<()>);
 
 /// Creates the registrar's handle, the application's signal, and the queue of request bodies for the replica.
-pub(crate) fn own_requests() -> (OwnRequests, Witness, mpsc::Receiver<Bytes>) {
-    let ((bodies, taken), witness) = (mpsc::channel(BODIES_MAX), Witness::default());
-    (OwnRequests { bodies, decided: witness.0.subscribe(), cast: Mutex::default() }, witness, taken)
+pub(crate) fn own_requests() -> (OwnRequests, DecidedSignal, mpsc::Receiver<Bytes>) {
+    let ((bodies, taken), decided_signal) = (mpsc::channel(BODIES_MAX), DecidedSignal::default());
+    (OwnRequests { bodies, decided: decided_signal.0.subscribe(), cast: Mutex::default() }, decided_signal, taken)
 }
 
 impl OwnRequests {
     /// Submits empty requests until one is executed here.
-    pub(crate) async fn see_decision(&self) {
+    pub(crate) async fn wait_for_own_decision(&self) {
         let mut decided = self.decided.clone();
         decided.mark_unchanged();
         loop {
@@ -56,9 +56,9 @@ impl OwnRequests {
     }
 }
 
-impl Witness {
+impl DecidedSignal {
     /// Whether the decision holds an empty request of replica `me`.
-    pub(super) fn sees(me: ReplicaId, decision: &Decision) -> bool {
+    pub(super) fn has_own_empty_request(me: ReplicaId, decision: &Decision) -> bool {
         let mut requests = decision.requests.iter().map(mod_smart::Sealed::value);
         requests.any(|request| request.id.client == Client::Replica(me) && request.body.is_empty())
     }

@@ -165,7 +165,7 @@ impl Resubmissions {
 
     /// Waits until the first `taken` entries of the queue are resubmitted or spooled. Never returns if the node stops
     /// first.
-    pub async fn are_passed_on(&self, taken: u64) {
+    pub async fn wait_until_passed_on(&self, taken: u64) {
         let mut passed_on = self.passed_on.clone();
         if passed_on.wait_for(|passed_on| *passed_on >= taken).await.is_err() {
             std::future::pending().await
@@ -405,7 +405,7 @@ const AT_ONCE_MAX: usize = 16;
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
 
 /// How long a new group may take before envelopes are spooled, and the interval of retries from the spool.
-pub const KEPT_AFTER: Duration = Duration::from_secs(10);
+pub const SPOOL_AFTER: Duration = Duration::from_secs(10);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

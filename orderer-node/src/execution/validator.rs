@@ -59,7 +59,7 @@ impl BodyValidator {
     }
 
     /// Makes the validator skip, in fetched bodies, the envelopes that these channels have already verified.
-    pub(crate) fn knowing(self, channels: &JoinedChannels) -> Self {
+    pub(crate) fn with_known_envelopes(self, channels: &JoinedChannels) -> Self {
         Self { channels: WeakChannels::of(channels), ..self }
     }
 
@@ -139,7 +139,7 @@ impl BodyValidator {
                 let channels = self.channels.upgrade().filter(|_| self.verifies_clients());
                 let found = channels.map(|channels| copies::find(body, &[], (rules, &channels)));
                 let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
-                rules.admit_knowing(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
+                rules.admit_with_verified(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
             })
         })
     }

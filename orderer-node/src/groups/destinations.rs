@@ -136,7 +136,7 @@ impl ChannelDestinations {
     pub(crate) async fn route(self, id: ChannelId, group: GroupId, frontend: EmbeddedFrontend, router: Arc<Router>) {
         let mut known = self.known.subscribe();
         tokio::select! {
-            () = frontend.is_taking(&id) => {
+            () = frontend.wait_until_taking(&id) => {
                 tracing::info!(channel = %id, %group, "envelopes of the channel go to its new ordering group");
                 router.add(id.clone(), frontend.as_submit());
             }

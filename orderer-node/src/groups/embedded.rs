@@ -136,8 +136,8 @@ impl EmbeddedFrontend {
     }
 
     /// Waits until a channel of this frontend takes envelopes.
-    pub async fn is_taking(&self, channel: &ChannelId) {
-        self.0.is_taking(channel).await;
+    pub async fn wait_until_taking(&self, channel: &ChannelId) {
+        self.0.wait_until_taking(channel).await;
     }
 
     /// The interface through which envelopes are submitted to this frontend's group.

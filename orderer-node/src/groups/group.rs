@@ -111,7 +111,7 @@ pub(crate) async fn start(
     departures: Arc<ArcSwap<Departures>>,
     spooled: SpoolIndex,
 ) -> anyhow::Result<(GroupHandle, OwnRequests)> {
-    let (own_requests, witness, bodies) = own_requests();
+    let (own_requests, decided_signal, bodies) = own_requests();
     let GroupSetup { me, group, channels, keyring, verify, sign, faults, .. } = setup;
     let (view, mesh) = (group.view().clone(), setup.mesh.0.clone());
     let (signer, cut_times) = (BlockSigner::new(setup.identity), CutTimes::default());
@@ -128,7 +128,7 @@ pub(crate) async fn start(
         limits: CatchUpLimits::default(),
     });
     let (in_force, validator) = BodyValidator::new(setup.verification);
-    let validator = validator.among(keyring.levels().members().clone()).knowing(&channels);
+    let validator = validator.among(keyring.levels().members().clone()).with_known_envelopes(&channels);
     let (table, (counts_sender, counts)) = (Arc::new(SessionTable::default()), watch::channel(Default::default()));
     let replica_setup = ReplicaSetup {
         me,
@@ -155,7 +155,7 @@ pub(crate) async fn start(
         // A steady clock: overload of this node must not delay a cut by timeout.
         let (clock, in_force, resubmissions) = (Clock::start(), in_force.clone(), setup.left_overs.clone());
         let application = Application::new(ordering, channels, signing, catch_up, clock, in_force, resubmissions)?;
-        let application = application.reporting_to(observer.clone()).timing_into(cut_times.clone());
+        let application = application.with_observer(observer.clone()).with_cut_times(cut_times.clone());
         if view.n() == 1 {
             report_short_ledgers(&application);
         }
@@ -167,7 +167,7 @@ pub(crate) async fn start(
             mesh,
             keyring,
             opening_votes: OpeningVotes::new(),
-            witness: witness.clone(),
+            decided_signal: decided_signal.clone(),
             counts,
         })
     };
@@ -190,7 +190,7 @@ pub(crate) async fn start(
         spooled,
         signer,
         sign,
-        sign_turns: Arc::new(Semaphore::new(PUSH_SIGNATURES_MAX)),
+        push_signing_permits: Arc::new(Semaphore::new(PUSH_SIGNATURES_MAX)),
         verify,
         validator,
         inbox: replica.inbox.clone(),

@@ -351,7 +351,7 @@ impl Hosting {
         resubmissions.settled = settled;
         let spool =
             DirDisk::open(dir.join(SPOOL_FOLDER)).context("cannot use the folder of what channels left over")?;
-        let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::KEPT_AFTER)?);
+        let spool = Arc::new(resubmission::Spool::open(Arc::new(spool), resubmission::SPOOL_AFTER)?);
         spawn(resubmission::pass_on(queue, id, Arc::new(self.destinations.clone()), Arc::clone(&spool)));
         setup.mesh_door.open(&mesh);
         let given = Mutex::new(channels.list().keys().cloned().collect());

@@ -86,7 +86,7 @@ impl Relays {
 
     /// Sends the channel's envelopes to its group as soon as that takes them, unless it has left again.
     pub(crate) async fn route(self, Relayed { channel, group, frontend }: Relayed) {
-        frontend.is_taking(channel.id()).await;
+        frontend.wait_until_taking(channel.id()).await;
         let all = self.running();
         if all.get(&group.id()).is_some_and(|running| running.channels.contains(channel.id())) {
             self.0.router.add(channel.id().clone(), Arc::new(frontend));

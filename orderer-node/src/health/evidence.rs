@@ -126,7 +126,7 @@ impl Health {
             group,
             signers: served.signers(),
             heights,
-            is_open: is_opened && (!collects || served.is_said_to_be_open()),
+            is_open: is_opened && (!collects || served.is_reported_open()),
             has_blocks_of_group: heights.stored > channel.opened_at.number + 1 && (is_opened || takeover.is_none()),
             takeover_awaits: takeover.filter(|_| !is_opened).map(|it| it.load().to_vec()).unwrap_or_default(),
             has_moved,

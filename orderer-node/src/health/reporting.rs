@@ -79,7 +79,7 @@ fn would_sign(channel: &JoinedChannel) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use frontend_shim::channels::room::Lack;
+    use frontend_shim::channels::room::DiskShortage;
 
     use super::*;
     use crate::execution::catch_up::tests::world::{World, channel};
@@ -92,7 +92,7 @@ mod tests {
         let room = host.channels.list()[&channel()].served.room().clone();
         let is_told = || unserved_for_frontends(&host, |_| false).contains(&channel());
         for is_urgent in [false, true] {
-            room.close(Lack { reason: "full".to_owned(), is_urgent });
+            room.close(DiskShortage { reason: "full".to_owned(), is_urgent });
             assert_eq!(is_told(), is_urgent);
         }
         room.open();

@@ -43,7 +43,7 @@ pub(super) struct Round<'a> {
 impl Health {
     /// What this node does for each of its channels, in the order of their names.
     pub(crate) fn services(&self) -> Vec<Service> {
-        Round::new(self).judge_all()
+        Round::new(self).validate_envelopes()
     }
 
     pub(crate) fn service(&self, id: &ChannelId) -> Option<Service> {
@@ -61,7 +61,7 @@ impl Health {
         let groups = self.hosting.list();
         groups.iter().for_each(|hosted| self.report_to_members(hosted));
         let mut round = Round::new(self);
-        let services = round.judge_all();
+        let services = round.validate_envelopes();
         groups.iter().for_each(|hosted| round.report_to_frontends(hosted));
         services.iter().any(|service| matches!(service.verdict, Verdict::Waiting(_)))
     }
@@ -85,7 +85,7 @@ impl<'a> Round<'a> {
         Self { health, judges, groups: BTreeMap::new(), now: health.judges.epoch.elapsed() }
     }
 
-    fn judge_all(&mut self) -> Vec<Service> {
+    fn validate_envelopes(&mut self) -> Vec<Service> {
         self.health.table.joined().iter().filter_map(|id| self.judge(id)).collect()
     }
 

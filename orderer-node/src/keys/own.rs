@@ -59,7 +59,7 @@ impl OwnMember {
             Some(_) => format!(
                 "if the key has moved from a file into the token, start once with that file in the keystore too; \
                  otherwise restore {}",
-                self.vote_secret().homes()
+                self.vote_secret().storage_places()
             ),
             None => "the key was in a PKCS#11 token before: configure that token again".to_owned(),
         };
@@ -92,17 +92,17 @@ impl OwnMember {
     /// passed this check before.
     fn check_journal(&self, secret: &Secret) -> anyhow::Result<()> {
         let (journal, of_file) = (&self.folders.1, self.pinned.secret_of_file(VoteKey::LABEL));
-        let homes = self.vote_secret().homes();
+        let storage_places = self.vote_secret().storage_places();
         let remedy = match of_file {
             Some(value) if value == secret.value => return Ok(()),
             None if secret.origin == SecretSource::Kept => return Ok(()),
             Some(_) => format!(
                 "the node keeps another secret than the key's file gives. Back up the token and the MSP folder first. If it \
-                 has voted with the key's file, delete {homes}; otherwise move the key's file out of the keystore"
+                 has voted with the key's file, delete {storage_places}; otherwise move the key's file out of the keystore"
             ),
             None => format!(
                 "if the key has moved from a file into the token, start once with that file in the keystore too; \
-                 otherwise restore the group's folder, or {homes}"
+                 otherwise restore the group's folder, or {storage_places}"
             ),
         };
         if entries(journal)?.is_empty() {

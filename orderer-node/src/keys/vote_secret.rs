@@ -41,12 +41,12 @@ impl<'a> VoteSecret<'a> {
     /// Logs any problem that would keep a node with a token out of a BFT channel. Stores nothing. The node may never
     /// need the secret, so its start fails only if a group needs it.
     pub(crate) fn check_at_start(&self) {
-        if let Err(error) = self.check_home() {
+        if let Err(error) = self.check_secret_storage() {
             tracing::error!("this node is not ready for BFT channels: {}", describe(&error));
         }
     }
 
-    fn check_home(&self) -> anyhow::Result<()> {
+    fn check_secret_storage(&self) -> anyhow::Result<()> {
         let (Some(token), Some(file)) = (self.key.token(), &self.file) else { return Ok(()) };
         let secret = self.find()?;
         self.check_record(&secret)?;
@@ -55,10 +55,10 @@ impl<'a> VoteSecret<'a> {
         }
         match token.probe_storage() {
             Err(refusal @ TokenError { cause: Cause::NoDataObjects(_), .. }) => {
-                access(folder_of(file), AccessFlags::W_OK).with_context(|| no_home(&refusal, file))
+                access(folder_of(file), AccessFlags::W_OK).with_context(|| unwritable_secret_message(&refusal, file))
             }
             probed => {
-                probed.map_err(|error| anyhow!("{error}; let the token store data objects; {}", by_operator(file)))
+                probed.map_err(|error| anyhow!("{error}; let the token store data objects; {}", manual_secret_advice(file)))
             }
         }
     }
@@ -70,7 +70,7 @@ impl<'a> VoteSecret<'a> {
         ensure!(
             of_key.origin != SecretSource::Kept || of_key.value == value,
             "there are two vote secrets; keep only the one that this node has voted with, {}",
-            self.homes()
+            self.storage_places()
         );
         // An operator may have written the file, so the secret counts as new and unchecked until there is a record.
         Ok(Secret {
@@ -94,7 +94,7 @@ impl<'a> VoteSecret<'a> {
     }
 
     /// Describes where the secret may be stored, for error messages.
-    pub(super) fn homes(&self) -> String {
+    pub(super) fn storage_places(&self) -> String {
         let object = "the token's data object whose label begins with \"orderer-node vote key\"";
         self.file.as_ref().map_or_else(|| object.to_owned(), |file| format!("{object} or the file {}", file.display()))
     }
@@ -103,7 +103,7 @@ impl<'a> VoteSecret<'a> {
         let Err(error) = self.key.keep_secret(VoteKey::LABEL, secret) else { return Ok(()) };
         match (&error.cause, &self.file) {
             (Cause::NoDataObjects(_), Some(file)) => {
-                write_once(file, secret.value).with_context(|| no_home(&error, file))?;
+                write_once(file, secret.value).with_context(|| unwritable_secret_message(&error, file))?;
                 tracing::warn!(file = %file.display(), "stored the vote secret in a file; back it up now: {error}");
                 Ok(())
             }
@@ -115,7 +115,7 @@ impl<'a> VoteSecret<'a> {
                  remove it from the keystore instead",
                 error.label
             )),
-            (Cause::NotKept { .. }, Some(file)) => Err(anyhow!("{error}; {}", by_operator(file))),
+            (Cause::NotKept { .. }, Some(file)) => Err(anyhow!("{error}; {}", manual_secret_advice(file))),
             _ => Err(error.into()),
         }
     }
@@ -126,7 +126,7 @@ impl<'a> VoteSecret<'a> {
             "this node has had another vote secret according to {}, and the other members would exclude it for a \
              second one; use the same token and restore {}, or replace the enrolment key. If that record is damaged, restore it",
             self.record.display(),
-            self.homes()
+            self.storage_places()
         );
         Ok(())
     }
@@ -136,15 +136,15 @@ impl<'a> VoteSecret<'a> {
     }
 }
 
-fn no_home(refusal: &TokenError, file: &Path) -> String {
+fn unwritable_secret_message(refusal: &TokenError, file: &Path) -> String {
     format!(
         "{refusal}, and the vote secret cannot be written to the MSP folder; make that writable until the node has a \
          BFT channel; {}",
-        by_operator(file)
+        manual_secret_advice(file)
     )
 }
 
-fn by_operator(file: &Path) -> String {
+fn manual_secret_advice(file: &Path) -> String {
     format!("or, only if this node has never voted, put the output of `openssl rand -hex 32` into {}", file.display())
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use channel_life::trial::Inquiry;
 use frontend_shim::api::service::Service;
-use frontend_shim::api::tls_clients::{CertificateBinding, caller_showing, client_showing};
+use frontend_shim::api::tls_clients::{CertificateBinding, caller_with_chain, client_with_chain};
 use replica_host::disk::private;
 use replica_host::log::pace::LogPace;
 use replica_host::net::listener::{Accepted, Acceptor, FRONTEND_PLACES, Priority, classifying_acceptor};
@@ -45,8 +45,8 @@ async fn accept_clients(
 ) {
     let binding = if trusted.is_some() { CertificateBinding::Required } else { CertificateBinding::NotRequired };
     while let Some(Accepted { socket, peer, certificates, .. }) = accepted.recv().await {
-        let client = client_showing(peer.to_string(), &certificates, binding);
-        let service = service.clone().called_by(|| caller_showing(&client.address, &certificates, binding));
+        let client = client_with_chain(peer.to_string(), &certificates, binding);
+        let service = service.clone().called_by(|| caller_with_chain(&client.address, &certificates, binding));
         let (shutdown, trusted) = (shutdown.clone(), trusted.cloned());
         spawn(async move {
             // A removed consenter passes the handshake for the sake of its former group.

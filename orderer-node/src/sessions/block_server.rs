@@ -46,7 +46,7 @@ where
         None => format!("this node does not serve ordering group {}", read.group),
         Some(host) => match Reader::new(host, caller, None) {
             Ok(known) => {
-                return Visit { host, caller: Arc::new(known), turns: turns_of(caller), writer }.serve(reader).await;
+                return ReaderSession { host, caller: Arc::new(known), turns: disk_read_permits_of(caller), writer }.serve(reader).await;
             }
             Err(error) => error.to_string(),
         },
@@ -66,14 +66,14 @@ async fn refuse<W: AsyncWrite + Unpin>(writer: &mut FrameWriter<W>, reason: Stri
     SessionEnd::Refused(reason)
 }
 
-struct Visit<'a, W> {
+struct ReaderSession<'a, W> {
     host: &'a SessionHost,
     caller: Arc<Reader>,
     turns: Arc<Semaphore>,
     writer: FrameWriter<W>,
 }
 
-impl<W: AsyncWrite + Unpin> Visit<'_, W> {
+impl<W: AsyncWrite + Unpin> ReaderSession<'_, W> {
     async fn serve<R: AsyncRead + Unpin>(mut self, reader: FrameReader<R>) -> Result<(), SessionEnd> {
         let replica = &self.host.inbox;
         tokio::select! {
@@ -94,8 +94,8 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
             let Some(frame) = frame? else { return Ok(()) };
             let ask = Ask::decode(frame).map_err(|error| SessionEnd::Garbage(error.to_string()))?;
             match ask {
-                Ask::Links { channel, last, count } => self.tell_links(&channel, last, count).await?,
-                Ask::Blocks { channel, from, count } => self.tell_blocks(&channel, from, count).await?,
+                Ask::Links { channel, last, count } => self.send_links(&channel, last, count).await?,
+                Ask::Blocks { channel, from, count } => self.send_blocks(&channel, from, count).await?,
             }
             let flushing = timeout(READER_STALLED_MAX, self.writer.flush()).await;
             flushing.unwrap_or_else(|_| Err(stalled()))?;
@@ -126,13 +126,13 @@ impl<W: AsyncWrite + Unpin> Visit<'_, W> {
         }
     }
 
-    async fn tell_links(&mut self, channel: &ChannelId, last: u64, count: u16) -> Result<(), SessionEnd> {
+    async fn send_links(&mut self, channel: &ChannelId, last: u64, count: u16) -> Result<(), SessionEnd> {
         let count = usize::from(count).min(LINKS_MAX);
         let links = self.read(channel, move |ledger| ledger.links(last, count)).await?;
         self.tell(&Told::Links(links)).await
     }
 
-    async fn tell_blocks(&mut self, channel: &ChannelId, from: u64, count: u16) -> Result<(), SessionEnd> {
+    async fn send_blocks(&mut self, channel: &ChannelId, from: u64, count: u16) -> Result<(), SessionEnd> {
         let until = from.saturating_add(u64::from(count).min(BLOCKS_MAX as u64));
         let (mut next, mut bytes) = (from, 0);
         while next < until && bytes < ANSWER_BYTES_MAX {
@@ -194,7 +194,7 @@ fn awaits_last_certificate(channel: &JoinedChannel) -> bool {
 }
 
 /// The semaphore for disk reads that all connections with the caller's TLS key share, across all groups.
-fn turns_of(caller: &Caller) -> Arc<Semaphore> {
+fn disk_read_permits_of(caller: &Caller) -> Arc<Semaphore> {
     static TURNS: Mutex<BTreeMap<Option<Spki>, Arc<Semaphore>>> = Mutex::new(BTreeMap::new());
     let key = match caller {
         Caller::Tls(certificate) => Spki::of_owner(certificate).ok(),
@@ -258,15 +258,15 @@ mod tests {
         let [busy, other] = [0, 1].map(|member| Caller::Tls(world.tls[member].certificate().clone()));
         let begin_read = |_| {
             let (done, disk) = std::sync::mpsc::channel::<()>();
-            assert!(off_task(turns_of(&busy), move || Ok(disk.recv())).now_or_never().is_none());
+            assert!(off_task(disk_read_permits_of(&busy), move || Ok(disk.recv())).now_or_never().is_none());
             done
         };
         let reads: Vec<_> = (0..2 * READS_PER_KEY_MAX).map(begin_read).collect();
         assert_eq!(reads.iter().filter(|done| done.send(()).is_ok()).count(), READS_PER_KEY_MAX);
-        timeout(DEADLINE, off_task(turns_of(&busy), || Ok(()))).await.unwrap().unwrap();
+        timeout(DEADLINE, off_task(disk_read_permits_of(&busy), || Ok(()))).await.unwrap().unwrap();
 
         let _all =
-            timeout(DEADLINE, turns_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32)).await.unwrap().unwrap();
-        timeout(DEADLINE, off_task(turns_of(&other), || Ok(()))).await.unwrap().unwrap();
+            timeout(DEADLINE, disk_read_permits_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32)).await.unwrap().unwrap();
+        timeout(DEADLINE, off_task(disk_read_permits_of(&other), || Ok(()))).await.unwrap().unwrap();
     }
 }

@@ -52,7 +52,7 @@ pub struct SessionHost {
     /// The pool in which `signer` runs.
     pub(crate) sign: WorkPool,
     /// Limits the pushers' jobs in the signing pool to [`PUSH_SIGNATURES_MAX`].
-    pub(crate) sign_turns: Arc<Semaphore>,
+    pub(crate) push_signing_permits: Arc<Semaphore>,
     /// The pool that verifies requests.
     pub(crate) verify: WorkPool,
     pub(crate) validator: BodyValidator,

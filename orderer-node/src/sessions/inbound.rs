@@ -60,7 +60,7 @@ pub(super) struct Session {
 impl Session {
     pub(super) async fn read<R: AsyncRead + Unpin>(mut self, mut reader: FrameReader<R>) -> Result<(), SessionEnd> {
         self.announce_openings();
-        let is_late = self.host.is_deserted();
+        let is_late = self.host.have_all_channels_moved();
         let mut heartbeats = None;
         loop {
             // The permit for a large frame is held until the pool has capacity for it.
@@ -126,7 +126,7 @@ impl Session {
     async fn submit(&self, request: Arrived, is_late: bool) {
         // A group without channels may never have a quorum again, so it must acknowledge nothing to a frontend that has
         // not learnt of the move yet.
-        if is_late && self.host.is_deserted() {
+        if is_late && self.host.have_all_channels_moved() {
             return;
         }
         let bytes = request.bytes.clone();
@@ -137,7 +137,7 @@ impl Session {
             match host.take(&permit, sender, request).await {
                 Err(NotTaken::Body(Objection::Ahead { channel, sequence })) => {
                     drop(permit);
-                    host.take_in_time(&work, sender, bytes, &waiting, (channel, sequence)).await;
+                    host.take_once_config_in_force(&work, sender, bytes, &waiting, (channel, sequence)).await;
                 }
                 Err(reason) => host.on_refused(sender.frontend, &reason),
                 Ok(()) => {}
@@ -306,7 +306,7 @@ async fn announce_opening(
 ) {
     let mut open = channel.open.subscribe();
     let opening = async {
-        caller.gains(&channel).await;
+        caller.wait_until_permitted(&channel).await;
         open.wait_for(|open| *open).await.is_ok()
     };
     tokio::select! {

@@ -79,7 +79,7 @@ impl SessionHost {
 
     /// Retries [`Self::take`] for a request that names a future configuration, once that configuration is in force. The
     /// request is dropped if the wait times out or too many requests wait. A correct frontend resends it.
-    pub(super) async fn take_in_time(
+    pub(super) async fn take_once_config_in_force(
         &self,
         work: &ClientWork,
         sender: Sender,

@@ -45,7 +45,7 @@ impl Pusher {
     /// Pushes once the frontend may read the channel. Ends when nothing is left to push, or with the reason when the
     /// frontend loses that right.
     pub(super) async fn run_while_permitted(&self, from: u64, credit: Credit) -> Option<NoRight> {
-        self.reader.gains(&self.joined).await;
+        self.reader.wait_until_permitted(&self.joined).await;
         tokio::select! {
             () = self.run(from, credit.clone()) => self.reader.right(&self.joined).err(),
             () = self.run_tentative(from, credit.clone()) => None,
@@ -292,7 +292,7 @@ impl Pusher {
         while !self.pushes.is_closed() {
             let (signer, value, der) = (signer.clone(), value.clone(), block.header.der());
             // The job holds the permit, because it keeps running if the push is cancelled.
-            let turn = Arc::clone(&self.host.sign_turns).acquire_owned().await;
+            let turn = Arc::clone(&self.host.push_signing_permits).acquire_owned().await;
             let sign = move || {
                 let _turn = turn;
                 Stage::SignBlock.within(|| signer.sign(style, &value, &der))

@@ -206,7 +206,7 @@ impl Reader {
     }
 
     /// Waits until the caller has a right on the channel.
-    pub(crate) async fn gains(&self, channel: &JoinedChannel) {
+    pub(crate) async fn wait_until_permitted(&self, channel: &JoinedChannel) {
         self.wait_for_right(channel, |right| right.as_ref().ok().copied()).await;
     }
 
@@ -310,7 +310,7 @@ impl SessionHost {
     }
 
     /// Waits until a caller may have no session any more, and says why.
-    pub(super) async fn loses_session(&self, reader: &Reader) -> String {
+    pub(super) async fn wait_until_session_refused(&self, reader: &Reader) -> String {
         let mut configured = self.configured.subscribe();
         loop {
             configured.mark_unchanged();

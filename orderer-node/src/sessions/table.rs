@@ -26,13 +26,13 @@ pub struct SessionTable {
 }
 
 /// Removes a session from the table when it is dropped, since a session may be cancelled at any wait.
-pub(super) struct Leaving<'a> {
+pub(super) struct SessionGuard<'a> {
     pub(super) table: &'a SessionTable,
     pub(super) frontend: FrontendId,
     pub(super) answers: &'a mpsc::Sender<Bytes>,
 }
 
-impl Drop for Leaving<'_> {
+impl Drop for SessionGuard<'_> {
     fn drop(&mut self) {
         self.table.remove(self.frontend, self.answers);
     }

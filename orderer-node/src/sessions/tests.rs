@@ -480,7 +480,7 @@ async fn fetches_that_wait_for_a_signature_end_with_their_session() {
         IN_MEMORY,
     );
     let leaving = async {
-        while host.sign_turns.available_permits() == super::PUSH_SIGNATURES_MAX {
+        while host.push_signing_permits.available_permits() == super::PUSH_SIGNATURES_MAX {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         drop(far);

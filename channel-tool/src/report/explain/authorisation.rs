@@ -71,7 +71,7 @@ pub fn describe_authorisation(current: &Bundle, changed: &[ElementKey], signers:
     }
     line!(report, "who has to sign");
     for (path, elements) in by_policy {
-        line!(report, "  {path}: {}", policy_words(current.tree(), &path));
+        line!(report, "  {path}: {}", describe_policy_at(current.tree(), &path));
         elements.iter().for_each(|element| line!(report, "    for {element}"));
         match current.policies().policy(&path) {
             Some(policy) => describe_satisfaction(policy, signers, report),
@@ -141,7 +141,7 @@ fn governing_policy(tree: &ConfigTree, element: &ElementKey) -> Option<String> {
     Some(if mod_policy.starts_with('/') { mod_policy.clone() } else { format!("{group}/{mod_policy}") })
 }
 
-fn policy_words(tree: &ConfigTree, path: &str) -> String {
+fn describe_policy_at(tree: &ConfigTree, path: &str) -> String {
     let entry = path.rsplit_once('/').and_then(|(group, name)| group_at(tree, group)?.policies.get(name));
     entry.map_or_else(|| "not found".to_owned(), display::policy_entry)
 }

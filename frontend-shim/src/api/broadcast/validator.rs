@@ -12,9 +12,9 @@ use replica_host::stages::Stage;
 
 use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
-use crate::admission::{Admissible, Refusal, Rules, Signer, ValidationResult, copies, judge_all};
+use crate::admission::{Admissible, Refusal, Rules, Signer, ValidationResult, copies, validate_envelopes};
 use crate::api::refusals::{RefusalLog, Refused};
-use crate::audit::{Entry, Scrutiny, Text, Update, Way};
+use crate::audit::{Entry, SignatureScope, Text, Update, EventSource};
 use crate::channels::Channels;
 use crate::traces::{Subject, SubjectSlot};
 
@@ -130,13 +130,13 @@ impl Validator {
         let Some(envelope) = self.is_audited.then(|| Envelope::decode(update).ok()).flatten() else {
             return result.into();
         };
-        let mut entry = Entry::new(Way::Broadcast, "update");
+        let mut entry = Entry::new(EventSource::Broadcast, "update");
         entry.channel = Some(Text::name(envelope.channel_id()));
-        let mut scrutiny = Scrutiny::Brief;
+        let mut scrutiny = SignatureScope::Brief;
         match result.verdict.as_ref().map(|admitted| &admitted.what) {
             Ok(Admissible::Update(wrapped)) => {
                 entry.changes = Some(Text::prose(&wrapped.changes));
-                scrutiny = Scrutiny::Full;
+                scrutiny = SignatureScope::Full;
             }
             Ok(Admissible::UpdateInForce) => entry.changes = Some(Text::prose("nothing: it is in force already")),
             Ok(Admissible::Ordinary(_)) | Err(_) => {}
@@ -147,7 +147,7 @@ impl Validator {
     }
 
     fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<ValidationResult> {
-        Stage::Admission.within(|| judge_all(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
+        Stage::Admission.within(|| validate_envelopes(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
     }
 }
 

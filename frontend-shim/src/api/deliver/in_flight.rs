@@ -31,7 +31,7 @@ impl InFlight {
     /// that other streams find it in the cache.
     pub fn track(self: &Arc<Self>, message: Bytes, block: Option<Arc<StoredBlock>>) -> Bytes {
         self.bytes.fetch_add(message.len(), Ordering::AcqRel);
-        self.counters.on_bytes_given(message.len());
+        self.counters.on_deliver_bytes_queued(message.len());
         Bytes::from_owner(Tracked { message, in_flight: Arc::clone(self), _block: block })
     }
 
@@ -59,7 +59,7 @@ impl AsRef<[u8]> for Tracked {
 impl Drop for Tracked {
     fn drop(&mut self) {
         self.in_flight.bytes.fetch_sub(self.message.len(), Ordering::AcqRel);
-        self.in_flight.counters.on_bytes_gone(self.message.len());
+        self.in_flight.counters.on_deliver_bytes_released(self.message.len());
         self.in_flight.written.notify_one();
     }
 }

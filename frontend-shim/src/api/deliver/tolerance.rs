@@ -50,7 +50,7 @@ impl OutageTolerance {
     /// Whether this process knows that it lacks blocks, and the reader is strict. A 403 or 404 is not final then: the
     /// missing blocks may admit the reader, or include its first block. A best-effort reader asks only about the blocks
     /// that are here.
-    pub(super) fn finds_outdated(&self, channel: &Channel) -> bool {
+    pub(super) fn is_strict_and_ledger_behind(&self, channel: &Channel) -> bool {
         let reason = channel.verdict().and_then(|verdict| verdict.reason());
         matches!((self, reason), (Self::Strict { .. }, Some(Reason::Behind | Reason::Fetching | Reason::CatchingUp)))
     }

@@ -15,14 +15,14 @@ use tokio_util::sync::CancellationToken;
 
 use super::ServiceLimits;
 use super::message_quotas::Sender;
-use crate::api::allowance::{Allowance, Host, Lack, Share};
+use crate::api::allowance::{SharedQuota, Host, LimitReached, Share};
 use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
 /// All connections of a process.
 #[derive(Debug)]
 pub(super) struct Connections {
-    places: Arc<Allowance>,
-    streams: Arc<Allowance>,
+    places: Arc<SharedQuota>,
+    streams: Arc<SharedQuota>,
     served: Mutex<Served>,
 }
 
@@ -53,7 +53,7 @@ struct Streams {
 
 /// A connection's slot among the process's connections. Dropping it releases the slot.
 #[derive(Debug)]
-pub(super) struct Place {
+pub(super) struct ConnectionSlot {
     connections: Arc<Connections>,
     number: u64,
     pub connection: Arc<Connection>,
@@ -70,16 +70,16 @@ pub(super) struct OpenStream {
 impl Connections {
     pub fn new(limits: ServiceLimits) -> Arc<Self> {
         Arc::new(Self {
-            places: Allowance::new(limits.connections_max),
-            streams: Allowance::new(limits.streams_max),
+            places: SharedQuota::new(limits.connections_max),
+            streams: SharedQuota::new(limits.streams_max),
             served: Mutex::default(),
         })
     }
 
     /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. Fails if all are in
     /// use.
-    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Result<Place, Lack> {
-        let place = take_place(&self.places, host, |lack| self.evict_idlest(lack)).await?;
+    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Result<ConnectionSlot, LimitReached> {
+        let place = take_slot(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
         let streams = Mutex::new(Streams { open: 0, idle_since: since });
         let watchers = Arc::new(Semaphore::new(HEALTH_WATCHERS_PER_CONNECTION_MAX));
@@ -88,23 +88,23 @@ impl Connections {
         served.last += 1;
         let number = served.last;
         served.by_number.insert(number, Arc::clone(&connection));
-        Ok(Place { connections: Arc::clone(self), number, connection, _place: place })
+        Ok(ConnectionSlot { connections: Arc::clone(self), number, connection, _place: place })
     }
 
     /// Gives a stream a slot, if necessary by evicting the unauthorised connection with most streams. `None` if all are
     /// in use.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
         let make_space = |lack| self.evict_unauthorised_for(&connection, lack);
-        let place = take_place(&self.streams, connection.sender.host, make_space).await.ok()?;
+        let place = take_slot(&self.streams, connection.sender.host, make_space).await.ok()?;
         connection.streams().open += 1;
         Some(OpenStream { connection, _place: place })
     }
 
     /// The limit at which a connection is refused: its label, and its description for the operator.
-    pub fn limit(&self, lack: Lack) -> (&'static str, String) {
+    pub fn limit(&self, lack: LimitReached) -> (&'static str, String) {
         let (label, whose) = match lack {
-            Lack::OfHost(Host::At(_)) => ("address", "from one IP address, which gets half of the places"),
-            Lack::OfAll | Lack::OfHost(Host::Here) => ("all", "in all"),
+            LimitReached::OfHost(Host::At(_)) => ("address", "from one IP address, which gets half of the places"),
+            LimitReached::OfAll | LimitReached::OfHost(Host::Here) => ("all", "in all"),
         };
         let bound = self.places.bound(lack);
         let remedy = "Unless they are unwanted, raise BFT.ConnectionsMax, and the limit of open files";
@@ -112,23 +112,23 @@ impl Connections {
     }
 
     /// Evicts the connection that has been idle for longest, among those that count towards the limit that was reached.
-    fn evict_idlest(&self, lack: Lack) -> bool {
+    fn evict_idlest(&self, lack: LimitReached) -> bool {
         let served = self.served();
         let idle = served.blocking(lack).filter_map(|it| Some((it.idle_since()?, it)));
-        let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= IDLE_TIME_FAIR);
+        let idlest = idle.min_by_key(|(since, _)| *since).filter(|(since, _)| since.elapsed() >= EVICTION_IDLE_MIN);
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
     /// Evicts the unauthorised connection with the most streams. If `asking` is unauthorised too, it may evict only for
     /// its first stream, or such connections would evict each other for ever.
-    fn evict_unauthorised_for(&self, asking: &Connection, lack: Lack) -> bool {
+    fn evict_unauthorised_for(&self, asking: &Connection, lack: LimitReached) -> bool {
         if asking.sender.authorisation.is_unauthorised() && asking.streams().open > 0 {
             return false;
         }
         let (served, now) = (self.served(), Instant::now());
         let unauthorised = served
             .blocking(lack)
-            .filter(|it| it.sender.authorisation.is_unauthorised() && now >= it.since + IDLE_TIME_FAIR);
+            .filter(|it| it.sender.authorisation.is_unauthorised() && now >= it.since + EVICTION_IDLE_MIN);
         let busiest = unauthorised.map(|it| (it.streams().open, it)).max_by_key(|(open, _)| *open);
         busiest.filter(|(open, _)| *open > 0).inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
@@ -139,18 +139,18 @@ impl Connections {
     }
 }
 
-/// Takes a slot for a host. If none is free, has `make_space` evict a connection, and waits up to `PLACE_TIMEOUT` for a
+/// Takes a slot for a host. If none is free, has `make_space` evict a connection, and waits up to `SLOT_TIMEOUT` for a
 /// slot.
-async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce(Lack) -> bool) -> Result<Share, Lack> {
+async fn take_slot(places: &Arc<SharedQuota>, host: Host, make_space: impl FnOnce(LimitReached) -> bool) -> Result<Share, LimitReached> {
     match places.take(host, 1) {
         Ok(place) => return Ok(place),
         Err(lack) => make_space(lack).then_some(()).ok_or(lack)?,
     }
     let begun = Instant::now();
     loop {
-        sleep(PLACE_SOUGHT_EVERY).await;
+        sleep(SLOT_RETRY_INTERVAL).await;
         let place = places.take(host, 1);
-        if place.is_ok() || begun.elapsed() > PLACE_TIMEOUT {
+        if place.is_ok() || begun.elapsed() > SLOT_TIMEOUT {
             return place;
         }
     }
@@ -158,7 +158,7 @@ async fn take_place(places: &Arc<Allowance>, host: Host, make_space: impl FnOnce
 
 impl Served {
     /// The connections whose eviction would help and that are not ending already.
-    fn blocking(&self, lack: Lack) -> impl Iterator<Item = &Arc<Connection>> {
+    fn blocking(&self, lack: LimitReached) -> impl Iterator<Item = &Arc<Connection>> {
         self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
     }
 }
@@ -187,15 +187,15 @@ impl Drop for OpenStream {
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.connections.served().by_number.remove(&self.number);
     }
 }
 
 /// How long a connection must be idle before it can be evicted. Its first or next stream may be on the way.
-const IDLE_TIME_FAIR: Duration = Duration::from_secs(1);
+const EVICTION_IDLE_MIN: Duration = Duration::from_secs(1);
 /// How long a new connection or stream waits for the slot of an evicted connection. Longer than that connection may
 /// take to end.
-const PLACE_TIMEOUT: Duration = Duration::from_secs(2);
-const PLACE_SOUGHT_EVERY: Duration = Duration::from_millis(10);
+const SLOT_TIMEOUT: Duration = Duration::from_secs(2);
+const SLOT_RETRY_INTERVAL: Duration = Duration::from_millis(10);

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::api::allowance::{Allowance, Host, Lack, Share};
+use crate::api::allowance::{SharedQuota, Host, LimitReached, Share};
 use crate::api::received::Authorisation;
 use crate::limits::{
     CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
@@ -20,12 +20,12 @@ use crate::limits::{
 /// The message quotas of one process.
 #[derive(Debug)]
 pub(super) struct MessageQuotas {
-    short: Arc<Allowance>,
-    long: Arc<Allowance>,
+    short: Arc<SharedQuota>,
+    long: Arc<SharedQuota>,
     /// The quota for messages that have arrived in one piece.
-    whole: Arc<Allowance>,
+    whole: Arc<SharedQuota>,
     /// The quota for streams whose next message waits for capacity.
-    waiting: Arc<Allowance>,
+    waiting: Arc<SharedQuota>,
     timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
 }
@@ -36,12 +36,12 @@ pub(super) struct Sender {
     pub host: Host,
     pub authorisation: Authorisation,
     /// The connection's quota for messages that wait for capacity.
-    waiting: Arc<Allowance>,
+    waiting: Arc<SharedQuota>,
 }
 
 impl Sender {
     pub fn at(host: Host) -> Self {
-        Self { host, authorisation: Authorisation::default(), waiting: Allowance::new(CONNECTION_WAITING_BYTES_MAX) }
+        Self { host, authorisation: Authorisation::default(), waiting: SharedQuota::new(CONNECTION_WAITING_BYTES_MAX) }
     }
 }
 
@@ -92,14 +92,14 @@ impl Default for MessageQuotas {
 impl MessageQuotas {
     fn new(short_bytes_max: usize, long_bytes_max: usize, timeouts: StallTimeouts) -> Self {
         Self {
-            short: Allowance::new(short_bytes_max),
-            long: Allowance::new(long_bytes_max),
-            whole: Allowance::new(MESSAGES_WHOLE_BYTES_MAX),
-            waiting: Allowance::new(MESSAGES_WAITING_BYTES_MAX),
+            short: SharedQuota::new(short_bytes_max),
+            long: SharedQuota::new(long_bytes_max),
+            whole: SharedQuota::new(MESSAGES_WHOLE_BYTES_MAX),
+            waiting: SharedQuota::new(MESSAGES_WAITING_BYTES_MAX),
             timeouts,
             unfinished: Mutex::new(UnfinishedMessages {
                 all: Vec::new(),
-                swept_at: SWEPT_MIN,
+                swept_at: SWEEP_THRESHOLD_MIN,
                 searched: Instant::now(),
             }),
         }
@@ -125,7 +125,7 @@ impl MessageQuotas {
 
     /// Takes quota for a message that must wait unread. An unauthorised connection gets none: unread bytes stay in the
     /// connection's buffers, which are not accounted.
-    pub fn take_to_wait(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
+    pub fn take_waiting_quota(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
             return None;
         }
@@ -140,7 +140,7 @@ impl MessageQuotas {
         let mut unfinished = self.unfinished();
         if unfinished.all.len() >= unfinished.swept_at {
             unfinished.all.retain(|message| message.strong_count() > 0);
-            unfinished.swept_at = (unfinished.all.len() * 2).max(SWEPT_MIN);
+            unfinished.swept_at = (unfinished.all.len() * 2).max(SWEEP_THRESHOLD_MIN);
         }
         unfinished.all.push(Arc::downgrade(&message));
         message
@@ -153,9 +153,9 @@ impl MessageQuotas {
     }
 
     /// Drops the stalled messages that hold quota of the exhausted limit.
-    fn make_space(&self, allowance: &Arc<Allowance>, lack: Lack) {
+    fn make_space(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) {
         let mut unfinished = self.unfinished();
-        if unfinished.searched.elapsed() < SEARCHES_APART.min(self.timeouts.under_pressure) {
+        if unfinished.searched.elapsed() < STALL_SEARCH_INTERVAL.min(self.timeouts.under_pressure) {
             return;
         }
         unfinished.searched = Instant::now();
@@ -202,9 +202,9 @@ const OVERHEAD_BYTES: usize = 512;
 /// A message must advance by at least this fraction of its length (1 in `STEPS_MAX`) within each stall timeout.
 const STEPS_MAX: usize = 16;
 /// The least interval between searches for stalled messages.
-const SEARCHES_APART: Duration = Duration::from_millis(100);
+const STALL_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
 /// The list of unfinished messages is not swept while it is shorter than this.
-const SWEPT_MIN: usize = 1024;
+const SWEEP_THRESHOLD_MIN: usize = 1024;
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
@@ -283,9 +283,9 @@ mod tests {
     #[test]
     fn those_that_have_ended_are_not_remembered() {
         let quotas = quotas();
-        for _ in 0..10 * SWEPT_MIN {
+        for _ in 0..10 * SWEEP_THRESHOLD_MIN {
             begin(&quotas, 1).unwrap();
         }
-        assert!(quotas.unfinished().all.len() <= SWEPT_MIN);
+        assert!(quotas.unfinished().all.len() <= SWEEP_THRESHOLD_MIN);
     }
 }

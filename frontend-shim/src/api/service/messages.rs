@@ -100,7 +100,7 @@ where
         loop {
             match self.take_message()? {
                 Ok(message) => return Poll::Ready(Ok(Some(message))),
-                Err(Lacking::Quota) => ready!(self.poll_timer(cx, QUOTA_SOUGHT_EVERY)),
+                Err(Lacking::Quota) => ready!(self.poll_timer(cx, QUOTA_RETRY_INTERVAL)),
                 Err(Lacking::Bytes) => {
                     self.release_read_buffer();
                     match ready!(self.poll_body(cx)?) {
@@ -140,7 +140,7 @@ where
                     };
                     let Some(share) = share else {
                         if place.is_none() {
-                            *place = self.quotas.take_to_wait(&self.sender, length);
+                            *place = self.quotas.take_waiting_quota(&self.sender, length);
                             let full = || Status::unavailable("too many messages are in flight");
                             place.as_ref().ok_or_else(full)?;
                         }
@@ -264,7 +264,7 @@ fn given_up() -> Status {
 /// The prefix of a gRPC message: a flag for compression, and four bytes of length.
 const HEAD_BYTES: usize = 5;
 /// How often a waiting message tries again to get quota.
-const QUOTA_SOUGHT_EVERY: Duration = Duration::from_millis(50);
+const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

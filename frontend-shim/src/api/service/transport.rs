@@ -43,7 +43,7 @@ impl Default for TransportLimits {
 impl TransportLimits {
     /// Ends a stream with the error of Fabric's server at the first message above `send_bytes_max`, and counts the
     /// other messages as sent. The items of `pieces` are framed messages, or parts of them.
-    pub(super) fn bound_sent<S>(
+    pub(super) fn limit_sent_size<S>(
         self,
         pieces: S,
         counts: Arc<CallCounts>,

@@ -64,12 +64,12 @@ impl Counters {
     }
 
     /// Bytes of blocks were given to a Deliver stream's connection.
-    pub(crate) fn on_bytes_given(&self, bytes: usize) {
+    pub(crate) fn on_deliver_bytes_queued(&self, bytes: usize) {
         self.deliver_bytes_in_flight.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
     /// Bytes of blocks were written to a connection, or their Deliver stream has ended.
-    pub(crate) fn on_bytes_gone(&self, bytes: usize) {
+    pub(crate) fn on_deliver_bytes_released(&self, bytes: usize) {
         self.deliver_bytes_in_flight.fetch_sub(bytes as u64, Ordering::Relaxed);
     }
 

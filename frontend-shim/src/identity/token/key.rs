@@ -65,7 +65,7 @@ impl TokenKey {
     /// long as the process, so open a token once.
     pub fn open(settings: &TokenSettings, public: &PublicKey) -> Result<Self, TokenError> {
         let given = (settings.clone(), public.clone());
-        let opened = on_lasting_thread(OPEN_TIME_MAX, move || Pkcs11Key::open(given.0, given.1));
+        let opened = on_permanent_thread(OPEN_TIME_MAX, move || Pkcs11Key::open(given.0, given.1));
         let device = opened.map_err(|cause| TokenError { label: settings.label.clone(), cause })?;
         Self::over(&settings.label, device)
     }
@@ -240,7 +240,7 @@ impl Drop for Counted {
 
 /// Runs `work` once on a new thread, and waits for it at most `time_max`. The thread never ends: that would run the
 /// library's per-thread cleanup, which may hang or race with the exit of the process.
-fn on_lasting_thread<T: Send + 'static>(
+fn on_permanent_thread<T: Send + 'static>(
     time_max: Duration,
     work: impl FnOnce() -> Result<T, Cause> + Send + 'static,
 ) -> Result<T, Cause> {

@@ -119,7 +119,7 @@ impl Case {
         }
         let mut silent = Vec::new();
         frontend.add_channel(local.channel.clone()).unwrap();
-        frontend.is_taking(&channel_id()).await;
+        frontend.wait_until_taking(&channel_id()).await;
         for (mut node, manner) in nodes.into_iter().zip(manners) {
             if matches!(manner, Manner::Falls | Manner::Trickles) {
                 node.send(ToFrontend::Pong(HEARTBEAT)).await;

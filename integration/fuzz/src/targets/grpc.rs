@@ -15,7 +15,7 @@ use fabric_proto::orderer::{
 use fabric_proto::{ChannelId, metadata};
 use frontend_shim::admission::authentication::Moment;
 use frontend_shim::admission::order::{Order, Submission, Submit, SubmitError};
-use frontend_shim::admission::{Admissible, Admitted, Rules, judge_all};
+use frontend_shim::admission::{Admissible, Admitted, Rules, validate_envelopes};
 use frontend_shim::api::deliver::ClientConnection;
 use frontend_shim::api::service::{BROADCAST_PATH, DELIVER_PATH, Service};
 use frontend_shim::channels::{ChannelState, Channels};
@@ -80,7 +80,7 @@ pub const DELIVER: Target = Target {
 fn admission(input: &[u8]) -> Outcome {
     let now = UNIX_EPOCH + Duration::from_secs(NOW_UNIX_S);
     let rules = Rules { signer: None, moment: Moment::at(now) };
-    let validated = judge_all(&SITE.channels, vec![Bytes::copy_from_slice(input)], rules).pop();
+    let validated = validate_envelopes(&SITE.channels, vec![Bytes::copy_from_slice(input)], rules).pop();
     match validated.expect("a verdict for each envelope").verdict {
         Ok(Admitted { channel, what: Admissible::Ordinary(order) }) => {
             check_order(channel.id(), &order);

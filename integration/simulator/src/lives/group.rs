@@ -91,7 +91,7 @@ impl World {
         run.state = Rc::clone(&state);
         let ids: Vec<_> = channels.keys().cloned().collect();
         self.dispatch(seat, |dispatcher, _, exits| {
-            frontend_client::executed::tell_restored(&state.ordering, dispatcher, exits)
+            frontend_client::executed::report_restored(&state.ordering, dispatcher, exits)
         });
         for id in ids {
             if let Err(cause) = self.take_up(seat, &id) {

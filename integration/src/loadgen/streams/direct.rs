@@ -79,7 +79,7 @@ impl DirectFrontend {
     async fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         for channel in &self.channels {
             let id = channel.id();
-            let opened = timeout(OPENING_TIMEOUT, self.handle.is_taking(id)).await;
+            let opened = timeout(OPENING_TIMEOUT, self.handle.wait_until_taking(id)).await;
             opened.with_context(|| {
                 let seconds = OPENING_TIMEOUT.as_secs();
                 format!("channel {id}: not enough nodes let a frontend of this process in within {seconds} s")

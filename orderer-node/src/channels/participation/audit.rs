@@ -11,7 +11,7 @@ use bytes::Bytes;
 use fabric_proto::Envelope;
 use fabric_proto::common::BlockHeader;
 use frontend_shim::audit::http::AuditedRequest;
-use frontend_shim::audit::{Answer, AuditLog, Caller, Entry, Scrutiny, Standing, Text, Update, Way, http};
+use frontend_shim::audit::{Answer, AuditLog, Caller, Entry, SignatureScope, AuditLogKind, Text, Update, EventSource, http};
 use frontend_shim::channels::Channels;
 
 use super::answer::CHANNELS;
@@ -35,10 +35,10 @@ impl Auditor {
     pub(super) fn attach(self, server: HttpServer, router: Router) -> (HttpServer, Router) {
         let log = self.log.clone();
         let server = server.on_refused(move |peer, error| {
-            let mut entry = Entry::new(Way::Osnadmin, "connect");
+            let mut entry = Entry::new(EventSource::Osnadmin, "connect");
             entry.caller = Some(Arc::new(Caller::at(peer)));
             entry.answer = Some(Answer::new("TLS", &error.to_string()));
-            log.record(Standing::Other, &entry);
+            log.record(AuditLogKind::Other, &entry);
         });
         (server, router.layer(from_fn_with_state(self, on_request)))
     }
@@ -46,10 +46,10 @@ impl Auditor {
 
 async fn on_request(State(auditor): State<Auditor>, mut request: Request, next: Next) -> Response {
     let (action, channel) = action_of(request.method().as_str(), request.uri().path());
-    let mut entry = Entry::new(Way::Osnadmin, action);
+    let mut entry = Entry::new(EventSource::Osnadmin, action);
     entry.channel = channel.map(Text::name);
     let certificate = request.extensions().get::<ClientCertificate>().map(|certificate| &certificate.0[..]);
-    let standing = if certificate.is_some() { Standing::Administrator } else { Standing::Other };
+    let standing = if certificate.is_some() { AuditLogKind::Administrator } else { AuditLogKind::Other };
     let caller = |visitor: &Visitor| Arc::new(Caller::over_tls(visitor.peer, certificate, true));
     entry.caller = request.extensions().get::<Visitor>().map(caller);
     let call = auditor.log.begin(standing, entry);
@@ -87,7 +87,7 @@ pub(super) async fn note_update(request: &Extensions, channel: &str, envelope: B
     let (Some(audited), Some(auditor)) = (request.get::<AuditedRequest>(), request.get::<Auditor>()) else { return };
     audited.note(|entry| entry.channel = Some(Text::name(channel)));
     let config = auditor.channels.find(channel).map(|channel| channel.config());
-    let examine = move || Some(Update::examine(config.as_deref(), &Envelope::decode(envelope).ok()?, Scrutiny::Full));
+    let examine = move || Some(Update::examine(config.as_deref(), &Envelope::decode(envelope).ok()?, SignatureScope::Full));
     let update = spawn_blocking(examine).await.unwrap_or_default();
     audited.note(|entry| entry.update = update);
 }

@@ -19,7 +19,7 @@ pub(super) struct Broken;
 
 /// An item in flight.
 #[derive(Debug)]
-enum Cargo {
+enum InTransit {
     /// Data in flight. Dropping the permit frees its share of the line's buffer.
     Bytes {
         bytes: Bytes,
@@ -49,7 +49,7 @@ pub(super) async fn carry(
 async fn take(
     mut near: impl AsyncRead + Unpin,
     line: &Line,
-    sender: UnboundedSender<(Instant, Cargo)>,
+    sender: UnboundedSender<(Instant, InTransit)>,
     not_before: Instant,
 ) {
     let quota = Arc::new(Semaphore::new(line.capacity()));
@@ -63,18 +63,18 @@ async fn take(
         };
         let bytes = read.as_ref().copied().unwrap_or(0);
         last = last.max(line.arrival(Instant::now(), bytes));
-        let cargo = match read {
-            Ok(0) => Cargo::End,
-            Err(_) => Cargo::Break,
+        let in_transit = match read {
+            Ok(0) => InTransit::End,
+            Err(_) => InTransit::Break,
             Ok(bytes) => {
                 // Charge a minimum, because a tiny chunk costs more memory than its bytes.
                 let charge = bytes.max(CHUNK_CHARGE_MIN) as u32;
                 let Ok(permit) = Arc::clone(&quota).acquire_many_owned(charge).await else { return };
-                Cargo::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }
+                InTransit::Bytes { bytes: Bytes::copy_from_slice(&buffer[..bytes]), _permit: permit }
             }
         };
-        let is_last = !matches!(cargo, Cargo::Bytes { .. });
-        if sender.send((last, cargo)).is_err() || is_last {
+        let is_last = !matches!(in_transit, InTransit::Bytes { .. });
+        if sender.send((last, in_transit)).is_err() || is_last {
             return;
         }
     }
@@ -82,16 +82,16 @@ async fn take(
 
 async fn give(
     mut far: impl AsyncWrite + Unpin,
-    mut receiver: UnboundedReceiver<(Instant, Cargo)>,
+    mut receiver: UnboundedReceiver<(Instant, InTransit)>,
     alarm: &Alarm,
     back: &Line,
 ) -> Result<(), Broken> {
-    while let Some((at, cargo)) = receiver.recv().await {
+    while let Some((at, in_transit)) = receiver.recv().await {
         alarm.wait(at).await;
-        let written = match &cargo {
-            Cargo::Bytes { bytes, .. } => far.write_all(bytes).await,
-            Cargo::End => far.shutdown().await,
-            Cargo::Break => return Err(Broken),
+        let written = match &in_transit {
+            InTransit::Bytes { bytes, .. } => far.write_all(bytes).await,
+            InTransit::End => far.shutdown().await,
+            InTransit::Break => return Err(Broken),
         };
         if written.is_err() {
             alarm.wait(back.arrival(Instant::now(), 0)).await;

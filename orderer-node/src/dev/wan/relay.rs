@@ -79,7 +79,7 @@ async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: 
     let heard_at = Instant::now() + route.back.delay();
     let Ok(mut far) = far else {
         alarm.wait(heard_at).await;
-        break_off(&near);
+        reset_on_close(&near);
         return;
     };
     // Ignore errors: without TCP_NODELAY the connection is only slower.
@@ -93,13 +93,13 @@ async fn connect(mut near: TcpStream, target: SocketAddr, route: &Route, alarm: 
         )
     };
     if outcome.is_err() {
-        break_off(&near);
-        break_off(&far);
+        reset_on_close(&near);
+        reset_on_close(&far);
     }
 }
 
 /// Makes the other end see a reset instead of an end of stream.
-fn break_off(stream: &TcpStream) {
+fn reset_on_close(stream: &TcpStream) {
     // If this fails, the other end sees an end of stream, which nodes and frontends handle like a reset.
     let _ = stream.set_zero_linger();
 }

@@ -81,7 +81,7 @@ impl ChannelCatchUp {
             ledger,
             store: Arc::new(store),
             choice: SourceChoice::new(shared.sources.len()),
-            answer_timeout: shared.limits.patience_min,
+            answer_timeout: shared.limits.answer_timeout_min,
             usual_block_bytes: FIRST_BLOCK_BYTES,
             source: 0,
             reading: None,
@@ -125,11 +125,11 @@ impl ChannelCatchUp {
             } else {
                 // The ledger was fast-forwarded to a later block, or another group of the channel has supplied the
                 // blocks.
-                self.hang_up();
+                self.close_connection();
                 self.on_progress();
             }
         }
-        self.hang_up();
+        self.close_connection();
         tracing::info!(channel = %self.channel, height = self.ledger.height(), "the ledger has every block again");
         Ok(())
     }
@@ -167,7 +167,7 @@ impl ChannelCatchUp {
             let from = missing.from.max((top.number + 1).saturating_sub(SECTION_BLOCKS));
             let Some(section) = self.link(from, top).await? else { return Ok(None) };
             if from == missing.from {
-                self.check_ground(section.lowest())?;
+                self.check_continues_ledger(section.lowest())?;
                 return Ok(Some((section, tops)));
             }
             tops.push(top);
@@ -176,7 +176,7 @@ impl ChannelCatchUp {
     }
 
     /// The fetched chain must continue the stored one.
-    fn check_ground(&self, ground: Tip) -> Result<(), Fault> {
+    fn check_continues_ledger(&self, ground: Tip) -> Result<(), Fault> {
         let stored = self.ledger.read(ground.number)?.map(|stored| stored.header.hash());
         if stored != Some(ground.header_hash) {
             return Err(Fault::Diverged { channel: self.channel.to_string(), number: ground.number });
@@ -235,7 +235,7 @@ impl ChannelCatchUp {
     }
 
     /// Closes the connection, if there is one, in the background.
-    fn hang_up(&mut self) {
+    fn close_connection(&mut self) {
         if let Some(reading) = self.reading.take() {
             spawn(reading.close());
         }
@@ -260,38 +260,38 @@ impl ChannelCatchUp {
         }
         let avoided = match failure {
             // The source is not at fault, but avoiding it briefly provides the pause before the token is tried again.
-            Failure::Ours(Fault::Token(_)) => limits.lacking_avoided,
+            Failure::Ours(Fault::Token(_)) => limits.backoff_after_missing_block,
             Failure::Ours(fault) => return Err(fault),
             Failure::Unclear => return Ok(()),
             Failure::Lacks => {
                 self.is_lacked = true;
-                self.choice.put_last(self.source, Instant::now() + limits.silent_avoided);
-                limits.lacking_avoided
+                self.choice.put_last(self.source, Instant::now() + limits.backoff_after_silence);
+                limits.backoff_after_missing_block
             }
             Failure::Misbehaved((misbehaviour, what)) => {
                 self.complain(misbehaviour, &what);
-                limits.liar_avoided
+                limits.backoff_after_misbehaviour
             }
             Failure::Away(ReadingError::Garbage(what)) => {
                 self.complain(Misbehaviour::Garbage, &what);
-                limits.liar_avoided
+                limits.backoff_after_misbehaviour
             }
             Failure::Away(ReadingError::Refused(reason)) => {
                 self.complain(Misbehaviour::Refused, &reason);
-                limits.silent_avoided
+                limits.backoff_after_silence
             }
             Failure::Away(error) => {
                 tracing::info!("{} cannot be read from: {error}", shared.sources[self.source].record().name());
-                limits.silent_avoided
+                limits.backoff_after_silence
             }
             Failure::Silent => {
                 self.complain(Misbehaviour::SilentBody, &format!("nothing came for {:?}", self.answer_timeout));
-                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
-                limits.silent_avoided
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.answer_timeout_max);
+                limits.backoff_after_silence
             }
             Failure::Slow => {
-                self.answer_timeout = (self.answer_timeout * 2).min(limits.patience_max);
-                limits.silent_avoided
+                self.answer_timeout = (self.answer_timeout * 2).min(limits.answer_timeout_max);
+                limits.backoff_after_silence
             }
         };
         if !is_ours {
@@ -300,11 +300,11 @@ impl ChannelCatchUp {
             self.is_starved.store(have_all_failed && self.is_lacked, Ordering::Relaxed);
             // Only a lasting refusal counts, because a member that is starting, or is about to join the channel,
             // refuses too.
-            let is_lasting = self.refusing.values().any(|since| since.elapsed() >= limits.patience_max);
+            let is_lasting = self.refusing.values().any(|since| since.elapsed() >= limits.answer_timeout_max);
             self.is_refused.store(have_all_failed && is_lasting, Ordering::Relaxed);
         }
         // Whatever the failed source still sends would match no request.
-        self.hang_up();
+        self.close_connection();
         self.place = None;
         self.choice.avoid(self.source, Instant::now() + avoided);
         shared.counts.retries.fetch_add(1, Ordering::Relaxed);
@@ -320,14 +320,14 @@ impl ChannelCatchUp {
     async fn choose_source(&mut self) {
         // Give up the permit from time to time, so that a long chain does not keep other channels waiting.
         if self.place.is_some() && self.placed_at.elapsed() > TURN && self.shared.places.available_permits() == 0 {
-            self.hang_up();
+            self.close_connection();
             self.place = None;
         }
         loop {
             let now = Instant::now();
             if let Some(best) = self.choice.best(self.source, now) {
                 if best != self.source {
-                    self.hang_up();
+                    self.close_connection();
                     self.source = best;
                 }
                 if self.place.is_none() {

@@ -105,7 +105,7 @@ impl Flow {
     }
 
     /// Extends the deadline by a time during which this node was not reading from the source.
-    pub(super) fn forgive(&mut self, time: Duration) {
+    pub(super) fn extend_deadline(&mut self, time: Duration) {
         self.until += time;
     }
 

@@ -7,15 +7,15 @@ use std::time::Duration;
 pub struct CatchUpLimits {
     /// The initial timeout of one answer. The timeout doubles when it expires, because blocks may be large, and shrinks
     /// again after good answers.
-    pub patience_min: Duration,
+    pub answer_timeout_min: Duration,
     /// The longest timeout of one answer, and how long refusals may last before the blocks count as unavailable.
-    pub patience_max: Duration,
+    pub answer_timeout_max: Duration,
     /// The backoff after misbehaviour: a faulty source is not asked for this long.
-    pub liar_avoided: Duration,
+    pub backoff_after_misbehaviour: Duration,
     /// A source that was silent or slow, or could not be reached, is not asked for this long.
-    pub silent_avoided: Duration,
+    pub backoff_after_silence: Duration,
     /// A source that lacks a block is not asked for this long.
-    pub lacking_avoided: Duration,
+    pub backoff_after_missing_block: Duration,
     /// Channels that fetch at a time.
     pub channels_at_once: usize,
 }
@@ -23,11 +23,11 @@ pub struct CatchUpLimits {
 impl Default for CatchUpLimits {
     fn default() -> Self {
         Self {
-            patience_min: Duration::from_secs(2),
-            patience_max: Duration::from_secs(120),
-            liar_avoided: Duration::from_secs(60),
-            silent_avoided: Duration::from_secs(5),
-            lacking_avoided: Duration::from_millis(200),
+            answer_timeout_min: Duration::from_secs(2),
+            answer_timeout_max: Duration::from_secs(120),
+            backoff_after_misbehaviour: Duration::from_secs(60),
+            backoff_after_silence: Duration::from_secs(5),
+            backoff_after_missing_block: Duration::from_millis(200),
             channels_at_once: 4,
         }
     }

@@ -67,7 +67,7 @@ impl BlockCatchUp {
 
     /// Like [`Self::level`], but gives up once the channel opens. When the group has begun to order, a later block of
     /// the old orderers would contradict the group's first block.
-    pub(crate) async fn level_until_open(
+    pub(crate) async fn sync_tips_until_open(
         &self,
         channel: &ChannelId,
         ledger: &Arc<Ledger>,
@@ -88,7 +88,7 @@ impl BlockCatchUp {
         ledger: &Arc<Ledger>,
         configs: &mut Vec<ChannelConfig>,
     ) -> Result<(), NoAnswer> {
-        let answer_timeout = self.shared.limits.patience_min;
+        let answer_timeout = self.shared.limits.answer_timeout_min;
         let beginning = async {
             let io = source.dial().await.map_err(ReadingError::from)?;
             Ok::<_, NoAnswer>(Reading::begin(io, self.shared.group.id()).await?)
@@ -103,7 +103,7 @@ impl BlockCatchUp {
             loop {
                 // Keep waiting while bytes arrive. A member wrongly taken for silent could be outvoted although it
                 // holds a block that peers have.
-                let told = reading.next_within(answer_timeout, self.shared.limits.patience_max).await;
+                let told = reading.next_within(answer_timeout, self.shared.limits.answer_timeout_max).await;
                 match told.ok_or(NoAnswer::Late)?? {
                     Told::Block(given) if given.number == chain.next() => {
                         let block = match self.verify_later(channel, &chain, &given) {

@@ -44,7 +44,7 @@ impl Poll<'_> {
 
     async fn ask_twice(&self, source: &BlockSource, mut blocks: Range<u64>) {
         if self.ask(source, &mut blocks).await.is_none() {
-            sleep(self.shared.limits.silent_avoided).await;
+            sleep(self.shared.limits.backoff_after_silence).await;
             self.ask(source, &mut blocks).await;
         }
     }

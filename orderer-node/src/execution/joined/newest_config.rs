@@ -17,10 +17,10 @@ use prost::Message as _;
 
 /// Caches the ledger's last configuration, so that each config block is read once.
 #[derive(Debug, Default)]
-pub struct NewestConfig(Mutex<Looked>);
+pub struct NewestConfig(Mutex<CachedLedgerConfig>);
 
 #[derive(Debug, Default)]
-struct Looked {
+struct CachedLedgerConfig {
     /// The ledger's height at the last look.
     height: u64,
     /// The number of the last config block below `height`.
@@ -42,7 +42,7 @@ impl NewestConfig {
     }
 }
 
-impl Looked {
+impl CachedLedgerConfig {
     /// Refreshes the cache from the ledger. A failed read is repeated at the next call. Until then the ledger cannot
     /// serve the unreadable block either.
     fn look(&mut self, ledger: &Ledger) {

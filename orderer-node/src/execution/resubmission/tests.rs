@@ -46,7 +46,7 @@ impl Destinations for Map {
 
     async fn not_ordered(&self, channel: &ChannelId, _: GroupId, mut envelopes: Vec<Bytes>) -> Vec<Bytes> {
         if channel.as_str() == "long-chain" {
-            tokio::time::sleep(2 * KEPT_AFTER).await;
+            tokio::time::sleep(2 * SPOOL_AFTER).await;
         }
         envelopes.retain(|envelope| envelope != "ordered");
         envelopes
@@ -66,10 +66,10 @@ async fn everything_is_passed_on_and_only_then_a_checkpoint_may_pass() {
     resubmissions.take(ChannelId::new("ch").unwrap(), 0, vec![Bytes::from_static(b"ordered"), envelope(4)]);
     assert_eq!(resubmissions.taken(), 3);
     let elsewhere = Elsewhere::default();
-    let waiting = tokio::time::timeout(Duration::from_millis(20), resubmissions.are_passed_on(1)).await;
+    let waiting = tokio::time::timeout(Duration::from_millis(20), resubmissions.wait_until_passed_on(1)).await;
     assert!(waiting.is_err());
-    tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), KEPT_AFTER)));
-    resubmissions.are_passed_on(3).await;
+    tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), SPOOL_AFTER)));
+    resubmissions.wait_until_passed_on(3).await;
     let mut taken = elsewhere.0.lock().unwrap().1.clone();
     taken.sort();
     assert_eq!(taken, [envelope(1), envelope(2), envelope(4)]);
@@ -80,7 +80,7 @@ async fn a_group_waits_for_a_disk_that_fails_for_long_and_then_passes_all_its_ba
     let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
     let (disk, has_moved) = (MemDisk::default(), watch::Sender::new(false));
     let map = Arc::new(Map(elsewhere.clone(), has_moved.subscribe()));
-    let spool = spool(&disk, KEPT_AFTER);
+    let spool = spool(&disk, SPOOL_AFTER);
     tokio::spawn(pass_on(queue, GroupId([1; 32]), map, Arc::clone(&spool)));
     // One byte fills the queue.
     assert_eq!(resubmissions.quota.forget_permits(QUEUED_BYTES_MAX - 1), QUEUED_BYTES_MAX - 1);
@@ -93,39 +93,39 @@ async fn a_group_waits_for_a_disk_that_fails_for_long_and_then_passes_all_its_ba
             of_group.take(ChannelId::new("ch").unwrap(), 0, envelopes);
         }
     });
-    assert!(timeout(30 * KEPT_AFTER, resubmissions.are_passed_on(1)).await.is_err());
+    assert!(timeout(30 * SPOOL_AFTER, resubmissions.wait_until_passed_on(1)).await.is_err());
     assert_eq!((resubmissions.taken(), spool.unkept().len()), (1, 1));
 
     disk.heal();
-    timeout(5 * KEPT_AFTER, resubmissions.are_passed_on(3)).await.unwrap();
+    timeout(5 * SPOOL_AFTER, resubmissions.wait_until_passed_on(3)).await.unwrap();
     assert!(spool.unkept().is_empty());
     has_moved.send_replace(true);
-    tokio::time::sleep(5 * KEPT_AFTER).await;
+    tokio::time::sleep(5 * SPOOL_AFTER).await;
     assert_eq!(elsewhere.0.lock().unwrap().1, ["a", "b", "c"]);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_backlog_beyond_the_bound_is_passed_on_if_its_group_waits_for_capacity() {
     let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
-    tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), KEPT_AFTER)));
+    tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), spool(&MemDisk::default(), SPOOL_AFTER)));
     let envelopes = vec![Bytes::from(vec![0; QUEUED_BYTES_MAX / 16]); 10];
     for _ in 0..3 {
         resubmissions.wait_for_capacity(&envelopes).await;
         resubmissions.take(ChannelId::new("ch").unwrap(), 0, envelopes.clone());
     }
-    timeout(KEPT_AFTER, resubmissions.are_passed_on(3)).await.unwrap();
+    timeout(SPOOL_AFTER, resubmissions.wait_until_passed_on(3)).await.unwrap();
     assert_eq!(elsewhere.0.lock().unwrap().1.len(), 30);
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_channel_that_lacks_blocks_holds_back_neither_checkpoints_nor_other_channels() {
     let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
-    let spool = spool(&MemDisk::default(), KEPT_AFTER);
+    let spool = spool(&MemDisk::default(), SPOOL_AFTER);
     tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
     for name in ["with-gap", "ch"] {
         resubmissions.take(ChannelId::new(name).unwrap(), 0, vec![Bytes::from_static(name.as_bytes())]);
     }
-    timeout(2 * KEPT_AFTER, resubmissions.are_passed_on(2)).await.unwrap();
+    timeout(2 * SPOOL_AFTER, resubmissions.wait_until_passed_on(2)).await.unwrap();
     assert_eq!(elsewhere.0.lock().unwrap().1, ["ch"]);
     assert!(spool.waiting().contains_key(&ChannelId::new("with-gap").unwrap()));
 }
@@ -133,17 +133,17 @@ async fn a_channel_that_lacks_blocks_holds_back_neither_checkpoints_nor_other_ch
 #[tokio::test(start_paused = true)]
 async fn long_searches_for_many_commands_hold_back_no_checkpoint_and_lose_nothing() {
     let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
-    let spool = spool(&MemDisk::default(), KEPT_AFTER);
+    let spool = spool(&MemDisk::default(), SPOOL_AFTER);
     tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
     let envelopes: Vec<Bytes> = (0..100).map(|number: u8| Bytes::copy_from_slice(&[number])).collect();
     for envelope in &envelopes {
         resubmissions.take(ChannelId::new("long-chain").unwrap(), 0, vec![envelope.clone()]);
     }
-    timeout(2 * KEPT_AFTER, resubmissions.are_passed_on(100)).await.unwrap();
-    let deadline = Instant::now() + 1000 * KEPT_AFTER;
+    timeout(2 * SPOOL_AFTER, resubmissions.wait_until_passed_on(100)).await.unwrap();
+    let deadline = Instant::now() + 1000 * SPOOL_AFTER;
     while !spool.waiting().is_empty() {
         assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
-        tokio::time::sleep(KEPT_AFTER).await;
+        tokio::time::sleep(SPOOL_AFTER).await;
     }
     let mut taken = elsewhere.0.lock().unwrap().1.clone();
     taken.sort();
@@ -153,10 +153,10 @@ async fn long_searches_for_many_commands_hold_back_no_checkpoint_and_lose_nothin
 #[tokio::test(start_paused = true)]
 async fn a_discarded_backlog_reaches_no_later_chain_of_its_name() {
     // In memory, and in the spool during an attempt and between two.
-    for age in [SOON, KEPT_AFTER * 3 / 2, KEPT_AFTER * 5 / 2] {
+    for age in [SOON, SPOOL_AFTER * 3 / 2, SPOOL_AFTER * 5 / 2] {
         let ((resubmissions, queue), elsewhere) = (resubmissions(), Elsewhere::default());
         let (has_moved, channel) = (watch::Sender::new(false), ChannelId::new("ch").unwrap());
-        let spool = spool(&MemDisk::default(), KEPT_AFTER);
+        let spool = spool(&MemDisk::default(), SPOOL_AFTER);
         let map = Arc::new(Map(elsewhere.clone(), has_moved.subscribe()));
         tokio::spawn(pass_on(queue, GroupId([1; 32]), map, Arc::clone(&spool)));
         resubmissions.take(channel.clone(), 0, vec![Bytes::from_static(b"old")]);
@@ -164,7 +164,7 @@ async fn a_discarded_backlog_reaches_no_later_chain_of_its_name() {
         resubmissions.discard(&channel, &spool).unwrap();
         resubmissions.take(channel, 0, vec![Bytes::from_static(b"new")]);
         has_moved.send_replace(true);
-        tokio::time::sleep(5 * KEPT_AFTER).await;
+        tokio::time::sleep(5 * SPOOL_AFTER).await;
         assert_eq!(elsewhere.0.lock().unwrap().1, ["new"], "after {age:?}");
         assert!(!resubmissions.is_in_progress() && spool.waiting().is_empty());
     }
@@ -181,7 +181,7 @@ async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_
     let attempt =
         pass_on(queue, GroupId([1; 32]), Arc::new(Map(elsewhere.clone(), never.subscribe())), spool(&disk, SOON));
     let attempt = tokio::spawn(attempt);
-    tokio::time::timeout(Duration::from_secs(10), first.are_passed_on(2)).await.unwrap();
+    tokio::time::timeout(Duration::from_secs(10), first.wait_until_passed_on(2)).await.unwrap();
     attempt.abort();
     assert!(elsewhere.0.lock().unwrap().1.is_empty());
 
@@ -206,7 +206,7 @@ async fn what_a_new_group_cannot_take_yet_holds_back_no_checkpoint_and_survives_
 #[tokio::test(start_paused = true)]
 async fn a_file_that_is_damaged_while_it_waits_holds_back_no_later_one() {
     let (disk, elsewhere) = (MemDisk::default(), Elsewhere::default());
-    let spool = spool(&disk, KEPT_AFTER);
+    let spool = spool(&disk, SPOOL_AFTER);
     for envelope in ["damaged", "intact"] {
         let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec![envelope.into()] };
         spool.keep(&what, &CancellationToken::new()).unwrap();
@@ -214,10 +214,10 @@ async fn a_file_that_is_damaged_while_it_waits_holds_back_no_later_one() {
     disk.plant(&format!("{:020}.left-over", 0), b"other bytes");
     let (_resubmissions, queue) = resubmissions();
     tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
-    let deadline = Instant::now() + 10 * KEPT_AFTER;
+    let deadline = Instant::now() + 10 * SPOOL_AFTER;
     while !spool.waiting().is_empty() {
         assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
-        tokio::time::sleep(KEPT_AFTER).await;
+        tokio::time::sleep(SPOOL_AFTER).await;
     }
     assert_eq!(elsewhere.0.lock().unwrap().1, ["intact"]);
 }
@@ -225,7 +225,7 @@ async fn a_file_that_is_damaged_while_it_waits_holds_back_no_later_one() {
 #[tokio::test(start_paused = true)]
 async fn a_backlog_waits_for_days_without_being_read_and_is_passed_on_as_soon_as_its_channel_is_back() {
     let (disk, elsewhere, is_back) = (MemDisk::default(), Elsewhere::default(), watch::Sender::new(false));
-    let spool = spool(&disk, KEPT_AFTER);
+    let spool = spool(&disk, SPOOL_AFTER);
     let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
     spool.keep(&what, &CancellationToken::new()).unwrap();
     let ((_resubmissions, queue), map) = (resubmissions(), Map(elsewhere.clone(), is_back.subscribe()));
@@ -234,11 +234,11 @@ async fn a_backlog_waits_for_days_without_being_read_and_is_passed_on_as_soon_as
     assert!(!spool.waiting().is_empty());
     // A read would fail, and be noted.
     disk.run_out_of_descriptors();
-    tokio::time::sleep(5 * KEPT_AFTER).await;
+    tokio::time::sleep(5 * SPOOL_AFTER).await;
     assert!(spool.index.faults().is_empty());
     disk.heal();
     is_back.send_replace(true);
-    tokio::time::sleep(KEPT_AFTER / 2).await;
+    tokio::time::sleep(SPOOL_AFTER / 2).await;
     assert_eq!(elsewhere.0.lock().unwrap().1, ["kept"]);
 }
 
@@ -282,15 +282,15 @@ impl Disk for FailsOnce {
 #[tokio::test(start_paused = true)]
 async fn a_file_that_the_disk_fails_to_read_is_tried_again() {
     let (disk, elsewhere) = (Arc::new(FailsOnce::default()), Elsewhere::default());
-    let spool = Arc::new(Spool::open(disk.clone(), KEPT_AFTER).unwrap());
+    let spool = Arc::new(Spool::open(disk.clone(), SPOOL_AFTER).unwrap());
     let what = Envelopes { channel: ChannelId::new("ch").unwrap(), sequence: 0, envelopes: vec!["kept".into()] };
     spool.keep(&what, &CancellationToken::new()).unwrap();
     let (_resubmissions, queue) = resubmissions();
     tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&elsewhere), Arc::clone(&spool)));
-    let deadline = Instant::now() + 10 * KEPT_AFTER;
+    let deadline = Instant::now() + 10 * SPOOL_AFTER;
     while !spool.waiting().is_empty() {
         assert!(Instant::now() < deadline, "{:?} still wait", spool.waiting());
-        tokio::time::sleep(KEPT_AFTER).await;
+        tokio::time::sleep(SPOOL_AFTER).await;
     }
     assert!(disk.has_failed.load(Ordering::Relaxed));
     assert_eq!(elsewhere.0.lock().unwrap().1, ["kept"]);
@@ -299,16 +299,16 @@ async fn a_file_that_the_disk_fails_to_read_is_tried_again() {
 #[tokio::test(start_paused = true)]
 async fn a_file_that_cannot_be_read_is_told_until_it_can() {
     let (disk, channel) = (MemDisk::default(), ChannelId::new("with-gap").unwrap());
-    let spool = spool(&disk, KEPT_AFTER);
+    let spool = spool(&disk, SPOOL_AFTER);
     let what = Envelopes { channel, sequence: 0, envelopes: vec!["kept".into()] };
     spool.keep(&what, &CancellationToken::new()).unwrap();
     disk.run_out_of_descriptors();
     let (_resubmissions, queue) = resubmissions();
     tokio::spawn(pass_on(queue, GroupId([1; 32]), Map::to(&Elsewhere::default()), Arc::clone(&spool)));
-    tokio::time::sleep(5 * KEPT_AFTER).await;
+    tokio::time::sleep(5 * SPOOL_AFTER).await;
     assert!(spool.index.faults()[&what.channel].contains(".left-over"));
     disk.heal();
-    tokio::time::sleep(5 * KEPT_AFTER).await;
+    tokio::time::sleep(5 * SPOOL_AFTER).await;
     assert!(spool.index.faults().is_empty() && !spool.waiting().is_empty());
 }
 

@@ -260,7 +260,7 @@ async fn of_an_arriving_request_exactly_the_envelopes_that_were_admitted_here_ar
 async fn of_a_fetched_body_only_what_is_known_under_the_configuration_in_force_is_not_verified_again() {
     let world = World::new();
     let (node, key) = (Node::start(&world, ReplicaId(0)), FrontendKey::generate().unwrap());
-    let validator = node.host.validator.clone().knowing(&node.host.channels);
+    let validator = node.host.validator.clone().with_known_envelopes(&node.host.channels);
     let is_valid = |pair: [&Bytes; 2]| {
         let body = command::encode(&pair.map(|envelope| envelopes(IN_FORCE, envelope.clone())));
         let id = RequestId { client: Client::Frontend(key.id()), session: SessionId(5), sequence: Sequence(1) };
@@ -288,7 +288,7 @@ async fn a_validator_keeps_no_channel_alive() {
     let joined = node.host.channels.get(&channel()).unwrap();
     let holders = Arc::strong_count(&joined);
     let channels = std::iter::once((channel(), Arc::clone(&joined))).collect();
-    let validator = node.host.validator.clone().knowing(&channels);
+    let validator = node.host.validator.clone().with_known_envelopes(&channels);
     drop(channels);
     assert_eq!(Arc::strong_count(&joined), holders);
     drop(validator);

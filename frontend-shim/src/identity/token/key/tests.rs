@@ -156,7 +156,7 @@ fn a_key_that_is_dropped_leaves_no_thread_to_call_the_device_or_to_end() {
 #[test]
 fn an_opening_that_hangs_is_given_up_with_a_remedy() {
     let (_held, never) = mpsc::channel::<()>();
-    let cause = on_lasting_thread(SOON, move || Ok(never.recv().is_ok())).unwrap_err();
+    let cause = on_permanent_thread(SOON, move || Ok(never.recv().is_ok())).unwrap_err();
     assert_eq!(cause, Cause::Silent(SOON));
     assert!(cause.to_string().contains("check the device"));
 }
@@ -172,7 +172,7 @@ fn the_thread_that_opens_a_token_runs_no_cleanup_that_could_hang() {
     static HAS_RUN: AtomicBool = AtomicBool::new(false);
     thread_local!(static CLEANUP: Cleanup = const { Cleanup });
 
-    on_lasting_thread(NEVER, || CLEANUP.with(|_| Ok(()))).unwrap();
+    on_permanent_thread(NEVER, || CLEANUP.with(|_| Ok(()))).unwrap();
     thread::sleep(20 * SOON);
     assert!(!HAS_RUN.load(Ordering::SeqCst));
 }

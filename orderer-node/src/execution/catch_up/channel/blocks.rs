@@ -28,7 +28,7 @@ impl ChannelCatchUp {
                 Ok(()) => {}
                 Err(Failure::Unclear) => {
                     // Close the connection, to drop the answers to pipelined requests.
-                    self.hang_up();
+                    self.close_connection();
                     let blocks = self.ledger.height()..section.top() + 1;
                     votes::collect(&self.shared, &self.store, blocks, self.answer_timeout).await;
                 }
@@ -64,7 +64,7 @@ impl ChannelCatchUp {
                 Some(verified) = flow.verified() => {
                     let away_since = if is_listening { Instant::now() } else { since };
                     self.put(flow, verified).await?;
-                    flow.forgive(away_since.elapsed());
+                    flow.extend_deadline(away_since.elapsed());
                 }
             }
         }
@@ -115,10 +115,10 @@ impl ChannelCatchUp {
             return Err(Failure::Lacks);
         }
         self.choice.on_answered(self.source, answered.time / answered.blocks as u32);
-        self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.patience_min);
+        self.answer_timeout = (self.answer_timeout / 2).max(self.shared.limits.answer_timeout_min);
         if answered.is_cut_short {
             // Close the connection, to drop the answers to the requests after the truncated one.
-            self.hang_up();
+            self.close_connection();
         }
         Ok(())
     }

@@ -124,7 +124,7 @@ async fn a_channel_whose_blocks_nobody_has_leaves_its_place_to_another() {
     world.grow(&truth, 4, 4);
     world.grow(&longer, 9, 9);
     // A distant source may be asked again before the next one has answered.
-    let limits = CatchUpLimits { channels_at_once: 1, lacking_avoided: Duration::ZERO, ..long_timeouts() };
+    let limits = CatchUpLimits { channels_at_once: 1, backoff_after_missing_block: Duration::ZERO, ..long_timeouts() };
     let node = world.node_with(world.ledger(), vec![world.source(1, &truth, Manners::Far(Arc::default()))], limits);
     let other = fabric_proto::ChannelId::new("other").unwrap();
     assert!(node.catch_up.start(&other, &world.ledger(), style(0), (0, longer.tip().unwrap())).unwrap());
@@ -205,12 +205,12 @@ async fn sources_that_have_not_joined_count_only_after_a_long_time_and_never_sta
     let world = World::new();
     let (truth, other) = (world.ledger(), fabric_proto::ChannelId::new("other").unwrap());
     world.grow(&truth, 3, 3);
-    for (replica, patience_max) in [(1, NEVER), (2, Duration::ZERO)] {
-        let limits = CatchUpLimits { patience_max, ..long_timeouts() };
+    for (replica, answer_timeout_max) in [(1, NEVER), (2, Duration::ZERO)] {
+        let limits = CatchUpLimits { answer_timeout_max, ..long_timeouts() };
         let node = world.node_with(world.ledger(), vec![world.source(replica, &truth, Manners::Honest)], limits);
         assert!(node.catch_up.start(&other, &node.ledger, style(0), (0, truth.tip().unwrap())).unwrap());
         until("it has been refused twice", || node.catch_up.report().retries > 1).await;
-        assert_eq!(node.catch_up.is_refused(&other), patience_max.is_zero());
+        assert_eq!(node.catch_up.is_refused(&other), answer_timeout_max.is_zero());
         assert!(!node.catch_up.is_starved(&other));
     }
 }
@@ -556,7 +556,7 @@ async fn only_consenters_may_read() {
     let stranger = rcgen::generate_simple_self_signed(vec!["stranger".to_owned()]).unwrap();
     let caller = Caller::Tls(CertificateDer::from(stranger.cert.der().to_vec()));
     let refusing = sources::source(1, world.host(1, &truth), caller, Manners::Honest);
-    let limits = CatchUpLimits { silent_avoided: NEVER, ..long_timeouts() };
+    let limits = CatchUpLimits { backoff_after_silence: NEVER, ..long_timeouts() };
     let node = world.node_with(Arc::clone(&ledger), vec![refusing, world.source(2, &truth, Manners::Honest)], limits);
     assert!(node.start(truth.tip().unwrap()));
     node.has_all(20).await;

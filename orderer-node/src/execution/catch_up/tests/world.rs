@@ -358,7 +358,7 @@ impl World {
             channels: JoinedChannels::from_iter([(channel(), joined)]),
             signer: self.signers[usize::from(replica)].clone(),
             sign: WorkPool::start("sign", 1, 16).unwrap(),
-            sign_turns: Arc::new(tokio::sync::Semaphore::new(PUSH_SIGNATURES_MAX)),
+            push_signing_permits: Arc::new(tokio::sync::Semaphore::new(PUSH_SIGNATURES_MAX)),
             verify: WorkPool::start("verify", 1, 16).unwrap(),
             validator,
             inbox: idle_replica(),
@@ -433,18 +433,18 @@ impl Node {
 /// No answer is late and no Byzantine source is forgiven, so a slow machine adds no retry.
 pub(super) fn long_timeouts() -> CatchUpLimits {
     CatchUpLimits {
-        patience_min: NEVER,
-        patience_max: NEVER,
-        liar_avoided: NEVER,
-        silent_avoided: Duration::from_secs(1),
-        lacking_avoided: Duration::from_millis(20),
+        answer_timeout_min: NEVER,
+        answer_timeout_max: NEVER,
+        backoff_after_misbehaviour: NEVER,
+        backoff_after_silence: Duration::from_secs(1),
+        backoff_after_missing_block: Duration::from_millis(20),
         ..CatchUpLimits::default()
     }
 }
 
 /// For sources that must time out. On the real clock, honest ones may do so too.
 pub(super) fn short_timeouts() -> CatchUpLimits {
-    CatchUpLimits { patience_min: Duration::from_millis(300), patience_max: Duration::from_secs(10), ..long_timeouts() }
+    CatchUpLimits { answer_timeout_min: Duration::from_millis(300), answer_timeout_max: Duration::from_secs(10), ..long_timeouts() }
 }
 
 pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
