@@ -13,7 +13,7 @@ use super::args::{Place, WINDOW_USUAL};
 use super::load::Target;
 use super::restart;
 use crate::dev_network::run::DevRun;
-use crate::ports::free_ports;
+use crate::machine::ports::free_ports;
 use crate::site::{section, wait_until};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

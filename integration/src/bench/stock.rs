@@ -22,8 +22,8 @@ use crate::client::broadcast;
 use crate::crypto_folder::CryptoFolder;
 use crate::dev_network::run::measurement_folder;
 use crate::fabric::{BlockSigners, FabricNetwork, cryptogen, raft_genesis};
+use crate::machine::ports::free_ports;
 use crate::material::{self, Cutting, ORDERER_MSP_ID};
-use crate::ports::free_ports;
 use crate::process::Process;
 
 /// What orders.

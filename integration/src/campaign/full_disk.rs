@@ -9,7 +9,7 @@ use super::audit::Audit;
 use super::figures::Figures;
 use super::watch::Watch;
 use crate::client::{Load, LoadPlan};
-use crate::loop_disk::{Full, LoopDisk};
+use crate::machine::loop_disk::{Full, LoopDisk};
 use crate::material::Cutting;
 use crate::network::Network;
 

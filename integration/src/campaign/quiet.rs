@@ -17,10 +17,10 @@ use super::figures::Figures;
 use super::group::Reign;
 use super::{NetworkPlan, conduct};
 use crate::loadgen::{LoadgenArgs, Report, SignArgs};
+use crate::machine::processors::{Confined, Processors};
 use crate::material::{self, Cutting};
 use crate::network::{CHANNEL, Network};
 use crate::process::Process;
-use crate::processors::{Confined, Processors};
 use crate::site::Site;
 
 /// What to do.

@@ -12,7 +12,7 @@ use super::args::SettingArgs;
 use super::layout::Layout;
 use crate::dev_network;
 use crate::dev_network::run::{DevRun, restart_node};
-use crate::ports::free_ports;
+use crate::machine::ports::free_ports;
 use crate::process::Process;
 use crate::site::{NodeId, Site};
 

@@ -9,10 +9,10 @@ use integration::campaign::{
 };
 use integration::client::{Load, LoadPlan};
 use integration::dev_network::DevNetwork;
-use integration::loop_disk::LoopDisk;
+use integration::machine::loop_disk::LoopDisk;
+use integration::machine::ports::free_ports;
 use integration::material::Cutting;
 use integration::network::Network;
-use integration::ports::free_ports;
 use integration::site::{NodeId, PATIENCE, wait_until};
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, kill};

@@ -3,8 +3,8 @@
 
 use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
+use integration::machine::ports::is_free;
 use integration::material;
-use integration::ports::is_free;
 use integration::skip::say_skipped;
 
 use super::chains::chain_with;

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use integration::binary::orderer;
 use integration::client::{broadcast, key_of, occurrences};
 use integration::dev_network::DevNetwork;
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::process::Process;
 use integration::site::{PATIENCE, wait_until};
 use nix::sys::signal::{Signal, kill};

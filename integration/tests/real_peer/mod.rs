@@ -9,7 +9,7 @@ mod updates;
 use integration::client::{blocks, broadcast, key_of, occurrences, one_chain};
 use integration::dev_network::DevNetwork;
 use integration::fabric::Peer;
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::skip::fabric_programs;
 
 #[tokio::test(flavor = "multi_thread")]

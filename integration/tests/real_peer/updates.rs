@@ -4,7 +4,7 @@ use integration::administration::Administration;
 use integration::client::{broadcast, one_chain};
 use integration::dev_network::DevNetwork;
 use integration::fabric::{Peer, Translator};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::skip::fabric_programs;
 
 use super::CHANNEL;

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use fabric_proto::common::Status;
 use integration::dev_network::DevNetwork;
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::site::PATIENCE;
 use orderer_node::client::{BroadcastClient, DeliverClient, Endpoint, Seek};
 use tokio::time::timeout;

@@ -22,7 +22,7 @@ use crate::bench::args::LibraryArgs;
 use crate::bench::console::progress;
 use crate::bench::network::FOLDER_PREFIX;
 use crate::dev_network::run::measurement_folder;
-use crate::ports::free_ports;
+use crate::machine::ports::free_ports;
 use crate::process::{Process, read_log, wait_until_ready};
 
 /// An installation: a folder with `lib` and `config`. Nothing is written there.

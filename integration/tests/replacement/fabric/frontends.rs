@@ -13,7 +13,7 @@ use fabric_proto::common::Block;
 use integration::binary::frontend_shim;
 use integration::client::broadcast;
 use integration::fabric::{FabricNetwork, Peer};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::process::{Process, assert_no_panic, read_log, tail};
 use integration::settings::{self, SETTINGS_FILE};
 use integration::site::wait_until;

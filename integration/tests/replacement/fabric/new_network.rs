@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 
 use integration::binary::{programs, workspace};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::skip::say_skipped;
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;

@@ -5,7 +5,7 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::common::Block;
 use integration::administration::channel;
 use integration::fabric::{Chaincode, Peer};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::site::wait_until;
 use integration::skip::say_skipped;
 use nix::sys::signal::Signal;

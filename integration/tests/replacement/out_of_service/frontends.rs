@@ -7,7 +7,7 @@ use block_store::ledger::Ledger;
 use fabric_proto::common::{Block, Status};
 use integration::binary::frontend_shim;
 use integration::client::{answer, blocks, broadcast};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::settings::tls_of;
 use integration::site::wait_until;
 use integration::standalone::StandaloneFrontend;

@@ -12,7 +12,7 @@ use fabric_proto::der;
 use fastrand::Rng;
 use integration::client::answer;
 use integration::fabric::{FabricNetwork, Peer};
-use integration::ports::free_ports;
+use integration::machine::ports::free_ports;
 use integration::site::{in_time, wait_until};
 use orderer_node::client::{DeliverClient, Seek};
 
