@@ -20,6 +20,7 @@ mod opening;
 mod ordering;
 mod pieces;
 mod real_chain;
+mod recorded_verdicts;
 mod replication;
 mod succession;
 mod time_to_cut;
