@@ -47,7 +47,10 @@ fn pem_files(folder: &Path) -> anyhow::Result<Vec<Bytes>> {
 
 /// The credentials in a folder's files, as PEM. Files without a credential are skipped, as in Fabric. So is a copy of a
 /// certificate in another encoding.
-fn credentials_in_folder(folder: &Path, to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>) -> anyhow::Result<Vec<Bytes>> {
+fn credentials_in_folder(
+    folder: &Path,
+    to_pem: fn(&[u8]) -> Result<Vec<u8>, CredentialError>,
+) -> anyhow::Result<Vec<Bytes>> {
     let (mut found, mut originals) = (Vec::new(), Vec::new());
     for path in files_of(folder)? {
         let bytes = files::read(&path)?;

@@ -348,10 +348,16 @@ pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refu
     }
     if channel.has_outage(Outage::Unserved) {
         let why = channel.with_missing_nodes(Outage::Unserved, "too few of its nodes serve it");
-        return Err(reject_try_another_orderer(channel.id().as_str(), &format!("{why}; /readyz of those that run says why")));
+        return Err(reject_try_another_orderer(
+            channel.id().as_str(),
+            &format!("{why}; /readyz of those that run says why"),
+        ));
     }
     if channel.has_outage(Outage::RejectedIdentity) {
-        return Err(reject_try_another_orderer(channel.id().as_str(), "the channel does not accept the identity of this node"));
+        return Err(reject_try_another_orderer(
+            channel.id().as_str(),
+            "the channel does not accept the identity of this node",
+        ));
     }
     if channel.has_outage(Outage::NoQuorum) {
         let why = channel.with_missing_nodes(Outage::NoQuorum, "no quorum of the consenters is in reach");

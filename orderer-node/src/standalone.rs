@@ -76,7 +76,8 @@ impl Standalone {
         let setup =
             spawn_blocking(move || Setup::load(config).inspect(|it| tighten_data(&it.config.data_dir))).await??;
         let (recorders, recorders_guard) = Recorders::start(setup.config.audit.as_ref(), &setup.config.traces)?;
-        let (channels, router) = (Channels::from_parts(recorders, AdmissionSwitch::default())?, Arc::new(Router::new()));
+        let (channels, router) =
+            (Channels::from_parts(recorders, AdmissionSwitch::default())?, Arc::new(Router::new()));
         let mut running = Self {
             registrar: registrar(&setup, channels.clone(), Arc::clone(&router), reports.clone()).await?,
             key: Arc::clone(setup.msp.identity().key()),

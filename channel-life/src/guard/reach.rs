@@ -182,7 +182,8 @@ mod tests {
 
     use super::*;
 
-    const WELL: ConsenterProbe = ConsenterProbe { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
+    const WELL: ConsenterProbe =
+        ConsenterProbe { handshake: Handshake::NamedKey, is_unchanged: true, session: Session::Stands };
     const DOWN: ConsenterProbe = ConsenterProbe { session: Session::None, ..PAUSED };
     const PAUSED: ConsenterProbe = ConsenterProbe { handshake: Handshake::None, ..WELL };
     const MOVED: ConsenterProbe = ConsenterProbe { is_unchanged: false, ..PAUSED };

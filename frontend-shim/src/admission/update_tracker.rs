@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::admission::authentication::Timing;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Submission, Submit, SubmitError};
-use crate::admission::{Refusal, Signer, retryable_unless_served, reject_try_another_orderer, reject_submitted};
+use crate::admission::{Refusal, Signer, reject_submitted, reject_try_another_orderer, retryable_unless_served};
 use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};

@@ -52,7 +52,7 @@ use crate::api::received::{Authorisation, InFlightShare, Received};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
-use crate::channels::traffic::{BroadcastTimes, TrafficTarget, Counters};
+use crate::channels::traffic::{BroadcastTimes, Counters, TrafficTarget};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, UPDATE_DECISION_WAIT, VALIDATION_LONG_BYTES_MIN};
 use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
@@ -373,7 +373,10 @@ where
             let deadline = Instant::now() + submit_timeout(bytes.len());
             match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
-                None => self.awaiting_capacity = Some(self.handler.validate_when_capacity_frees(bytes, in_flight, deadline, trace)),
+                None => {
+                    self.awaiting_capacity =
+                        Some(self.handler.validate_when_capacity_frees(bytes, in_flight, deadline, trace))
+                }
             }
         }
     }

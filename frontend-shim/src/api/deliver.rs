@@ -44,7 +44,7 @@ use crate::api::received::{Authorisation, Received};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::api::stream_limits::{PoolSlot, Pools};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, TrafficTarget, Counters, Pool};
+use crate::channels::traffic::{CountedRequest, Counters, Pool, TrafficTarget};
 
 /// The parts of the process that a Deliver stream works with. Clones share them.
 #[derive(Clone, Debug)]
@@ -144,7 +144,11 @@ impl DeliverHandler {
 
     /// Runs all checks that precede a request's first block. Returns the range to serve, and the stream's slot under
     /// the operator's limits.
-    async fn check(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, PoolSlot), RequestReject> {
+    async fn check(
+        &self,
+        request: Received,
+        client: &ClientConnection,
+    ) -> Result<(BlockRange, PoolSlot), RequestReject> {
         let unknown = || CountedRequest::new(TrafficTarget::Unknown(Arc::clone(&self.counters)));
         let (request, _in_flight) = match request {
             Received::Whole(request, in_flight) => (request, in_flight),

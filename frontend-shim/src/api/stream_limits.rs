@@ -102,7 +102,10 @@ impl Pools {
     }
 
     /// Ends a stream of Deliver requests with an error if one is awaited for longer than the operator allows.
-    pub(crate) fn with_seek_timeout<M, S>(&self, requests: S) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
+    pub(crate) fn with_seek_timeout<M, S>(
+        &self,
+        requests: S,
+    ) -> impl Stream<Item = Result<M, Status>> + Unpin + use<M, S>
     where
         S: Stream<Item = Result<M, Status>> + Unpin,
     {

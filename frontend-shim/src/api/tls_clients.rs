@@ -98,7 +98,11 @@ pub fn client_connection(address: String, connection: &CommonState, binding: Cer
 /// Describes a client by its address and its certificate chain, which begins with its own certificate. If the listener
 /// requires no certificate, requests need not name it, but its holder is still throttled.
 #[must_use]
-pub fn client_with_chain(address: String, chain: &[CertificateDer<'_>], binding: CertificateBinding) -> ClientConnection {
+pub fn client_with_chain(
+    address: String,
+    chain: &[CertificateDer<'_>],
+    binding: CertificateBinding,
+) -> ClientConnection {
     match (binding, chain.first()) {
         (CertificateBinding::Required, Some(certificate)) => ClientConnection::over_tls(address, certificate),
         (CertificateBinding::NotRequired, Some(certificate)) => ClientConnection::showing(address, certificate),

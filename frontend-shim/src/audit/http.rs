@@ -12,7 +12,7 @@ use axum::response::Response;
 use axum::serve::IncomingStream;
 use tokio::net::UnixListener;
 
-use super::{Answer, AuditLog, Call, Caller, Entry, AuditLogKind, Text, EventSource};
+use super::{Answer, AuditLog, AuditLogKind, Call, Caller, Entry, EventSource, Text};
 use crate::status::PeerUser;
 
 /// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.

@@ -15,7 +15,7 @@ use prost::Message as _;
 
 use super::config_difference::difference;
 use super::{Channel, ChannelState};
-use crate::audit::{AuditLog, Entry, SignatureScope, AuditLogKind, Text, Update, EventSource};
+use crate::audit::{AuditLog, AuditLogKind, Entry, EventSource, SignatureScope, Text, Update};
 
 /// Tracks which configurations of one channel the audit log has recorded.
 pub(super) struct AuditTrail {

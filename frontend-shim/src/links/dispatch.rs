@@ -198,7 +198,12 @@ impl Dispatch {
         self.queue.hand_off().open_to(self.me);
     }
 
-    fn with_referenced_envelope<T>(&self, member: ReplicaId, digest: &EnvelopeDigest, read: impl Fn(&Waiting) -> T) -> Option<T> {
+    fn with_referenced_envelope<T>(
+        &self,
+        member: ReplicaId,
+        digest: &EnvelopeDigest,
+        read: impl Fn(&Waiting) -> T,
+    ) -> Option<T> {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         let waiting = state.as_mut()?.dispatcher.refer_to((digest, member))?;
         self.queue.counters().restored.fetch_add(1, Ordering::Relaxed);

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use block_store::group::{OrderingGroup, contact_of, enrolment_key_of};
-use channel_life::guard::reach::{self, Handshake, Session, ConsenterProbe};
+use channel_life::guard::reach::{self, ConsenterProbe, Handshake, Session};
 use channel_life::guard::{Known, Refusal};
 use channel_life::trial::{Census, Outcome, Proposal, Reply, founders};
 use fabric_channel::{ChannelConfig, Consenter};
@@ -19,7 +19,7 @@ use tokio::time::{sleep, timeout};
 use crate::admission::order::Order;
 use crate::channels::Channel;
 use crate::links::node_handle::NodeHandle;
-use crate::links::trial::{self, ANSWER_TIMEOUT, TrialConnection, OwnNode, Route};
+use crate::links::trial::{self, ANSWER_TIMEOUT, OwnNode, Route, TrialConnection};
 
 /// Probes the consenters of a new configuration, using the frontend's sessions with the present group.
 pub(crate) struct ConsenterProber<'a> {

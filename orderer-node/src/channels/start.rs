@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use blockcutter::Level;
 use bytes::Bytes;
 use channel_life::life::{Life, Scope};
 use fabric_proto::ChannelId;
@@ -181,7 +180,7 @@ impl Parts {
         let puller = if scope == Scope::Ordered { puller } else { puller.asking_consenters() };
         let (table, lock) = (ChannelTable::default(), Arc::new(LifeLock::new(Life::new(life.rest_time, scope))));
         let hosting = Arc::new(Hosting::new(common, hosting, &life, Arc::clone(&store), relays));
-        let (view, groups) = (table.view(), Arc::clone(&hosting));
+        let view = table.view();
         let ledgers = Ledgers::new(LedgersSetup {
             data_dir: data_dir.clone(),
             ledgers_dir,

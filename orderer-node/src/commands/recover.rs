@@ -2,7 +2,7 @@
 
 use anyhow::ensure;
 use fabric_proto::ChannelId;
-use frontend_shim::audit::{Answer, AuditLog, Entry, AuditLogKind, Text, EventSource};
+use frontend_shim::audit::{Answer, AuditLog, AuditLogKind, Entry, EventSource, Text};
 use frontend_shim::release::Stamp;
 use frontend_shim::status::fetch;
 use tokio::runtime::{Builder, Runtime};

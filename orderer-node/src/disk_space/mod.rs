@@ -18,7 +18,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use frontend_shim::channels::room::{DiskShortage, AdmissionSwitch};
+use frontend_shim::channels::room::{AdmissionSwitch, DiskShortage};
 use replica_host::HostFault;
 use tokio::sync::watch;
 

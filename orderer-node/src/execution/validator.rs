@@ -139,7 +139,9 @@ impl BodyValidator {
                 let channels = self.channels.upgrade().filter(|_| self.verifies_clients());
                 let found = channels.map(|channels| copies::find(body, &[], (rules, &channels)));
                 let admitted = Vec::from_iter(found.iter().flatten().map(Option::is_some));
-                rules.admit_with_verified(body, id.client, self.members.as_deref(), (self.verification, &admitted)).map(drop)
+                rules
+                    .admit_with_verified(body, id.client, self.members.as_deref(), (self.verification, &admitted))
+                    .map(drop)
             })
         })
     }

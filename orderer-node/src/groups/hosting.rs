@@ -2,9 +2,9 @@
 //!
 //! A group starts when its first channel is joined. All channels with the same consenters share it.
 
+mod consent;
 mod ending;
 mod hosted;
-mod consent;
 mod setup;
 mod standing;
 mod states;

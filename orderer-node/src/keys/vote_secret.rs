@@ -57,9 +57,8 @@ impl<'a> VoteSecret<'a> {
             Err(refusal @ TokenError { cause: Cause::NoDataObjects(_), .. }) => {
                 access(folder_of(file), AccessFlags::W_OK).with_context(|| unwritable_secret_message(&refusal, file))
             }
-            probed => {
-                probed.map_err(|error| anyhow!("{error}; let the token store data objects; {}", manual_secret_advice(file)))
-            }
+            probed => probed
+                .map_err(|error| anyhow!("{error}; let the token store data objects; {}", manual_secret_advice(file))),
         }
     }
 

@@ -46,7 +46,9 @@ where
         None => format!("this node does not serve ordering group {}", read.group),
         Some(host) => match Reader::new(host, caller, None) {
             Ok(known) => {
-                return ReaderSession { host, caller: Arc::new(known), turns: disk_read_permits_of(caller), writer }.serve(reader).await;
+                return ReaderSession { host, caller: Arc::new(known), turns: disk_read_permits_of(caller), writer }
+                    .serve(reader)
+                    .await;
             }
             Err(error) => error.to_string(),
         },
@@ -265,8 +267,10 @@ mod tests {
         assert_eq!(reads.iter().filter(|done| done.send(()).is_ok()).count(), READS_PER_KEY_MAX);
         timeout(DEADLINE, off_task(disk_read_permits_of(&busy), || Ok(()))).await.unwrap().unwrap();
 
-        let _all =
-            timeout(DEADLINE, disk_read_permits_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32)).await.unwrap().unwrap();
+        let _all = timeout(DEADLINE, disk_read_permits_of(&busy).acquire_many_owned(READS_PER_KEY_MAX as u32))
+            .await
+            .unwrap()
+            .unwrap();
         timeout(DEADLINE, off_task(disk_read_permits_of(&other), || Ok(()))).await.unwrap().unwrap();
     }
 }

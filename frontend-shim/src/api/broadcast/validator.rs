@@ -14,7 +14,7 @@ use crate::admission::authentication::Timing;
 use crate::admission::pool::ValidationPool;
 use crate::admission::{Admissible, Refusal, Rules, Signer, ValidationResult, copies, validate_envelopes};
 use crate::api::refusals::{RefusalLog, Refused};
-use crate::audit::{Entry, SignatureScope, Text, Update, EventSource};
+use crate::audit::{Entry, EventSource, SignatureScope, Text, Update};
 use crate::channels::Channels;
 use crate::traces::{Subject, SubjectSlot};
 
@@ -147,7 +147,8 @@ impl Validator {
     }
 
     fn validate_with(&self, envelopes: Vec<Bytes>, signer: Option<&dyn EnvelopeSigner>) -> Vec<ValidationResult> {
-        Stage::Admission.within(|| validate_envelopes(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
+        Stage::Admission
+            .within(|| validate_envelopes(&self.channels, envelopes, Rules { signer, moment: self.timing.moment() }))
     }
 }
 

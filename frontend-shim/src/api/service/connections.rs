@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ServiceLimits;
 use super::message_quotas::Sender;
-use crate::api::allowance::{SharedQuota, Host, LimitReached, Share};
+use crate::api::allowance::{Host, LimitReached, Share, SharedQuota};
 use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
 /// All connections of a process.
@@ -78,7 +78,11 @@ impl Connections {
 
     /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. Fails if all are in
     /// use.
-    pub async fn enter(self: &Arc<Self>, host: Host, shutdown: &CancellationToken) -> Result<ConnectionSlot, LimitReached> {
+    pub async fn enter(
+        self: &Arc<Self>,
+        host: Host,
+        shutdown: &CancellationToken,
+    ) -> Result<ConnectionSlot, LimitReached> {
         let place = take_slot(&self.places, host, |lack| self.evict_idlest(lack)).await?;
         let (since, sender) = (Instant::now(), Sender::at(host));
         let streams = Mutex::new(Streams { open: 0, idle_since: since });
@@ -141,7 +145,11 @@ impl Connections {
 
 /// Takes a slot for a host. If none is free, has `make_space` evict a connection, and waits up to `SLOT_TIMEOUT` for a
 /// slot.
-async fn take_slot(places: &Arc<SharedQuota>, host: Host, make_space: impl FnOnce(LimitReached) -> bool) -> Result<Share, LimitReached> {
+async fn take_slot(
+    places: &Arc<SharedQuota>,
+    host: Host,
+    make_space: impl FnOnce(LimitReached) -> bool,
+) -> Result<Share, LimitReached> {
     match places.take(host, 1) {
         Ok(place) => return Ok(place),
         Err(lack) => make_space(lack).then_some(()).ok_or(lack)?,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::api::allowance::{SharedQuota, Host, LimitReached, Share};
+use crate::api::allowance::{Host, LimitReached, Share, SharedQuota};
 use crate::api::received::Authorisation;
 use crate::limits::{
     CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,

@@ -11,7 +11,9 @@ use bytes::Bytes;
 use fabric_proto::Envelope;
 use fabric_proto::common::BlockHeader;
 use frontend_shim::audit::http::AuditedRequest;
-use frontend_shim::audit::{Answer, AuditLog, Caller, Entry, SignatureScope, AuditLogKind, Text, Update, EventSource, http};
+use frontend_shim::audit::{
+    Answer, AuditLog, AuditLogKind, Caller, Entry, EventSource, SignatureScope, Text, Update, http,
+};
 use frontend_shim::channels::Channels;
 
 use super::answer::CHANNELS;
@@ -87,7 +89,8 @@ pub(super) async fn note_update(request: &Extensions, channel: &str, envelope: B
     let (Some(audited), Some(auditor)) = (request.get::<AuditedRequest>(), request.get::<Auditor>()) else { return };
     audited.note(|entry| entry.channel = Some(Text::name(channel)));
     let config = auditor.channels.find(channel).map(|channel| channel.config());
-    let examine = move || Some(Update::examine(config.as_deref(), &Envelope::decode(envelope).ok()?, SignatureScope::Full));
+    let examine =
+        move || Some(Update::examine(config.as_deref(), &Envelope::decode(envelope).ok()?, SignatureScope::Full));
     let update = spawn_blocking(examine).await.unwrap_or_default();
     audited.note(|entry| entry.update = update);
 }

@@ -60,7 +60,7 @@ impl Renewals {
                 Credential::Enrolment(msp) => {
                     let old = msp.identity().current();
                     let new = SigningIdentity::new(old.msp_id(), new.clone(), Arc::clone(old.key()));
-self.keys.check_renewal(&old, &new, config, *is_ordered)
+                    self.keys.check_renewal(&old, &new, config, *is_ordered)
                 }
                 Credential::Tls(Audience::Http(_), _) => Ok(()),
                 Credential::Tls(audience, identity) => {

@@ -31,7 +31,8 @@ async fn a_block_of_the_old_orderers_that_comes_after_the_channel_has_opened_is_
             sleep(Duration::from_secs(1)).await;
             open.send_replace(opens);
         };
-        let (heard, ()) = tokio::join!(node.catch_up.sync_tips_until_open(&id, &node.ledger, open.subscribe()), opening);
+        let (heard, ()) =
+            tokio::join!(node.catch_up.sync_tips_until_open(&id, &node.ledger, open.subscribe()), opening);
         assert_eq!((heard.is_none(), node.ledger.height()), (opens, height));
     }
 }

@@ -444,7 +444,11 @@ pub(super) fn long_timeouts() -> CatchUpLimits {
 
 /// For sources that must time out. On the real clock, honest ones may do so too.
 pub(super) fn short_timeouts() -> CatchUpLimits {
-    CatchUpLimits { answer_timeout_min: Duration::from_millis(300), answer_timeout_max: Duration::from_secs(10), ..long_timeouts() }
+    CatchUpLimits {
+        answer_timeout_min: Duration::from_millis(300),
+        answer_timeout_max: Duration::from_secs(10),
+        ..long_timeouts()
+    }
 }
 
 pub(super) async fn until(what: &str, holds: impl Fn() -> bool) {
