@@ -9,11 +9,11 @@
 //! everything else                maintenance 503, then the filters: size 400, expiry 400, Writers 403
 //! ```
 //!
-//! Unlike Fabric's orderer, a process that does not serve a channel gives no 400 or 403 for it. Its configuration may be
-//! outdated, and clients try no other orderer after these.
+//! Unlike Fabric's orderer, a process that does not serve a channel gives no 400 or 403 for it. Its configuration may
+//! be outdated, and clients try no other orderer after these statuses.
 //!
-//! An admitted envelope carries the config sequence under which it was validated, so the nodes know what the verdict
-//! rests on. An empty envelope is one without a header, as in Fabric.
+//! An admitted envelope carries the config sequence under which it was validated, so the nodes know which configuration
+//! has admitted it. An empty envelope is one without a header, as in Fabric.
 
 pub mod authentication;
 pub(crate) mod batch_queue;
@@ -109,12 +109,12 @@ impl From<SubmitError> for Refusal {
     }
 }
 
-/// The context in which envelopes are validated.
+/// The signing identity and the time with which envelopes are validated.
 #[derive(Clone, Copy)]
 pub struct Rules<'a> {
     /// Signs the results of configuration updates. Without it, updates are refused.
     pub signer: Option<&'a dyn EnvelopeSigner>,
-    /// The time for checks of expiry.
+    /// The time against which the expiry of creators' certificates is checked.
     pub moment: Moment,
 }
 
@@ -129,8 +129,8 @@ pub struct ValidationResult {
     pub verdict: Result<Admitted, Refusal>,
 }
 
-/// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread for the
-/// verification, and for milliseconds on a configuration update.
+/// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread during the
+/// verification. A configuration update blocks it for milliseconds.
 #[must_use]
 pub fn validate_envelopes(channels: &Channels, envelopes: Vec<Bytes>, rules: Rules<'_>) -> Vec<ValidationResult> {
     let mut validations: Vec<Validation> =
@@ -141,8 +141,8 @@ pub fn validate_envelopes(channels: &Channels, envelopes: Vec<Bytes>, rules: Rul
     results
 }
 
-/// Logs an error, once per process, if the precomputed P-256 tables and the crypto library have disagreed about a
-/// signature.
+/// Logs an error, once per process, if our fast verification of P-256 signatures, which uses precomputed tables, and
+/// the crypto library have disagreed about a signature.
 pub fn report_disagreement() {
     static REPORTED: AtomicBool = AtomicBool::new(false);
     if fabric_channel::table_disagreements() > 0 && !REPORTED.swap(true, Ordering::Relaxed) {
@@ -184,7 +184,8 @@ impl Validation {
         let header_type = Some(envelope.header_type());
         let (channel, lack) = (channels.find(envelope.channel_id()), channels.room().lack());
         let contents = match &channel {
-            // Anybody may get this answer, so it gives no details. The operator finds them in the status report.
+            // Tell the client only that the channel is out of service, because even an unauthorised client gets this
+            // answer. The operator finds the details in the status report.
             None if channels.is_expected(envelope.channel_id()) => {
                 Err(reject_try_another_orderer(envelope.channel_id(), "the channel is out of service at this node"))
             }
@@ -211,8 +212,9 @@ impl Validation {
                 Contents::Update(update) => update,
             };
             if let Err(refusal) = check_ready(&channel, what.is_update()) {
-                // Another orderer may accept the envelope, which then reaches this node again in a request. Cache the
-                // envelope, so that this node need not verify it twice while it catches up.
+                // The envelope is valid, but this node cannot take it now. Another orderer may accept it and send it
+                // here in a consensus request. Cache the envelope, so that this node need not verify it twice while it
+                // catches up.
                 copies::keep(&channel, &what);
                 return Err(refusal);
             }
@@ -230,7 +232,8 @@ impl Validation {
 /// Anybody may get this answer, so it does not say why the channel is not served.
 fn retryable_unless_served(channel: &Channel, refusal: Refusal) -> Refusal {
     let is_final = matches!(refusal.status, Status::BadRequest | Status::Forbidden);
-    // A node that only lacks disk space still takes updates and has the newest configuration, so its refusal is final.
+    // Keep a 400 or 403 if this node still takes config updates. Such a node at worst lacks disk space, and has the
+    // newest configuration.
     if !is_final || channel.verdict().is_none_or(|verdict| verdict.takes_updates()) {
         return refusal;
     }
@@ -260,7 +263,8 @@ fn examine_update(
     let config = channel.config();
     match wrap_update_at(channel, &config, update, signer, moment) {
         Ok(wrapped) => Ok(Admissible::Update(Box::new(wrapped))),
-        // Do not read the ledger of a channel that is out of service: its disk may hang.
+        // Do not search the ledger for an earlier copy of the update while the channel is out of service: the disk may
+        // hang.
         Err(refusal) if channel.refusal(true).is_some() => Err(refusal),
         Err(refusal) => repeated_update::check_in_force(channel, &config, update, moment, refusal)
             .map(|()| Admissible::UpdateInForce),
@@ -313,7 +317,8 @@ fn reject_try_another_orderer(channel: &str, why: &str) -> Refusal {
     Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
 }
 
-/// The refusal for a channel that is not served. It includes the code of the reason, which `orderer restore` reads.
+/// The 503 for a channel that this process does not serve. Its text includes a machine-readable code for the reason,
+/// which the command `orderer restore` reads.
 fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
     let refusal = reject_try_another_orderer(channel.id().as_str(), &verdict.to_string());
     match verdict.reason() {
@@ -323,15 +328,15 @@ fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
 }
 
 /// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. If the channel is not served,
-/// the text carries the reason's code, which `orderer restore` reads. The reason's details are left out, because
-/// anybody may get this answer.
+/// the text carries a machine-readable code for the reason, which the command `orderer restore` reads. The reason's
+/// details are left out, because anybody may get this answer.
 fn reject_paused(channel: &Channel, info: &str) -> Refusal {
     let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
     Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
 }
 
-/// The refusal for a failed submission. The submitter does not know why the nodes take no requests for a channel, so
-/// that cause and its remedy come from the channel's verdict.
+/// The answer to a client whose envelope could not be submitted to the nodes. The submitter does not know why the nodes
+/// take no requests for a channel, so the cause and its remedy come from the channel's serving [`Verdict`].
 pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
     match channel.verdict() {
         Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
@@ -339,9 +344,8 @@ pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal
     }
 }
 
-/// Checks that this process can take an envelope for the channel. The channel's serving verdict decides first. A
-/// program that builds its own frontend from this crate sets no verdict, so outages and the channel's state are checked
-/// too.
+/// Checks that this process can take an envelope for the channel now. The channel's [`Verdict`] on whether it is served
+/// decides first. A channel may have no verdict, so its outages and its state are checked too.
 pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
     if let Some(verdict) = channel.refusal(is_update) {
         return Err(reject_unserved(channel, &verdict));

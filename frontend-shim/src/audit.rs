@@ -4,17 +4,18 @@
 //! Entry -> one line of JSON -> bounded queue -> a thread -> rotated files
 //! ```
 //!
-//! There are two logs, each with its own queue, thread and share of the disk. So what anybody can cause never displaces
-//! what administrators did. Recording never waits: an entry that finds its queue full is lost, and counted.
+//! There are two logs, each with its own queue, thread and share of the disk. So entries that any client can cause
+//! never displace those of administrators. Recording never waits: an entry that finds its queue full is lost, and
+//! counted.
 //!
-//! `administrators.log` has eight files and `others.log` two, each with a tenth of the bound. The first gets calls of
-//! `osnadmin` that come with a certificate or whose change succeeded, commands of root and the process's user on the
-//! status socket, configurations that come into force, and the process's own events. It gets a Broadcast update only if
-//! the answer is SUCCESS or this is the first submission of a valid update since the start, because anybody can replay
-//! the rest.
+//! `administrators.log` has eight files and `others.log` two, each with a tenth of the size limit. `administrators.log`
+//! gets calls of `osnadmin` that come with a certificate or whose change succeeded, commands of root and the process's
+//! user on the status socket, configurations that come into force, and the process's own events. It gets a Broadcast
+//! update only if the answer is SUCCESS or this is the first submission of a valid update since the start, because
+//! anybody can replay other updates.
 //!
-//! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A process records
-//! `in-force` only for channels that it orders or serves. A `start` without a `stop` before it marks a crash.
+//! Nothing is recorded of an update that is refused unread, or whose stream ends before it is validated. A process
+//! records `in-force` only for channels that it orders or serves. A `start` without a `stop` before it marks a crash.
 
 mod entry;
 mod files;
@@ -87,7 +88,7 @@ struct Logs {
     closed: CancellationToken,
 }
 
-/// Closes the audit log on drop, and waits a moment for the last entries to be written.
+/// Closes the audit log on drop, and waits up to a second for the last entries to be written.
 #[derive(Debug)]
 pub struct AuditGuard {
     log: AuditLog,
@@ -103,7 +104,7 @@ pub struct AuditReport {
     pub written: u64,
     /// Entries lost since the start.
     pub lost: u64,
-    /// Why the log cannot be written now.
+    /// Why the log cannot be written now. `None` if the last write succeeded.
     pub failure: Option<String>,
 }
 
@@ -147,20 +148,21 @@ impl AuditLog {
         }
     }
 
-    /// Begins the entry of a call that is not answered yet.
+    /// Begins the audit entry of a call that is not answered yet. The entry is recorded when the result is dropped.
     #[must_use]
     pub fn begin(&self, standing: AuditLogKind, entry: Entry) -> Call {
         Call { log: self.clone(), standing, is_caller_known: false, entry }
     }
 
-    /// Begins the entry of an update from Broadcast. Anybody who has seen an update can send it again, and a valid one
-    /// stays valid for as long as it is not ordered. So only its first submission goes into the administrators' log.
+    /// Begins the audit entry of a config update that came by Broadcast. Anybody who has seen an update can send it
+    /// again, and a valid one stays valid for as long as it is not ordered. So only its first submission goes into the
+    /// administrators' log.
     pub(crate) fn begin_update(&self, is_valid: bool, entry: Entry) -> Call {
         let is_first = is_valid && entry.update.as_ref().is_none_or(|update| self.0.replays.is_first(update.content));
         self.begin(if is_first { AuditLogKind::Administrator } else { AuditLogKind::Other }, entry)
     }
 
-    /// The state of both logs.
+    /// The state of `administrators.log` and of `others.log`, for the status report.
     #[must_use]
     pub fn report(&self) -> [AuditReport; 2] {
         [self.0.administrators.report(), self.0.others.report()]
@@ -176,18 +178,18 @@ impl AuditLog {
 #[derive(Debug)]
 pub struct Call {
     log: AuditLog,
-    /// Which log gets the entry.
+    /// Whether the entry goes into `administrators.log` or `others.log`.
     pub standing: AuditLogKind,
-    /// Whether the operating system has identified the caller. If so, the answer does not change which log gets the
-    /// entry.
+    /// Whether the operating system has identified the caller's user, as it does on the status socket. If so, the user
+    /// alone decides which log gets the entry, whatever the answer is.
     is_caller_known: bool,
     /// The entry, as far as it is filled in.
     pub entry: Entry,
 }
 
 impl Call {
-    /// Records the answer. A successful change goes into the administrators' log, unless the caller is identified
-    /// already.
+    /// Puts the answer into the audit entry. A call that has changed something goes into `administrators.log`, unless
+    /// the caller's Unix user has already decided on the log.
     pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
         self.entry.answer = Some(answer);
         if has_changed && !self.is_caller_known {
@@ -214,7 +216,8 @@ impl Drop for AuditGuard {
     }
 }
 
-/// Makes the folder and locks it: two processes would rotate each other's files away.
+/// Creates the folder of the audit log and locks it, because two processes in one folder would rotate each other's
+/// files away.
 fn lock(dir: &Path) -> io::Result<File> {
     DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(dir)?;
     let folder = File::open(dir)?;
@@ -225,15 +228,15 @@ fn lock(dir: &Path) -> io::Result<File> {
     }
 }
 
-/// The lowest size limit that an operator may set. One file gets a tenth of it, which holds several of the longest
-/// entries.
+/// The lowest size limit that an operator may set. One file gets a tenth of it, which holds several audit entries of
+/// the greatest length.
 const BYTES_MIN: u32 = 10 << 20;
 const ADMINISTRATORS_FILES: u32 = 8;
 const OTHERS_FILES: u32 = 2;
 const ADMINISTRATORS_QUEUE_BYTES_MAX: usize = 4 << 20;
 const OTHERS_QUEUE_BYTES_MAX: usize = 256 << 10;
-/// The pause between writes to `others.log`. With the bound on its queue, a flood causes at most 1 MiB of writes a
-/// second. The journal may be on the same disk.
+/// The pause between writes to `others.log`. Together with the bound on that log's queue, it limits a flood of requests
+/// to 1 MiB of writes a second. This matters because the consensus journal may be on the same disk.
 const OTHERS_PAUSE: Duration = Duration::from_millis(250);
 /// How long closing waits for the last entries. A disk that hangs must not keep the process from ending.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

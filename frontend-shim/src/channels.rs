@@ -1,8 +1,8 @@
 //! The registry of the channels that this process serves.
 //!
 //! Every envelope and Deliver request looks its channel up by name, so lookups take no lock. One thread syncs all
-//! ledgers in turn. A served block is durable at most one interval later; until then it can be recovered from the
-//! nodes' decisions.
+//! ledgers in turn. A served block is durable at most `LEDGER_SYNC_INTERVAL` later; until then it can be rebuilt from
+//! the consensus decisions that the nodes have stored.
 
 mod audit_trail;
 mod config_difference;
@@ -62,16 +62,17 @@ pub struct Channels {
 #[derive(Debug, Default)]
 struct Registry {
     by_id: ArcSwap<BTreeMap<ChannelId, Arc<Channel>>>,
-    /// The newest configuration of each channel that is joined and not served, for its TLS authorities.
+    /// The newest configuration of each channel that this process has joined but does not serve. The TLS clients that
+    /// it names are trusted too.
     unserved: Mutex<BTreeMap<ChannelId, Arc<ChannelConfig>>>,
-    // Serialises changes of `by_id`. Readers never take this lock.
+    // Serialises the adding and removing of channels. Lookups never take this lock.
     change: Mutex<()>,
-    /// Grows whenever a channel comes, goes, or has another configuration.
+    /// A counter that grows whenever a channel is added, removed or reconfigured.
     revision: watch::Sender<u64>,
     /// The first ledger that could not be made durable.
     unsynced: watch::Sender<Option<UnsyncedLedger>>,
     expected: OnceLock<Expected>,
-    /// The audit log and the tracer. Each new channel gets the tracer, and clones of `known` and `room`.
+    /// The audit log and the tracer. Each new channel gets a clone of the tracer.
     recorders: Recorders,
     known: KnownEnvelopes,
     room: AdmissionSwitch,
@@ -110,7 +111,7 @@ pub struct Channel {
     settings: ArcSwapOption<ChannelSettings>,
     tentative: TentativeBlocks,
     traffic: ChannelTraffic,
-    /// The registry's revision counter, which a new configuration raises.
+    /// The counter of changes that all channels of the process share. A new configuration raises it.
     revision: watch::Sender<u64>,
     room: AdmissionSwitch,
     known: KnownEnvelopes,
@@ -125,7 +126,7 @@ pub struct Channel {
     push_pace: LogPace,
 }
 
-/// What a channel can do for clients now.
+/// Whether a channel serves blocks and takes envelopes now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ChannelState {
     /// Blocks are served; envelopes are not taken yet.
@@ -183,8 +184,8 @@ impl Channels {
         Self::from_parts(Recorders::default(), AdmissionSwitch::default())
     }
 
-    /// A registry whose channels use these recorders and this switch for low disk space. Add channels inside a tokio
-    /// runtime.
+    /// An empty registry whose channels use this audit log and tracer, and this switch that pauses admission when the
+    /// disk is nearly full. Add channels inside a tokio runtime, because auditing and tracing start tasks.
     pub fn from_parts(recorders: Recorders, room: AdmissionSwitch) -> io::Result<Self> {
         let registry = Arc::new(Registry { recorders, room, ..Registry::default() });
         let watched = Arc::downgrade(&registry);
@@ -256,7 +257,7 @@ impl Channels {
         })
     }
 
-    /// Takes a channel out and ends its streams. Its files stay.
+    /// Removes a channel from the registry and ends its streams. Its ledger stays on the disk.
     pub fn remove(&self, id: &ChannelId) -> Option<Arc<Channel>> {
         let _change = self.registry.change.lock().unwrap_or_else(PoisonError::into_inner);
         let mut by_id = BTreeMap::clone(&self.registry.by_id.load());
@@ -283,8 +284,7 @@ impl Channels {
         &self.registry.known
     }
 
-    /// The audit log and the tracer. Published constructors get only the `Channels`, and so take the recorders from
-    /// here.
+    /// The audit log and the tracer of this process. The gRPC services and the status report take them from here.
     pub(crate) fn recorders(&self) -> &Recorders {
         &self.registry.recorders
     }
@@ -309,7 +309,8 @@ impl Channels {
         let found = unsynced.wait_for(Option::is_some).await.ok().and_then(|found| found.clone());
         match found {
             Some(found) => found,
-            // The wait cannot fail, because `self` keeps the sender alive.
+            // The wait for a failed ledger cannot itself fail, because the registry keeps the sender of the watch
+            // channel alive.
             None => std::future::pending().await,
         }
     }
@@ -320,9 +321,9 @@ impl Channels {
         self.registry.by_id.load().get(name).cloned()
     }
 
-    /// Sets the test for channels that clients have reason to expect here, such as one that could not be opened. While
-    /// such a channel is missing they get SERVICE_UNAVAILABLE, because they try no other orderer after a 4xx. Only the
-    /// first call counts.
+    /// Sets a predicate for the names of channels that should be served here, such as one whose ledger could not be
+    /// opened. While such a channel is missing, its clients get SERVICE_UNAVAILABLE, because they try no other orderer
+    /// after a 4xx. Only the first call counts.
     pub fn set_expected(&self, is_expected: impl Fn(&str) -> bool + Send + Sync + 'static) {
         drop(self.registry.expected.set(Expected(Box::new(is_expected))));
     }
@@ -340,13 +341,15 @@ impl Channels {
 }
 
 impl Channel {
-    /// The shared settings in force. `None` until the channel belongs to an ordering group.
+    /// The consensus settings under which the channel is ordered, which all its consenters share. `None` until the
+    /// channel belongs to an ordering group.
     #[must_use]
     pub fn settings(&self) -> Option<Arc<ChannelSettings>> {
         self.settings.load_full()
     }
 
-    /// Records the settings of the channel's new group. `named_in` is the config block that named them.
+    /// Records the shared settings of the ordering group that the channel has just joined. `named_in` is the number of
+    /// the config block that set them, or `None` if they come from the local settings file.
     pub fn note_settings(&self, group: &OrderingGroup, named_in: Option<u64>, file: FileSettings<'_>) {
         let settings = Arc::new(ChannelSettings::new(self.id.to_string(), group, named_in, file));
         let before = self.settings.swap(Some(Arc::clone(&settings)));
@@ -367,8 +370,8 @@ impl Channel {
         if self.signers.load().learnt(consenter) == Some(identity) {
             return;
         }
-        // Copy the identity, so that it does not keep its message in memory. An identity that the bound truncates is
-        // invalid, and so counts for nothing.
+        // Copy the identity, so that it does not keep its message in memory. An identity that is truncated to
+        // `SIGNER_BYTES_MAX` is invalid, and so counts for nothing.
         let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
         self.change_signers(|signers| signers.learn(consenter, identity.clone()));
     }
@@ -387,7 +390,7 @@ impl Channel {
         &self.room
     }
 
-    /// The level at which the channel is ordered.
+    /// The level, that is the version of the ordering rules, at which the channel is ordered.
     #[must_use]
     pub const fn level(&self) -> &ChannelLevel {
         &self.level
@@ -432,7 +435,7 @@ impl Channel {
         self.sequence.subscribe()
     }
 
-    /// Blocks that a node of this process has signed and that are not decided yet.
+    /// Blocks that a node of this process has signed ahead of the consensus decision, and that are not decided yet.
     #[must_use]
     pub const fn tentative(&self) -> &TentativeBlocks {
         &self.tentative
@@ -456,7 +459,8 @@ impl Channel {
         &self.known
     }
 
-    /// Which config blocks are known to be in force.
+    /// Which config blocks of the ledger are known to be in force. Deliver sends a block only once its configuration
+    /// is.
     pub(crate) const fn governed(&self) -> &ConfigsInForce {
         &self.governed
     }
@@ -467,7 +471,8 @@ impl Channel {
         &self.traffic
     }
 
-    /// Records in the traces of the block's envelopes that the decision which completes the block is known here.
+    /// Records, in the traces of the envelopes of block `number`, that this process has learnt of the consensus
+    /// decision which completes that block.
     pub fn trace_decided(&self, number: u64) {
         self.trace_block(number, traces::Stage::Decided);
     }
@@ -493,7 +498,8 @@ impl Channel {
         *self.state.borrow()
     }
 
-    /// Subscribes to changes of the channel's state, outages and serving verdict.
+    /// Subscribes to changes of the channel's state, of its outages, and of the verdict on whether this process serves
+    /// it.
     #[must_use]
     pub fn watch_state(&self) -> watch::Receiver<ChannelState> {
         self.state.subscribe()
@@ -525,7 +531,7 @@ fn sync_ledgers(registry: &Registry) {
     for channel in registry.by_id.load().values() {
         match channel.ledger.sync() {
             Ok(()) => {}
-            // This channel's failure to sync has been reported already.
+            // The ledger's failure to sync has been reported already, so do not log it at every interval.
             Err(_) if registry.unsynced.borrow().is_some() && channel.state() == ChannelState::Errored => {}
             Err(error) => {
                 error!(channel = %channel.id, %error, "the ledger cannot be made durable");

@@ -1,4 +1,4 @@
-//! Fabric's rules for the keys and certificates at the edge of this process.
+//! The keys and certificates with which this process signs and recognises its TLS clients, handled by Fabric's rules.
 
 pub mod client_chains;
 pub mod local_msp;

@@ -12,7 +12,8 @@ pub struct Recorders {
     pub(crate) tracer: Option<Tracer>,
 }
 
-/// Ends the audit log and the exporter when it is dropped. The drop blocks the thread while their last records leave.
+/// Ends the audit log and the exporter of traces when it is dropped. The drop blocks the thread briefly, while the last
+/// entries are written and the last traces sent.
 #[derive(Debug)]
 pub struct RecordersGuard {
     _audit: Option<AuditGuard>,

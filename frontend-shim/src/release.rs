@@ -1,4 +1,4 @@
-//! Compatibility with other releases.
+//! The version of this release, and the checks of its compatibility with other releases' processes and data folders.
 
 mod notice;
 mod stamp;

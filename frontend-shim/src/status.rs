@@ -36,12 +36,12 @@ pub struct ChannelReport {
     pub tip: Option<String>,
     /// Sequence of the configuration in force.
     pub config_sequence: u64,
-    /// The first block that could not be read since the process started, and its position.
+    /// The first block that could not be read since the process started, and where it is stored.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub damage: Option<String>,
 }
 
-/// What `/status` answers.
+/// The report that the status socket returns at `/status`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct StatusReport {
     /// Version of this program.
@@ -52,7 +52,7 @@ pub struct StatusReport {
     pub channels: Vec<ChannelReport>,
     /// The counters of clients' connections and requests.
     pub counters: CountersReport,
-    /// What other parts of the process add, under their names.
+    /// Further sections of the report by name, such as `audit` and `traces`, which other parts of the process add.
     #[serde(default)]
     pub sections: BTreeMap<String, serde_json::Value>,
 }
@@ -77,7 +77,8 @@ impl StatusReport {
     }
 }
 
-/// The typed part of the status that a node and a standalone frontend share: what their clients see and do.
+/// The part of the status that a node and a standalone frontend have in common: channels, client counters, audit logs,
+/// shared settings and traces.
 #[derive(Clone, Debug, Default)]
 pub struct ClientSideReport {
     /// Version of this program.
@@ -85,10 +86,10 @@ pub struct ClientSideReport {
     /// Every channel, by name.
     pub channels: Vec<ChannelReport>,
     pub counters: CountersReport,
-    /// Empty if the process has no audit log.
+    /// The state of the two audit logs. Empty if the process keeps none.
     pub audit: Vec<AuditReport>,
     pub settings: Vec<ChannelSettings>,
-    /// None if the process exports no traces.
+    /// The state of the export of traces. `None` if the process exports none.
     pub traces: Option<TraceReport>,
 }
 

@@ -4,8 +4,9 @@
 //! Broadcast stream: OpenTrace -> Table: waits for its block -> a thread: spans -> collector
 //! ```
 //!
-//! A trace is only a record of times until it is exported. It holds a part of one bounded quota all the way, and an
-//! envelope that finds no capacity is not traced. Nobody waits for the collector, and nothing here decides anything.
+//! A trace is only a record of times until it is exported. All traces share one memory quota, and an envelope that
+//! arrives while the quota is used up is not traced. No request waits for the collector, and tracing has no effect on
+//! ordering.
 
 mod collector;
 mod context;
@@ -44,14 +45,15 @@ use self::table::{BlockKey, EnvelopeKey, Table};
 use self::trace::{SPANS_MAX, TRACE_BYTES_MAX, Trace};
 pub(crate) use self::trace::{Stage, Subject, SubjectSlot};
 
-/// Takes the traces of a process. Clones share them.
+/// Records when sampled envelopes pass each stage, from Broadcast to Deliver, until their traces are exported. Clones
+/// share the traces.
 #[derive(Clone, Debug)]
 pub(crate) struct Tracer(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
     sampler: Sampler,
-    /// A permit for each trace.
+    /// Bounds the number of traces in memory. Each trace holds one permit until it is exported.
     quota: Arc<Semaphore>,
     table: Mutex<Table>,
     /// A hasher with a secret key, so that clients cannot make two envelopes collide.
@@ -60,12 +62,12 @@ struct Shared {
     closed: CancellationToken,
 }
 
-/// The section `traces` of the status.
+/// The section `traces` of the status report: how the export to the OpenTelemetry collector is going.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TraceReport {
     /// Spans that the collector has taken since the start.
     pub exported: u64,
-    /// Spans that the collector has not taken, or that found no capacity.
+    /// Spans that were lost, because the collector did not take them or the memory for traces was used up.
     pub dropped: u64,
     /// Why the last export failed.
     pub failure: Option<String>,
@@ -77,8 +79,8 @@ impl TraceReport {
 }
 
 impl Tracer {
-    /// Starts the exporter, if the settings ask for one. Unusable settings are logged, and start nothing: a cluster may
-    /// give them to all its programs.
+    /// Starts the exporter, if the settings ask for one. Unusable settings are logged, and turn traces off without
+    /// failing the start, because a cluster may set the same `OTEL_*` variables for all its programs.
     pub(crate) fn start(settings: &TraceSettings) -> io::Result<Option<(Self, ExporterGuard)>> {
         let Resolved { collector, sampler, resource } = match settings.resolve() {
             Ok(Some(resolved)) => resolved,
@@ -105,23 +107,24 @@ impl Tracer {
         }))
     }
 
-    /// The tracer of a Broadcast call with this metadata.
+    /// The tracer for the envelopes of one Broadcast call. `metadata` may name the client's span as their parent.
     pub(crate) fn of_call(&self, metadata: &HeaderMap) -> CallTracer {
         let parent = Parent::of(metadata);
         CallTracer { tracer: self.clone(), context: parent.as_ref().map(Parent::context), parent }
     }
 
-    /// Notes that a block is decided or delivered. Only the first time counts.
+    /// Records the time at which a block was decided, or delivered to a reader. Only the first time of each counts.
     pub(crate) fn on_block(&self, channel: &ChannelId, number: u64, stage: Stage) {
         let (block, now) = (self.block_key(channel, number), Instant::now());
         self.table().on_block(block, stage, now);
     }
 
-    /// Notes that a block was certified `at` that time. `marks` are those of its envelopes: see
-    /// [`OpenTrace::on_admitted`].
+    /// Records that a block was certified at the time `at`, and links it to the traces of its envelopes. `marks` has
+    /// the bytes that identify each envelope: see [`OpenTrace::on_admitted`].
     pub(crate) fn on_certified(&self, channel: &ChannelId, number: u64, marks: &[impl AsRef<[u8]>], at: Instant) {
         let block = self.block_key(channel, number);
-        // In parts, so that a huge block holds the lock no longer than a usual one.
+        // Process the block's envelopes in chunks, so that a huge block holds the lock on the table of traces no longer
+        // than a usual one.
         for marks in marks.chunks(MARKS_AT_ONCE) {
             let envelopes: Vec<_> = marks.iter().map(|mark| self.envelope_key(channel, mark.as_ref())).collect();
             self.table().on_certified(block, &envelopes, at);
@@ -141,8 +144,8 @@ impl Tracer {
         BlockKey { channel: self.0.hasher.hash_one(channel.as_str()), number }
     }
 
-    /// The table's key for an envelope. Only the length and the end of `mark` are hashed: it ends with a signature,
-    /// which is unique enough.
+    /// The key under which an envelope's trace waits for its block. `mark` is the envelope, or the signature of a
+    /// config update. Only its length and its end are hashed: it ends with a signature, which is unique enough.
     fn envelope_key(&self, channel: &ChannelId, mark: &[u8]) -> EnvelopeKey {
         let end = &mark[mark.len().saturating_sub(MARK_END_BYTES)..];
         EnvelopeKey(self.0.hasher.hash_one((channel.as_str(), mark.len(), end)))
@@ -168,12 +171,12 @@ impl Tracer {
 pub(crate) struct CallTracer {
     tracer: Tracer,
     parent: Option<Parent>,
-    /// The parent in the form that the sampler reads.
+    /// The client's parent span, in the form that OpenTelemetry's sampler reads.
     context: Option<Context>,
 }
 
 impl CallTracer {
-    /// The trace of an envelope that arrives now, if it is sampled and there is capacity.
+    /// The trace of an envelope that arrives now, if it is sampled and the memory for traces is not used up.
     pub(crate) fn begin(&self) -> Option<Box<OpenTrace>> {
         let Self { tracer, parent, context } = self;
         let id = parent.as_ref().map_or_else(|| RandomIdGenerator::default().new_trace_id(), |it| it.trace_id.into());
@@ -189,8 +192,8 @@ impl CallTracer {
     }
 }
 
-/// The trace of an envelope that is not answered yet. Dropping it passes it on, so a client that hangs up leaves one
-/// too.
+/// The trace of an envelope that is not answered yet. Dropping it hands the trace to the tracer for export, so an
+/// envelope is traced even if its client hangs up.
 pub(crate) struct OpenTrace {
     tracer: Tracer,
     /// The trace. `None` only during the drop.
@@ -199,7 +202,8 @@ pub(crate) struct OpenTrace {
 }
 
 impl OpenTrace {
-    /// Records that there is capacity to validate the envelope. Returns the slot for its channel, id and type.
+    /// Records that the validation pool has capacity for the envelope. Returns the slot into which validation puts the
+    /// envelope's channel, transaction id and type.
     pub(crate) fn on_ready(&mut self) -> Option<SubjectSlot> {
         let trace = self.trace.as_mut()?;
         trace.reach(Stage::Ready, Instant::now());

@@ -1,8 +1,8 @@
 //! The time checks on client messages: Fabric's `General.Authentication` (fabric-channel/CONTRACT.md#deliver,
 //! fabric-channel/CONTRACT.md#filters).
 //!
-//! The client side reads the time only through a [`Clock`], so that a test can let a certificate expire between two
-//! blocks.
+//! Broadcast and Deliver read the time only through a [`Clock`], so that a test can let a certificate expire between
+//! two blocks.
 
 use std::fmt;
 use std::sync::Arc;
@@ -104,8 +104,8 @@ impl Moment {
         self.checks_expiry.then(|| self.unix_s())
     }
 
-    /// True if a certificate that is valid through `end_unix_s` has expired. As in Fabric's Deliver, it is still valid
-    /// at exactly that time.
+    /// True if, at this moment, a certificate that is valid through `end_unix_s` has expired. As in Fabric's Deliver,
+    /// it is still valid at exactly `end_unix_s`. Always false if expiry checks are turned off.
     #[must_use]
     pub fn is_after(self, end_unix_s: i64) -> bool {
         let Ok(end) = u64::try_from(end_unix_s) else { return self.checks_expiry };

@@ -1,4 +1,4 @@
-//! A queue of work that is cheaper in batches.
+//! A queue that hands work to the validation threads in batches, because signatures are cheaper to verify together.
 //!
 //! Items are batched only while all workers are busy; an idle worker takes one at once.
 
@@ -11,8 +11,8 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 
 use crate::admission::pool::ValidationPool;
 
-/// A queue of items that a pool's threads process in batches. Clones share the queue. The pool's permits bound its
-/// length.
+/// A queue of items that a pool's threads process in batches. Clones share the queue. Each item holds a share of the
+/// pool's byte quota, which bounds the queue's length.
 pub(crate) struct BatchQueue<I, O> {
     pool: ValidationPool,
     waiting: Arc<Mutex<Waiting<I, O>>>,
@@ -20,13 +20,13 @@ pub(crate) struct BatchQueue<I, O> {
 
 struct Waiting<I, O> {
     items: VecDeque<Item<I, O>>,
-    /// Jobs in the pool that drain the queue, at most one for each thread.
+    /// How many jobs in the thread pool are draining the queue. There is at most one for each thread.
     jobs: usize,
 }
 
 struct Item<I, O> {
     input: I,
-    /// The item's share of the pool's quota, released when the item is done.
+    /// The item's share of the validation pool's byte quota, released when the item is done.
     _permit: OwnedSemaphorePermit,
     done: oneshot::Sender<O>,
 }
@@ -55,7 +55,8 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         Box::pin(async move { result.await.ok() })
     }
 
-    /// Queues an item. Returns whether another job should start, because a thread has none.
+    /// Queues an item. Returns true if the caller must start another job to drain the queue, because the pool has more
+    /// threads than such jobs.
     fn wait(&self, item: Item<I, O>) -> bool {
         let mut waiting = self.lock();
         waiting.items.push_back(item);
@@ -69,21 +70,24 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         pool.spawn(move || {
             run_batch(self.take_batch(), &work);
             if self.has_more() {
-                // Start a new job instead of looping, so that the pool's other jobs get their turn.
+                // After a batch, queue a new job instead of looping, so that the thread pool's other jobs get their
+                // turn.
                 self.start_job(work);
             }
         });
     }
 
-    /// Takes one job's share of the waiting items, at most `BATCH_MAX`. Empty if another job has taken the last item.
+    /// Takes the next batch: the waiting items divided by the number of jobs that drain the queue, at most `BATCH_MAX`.
+    /// Empty if another job has taken the last item.
     fn take_batch(&self) -> Vec<Item<I, O>> {
         let mut waiting = self.lock();
-        // `jobs` includes the calling job, so it is not 0.
+        // The division is safe: the count of jobs includes the calling job, so it is not 0.
         let share = waiting.items.len().div_ceil(waiting.jobs).min(BATCH_MAX);
         waiting.items.drain(..share).collect()
     }
 
-    /// Whether items are waiting. If not, the calling job is counted as ended.
+    /// Whether items are waiting. If none is, the calling job must end, and is taken off the count of jobs that drain
+    /// the queue.
     fn has_more(&self) -> bool {
         let mut waiting = self.lock();
         let has_more = !waiting.items.is_empty();
@@ -110,7 +114,7 @@ fn run_batch<I: Clone, O>(mut items: Vec<Item<I, O>>, work: impl Fn(Vec<I>) -> V
         }
         return;
     }
-    // One item's panic must not lose the others' results, so each is retried alone.
+    // The batch has panicked. Retry each item alone, so that one bad item does not cost the others their results.
     for item in items {
         if let Some(result) = unless_it_panics(|| work(vec![item.input.clone()]).pop()).flatten() {
             item.finish(result);

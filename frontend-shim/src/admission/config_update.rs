@@ -9,8 +9,8 @@
 //! its effect          blocks can be certified after it, and the channel can be changed again
 //! ```
 //!
-//! The texts begin like Fabric's; the rest names the element and the required signers. Fabric makes its maintenance
-//! checks after the final ones, which only changes which of two reasons an administrator sees first.
+//! The error texts begin like Fabric's, and then name the element and the required signers. Fabric makes its
+//! maintenance checks after the final ones, which only changes which of two reasons an administrator sees first.
 
 use std::sync::Arc;
 
@@ -32,12 +32,12 @@ use crate::admission::order::Order;
 use crate::admission::update_refusal::reject_change;
 use crate::channels::{Channel, ChannelLevel};
 
-/// An update that may be ordered.
+/// A configuration update that has passed validation, with the CONFIG envelope that is ordered in its place.
 #[derive(Clone, Debug)]
 pub struct WrappedUpdate {
     /// The config sequence that the update applies to.
     pub sequence: u64,
-    /// The CONFIG envelope, canonical.
+    /// The CONFIG envelope that holds the resulting configuration, in canonical encoding.
     pub config: Bytes,
     /// The CONFIG_UPDATE envelope as its submitter sent it.
     pub update: Envelope,
@@ -58,7 +58,8 @@ impl WrappedUpdate {
     }
 }
 
-/// Validates an update under this configuration and at level 1, and signs the resulting CONFIG envelope.
+/// Validates an update under this configuration, and signs the resulting CONFIG envelope. Assumes level 1 of the
+/// ordering rules and the default shared settings.
 ///
 /// # Errors
 /// The answer for the client.
@@ -72,8 +73,8 @@ pub fn wrap_update(
     wrap_update_with(&ChannelLevel::default(), known, &LogPace::default(), config, update, signer, moment)
 }
 
-/// Validates and wraps an update like [`wrap_update`], but at the channel's level, and with its settings and known
-/// signers.
+/// Validates and wraps an update like [`wrap_update`], but with what is known of this channel: its level of the
+/// ordering rules, its shared settings, and the identities with which its consenters sign blocks.
 pub(crate) fn wrap_update_at(
     channel: &Channel,
     config: &ChannelConfig,
@@ -126,8 +127,8 @@ fn wrap_update_with(
     let authors =
         Authors { signers: &proposed.signers(), changed: proposed.changed(), orderer: Some(&orderer), now_unix_s: now };
     let warnings: Vec<_> = warnings.into_iter().chain(guard::of_authors(config, &next, authors)).collect();
-    // A client can repeat an update until it is in force. Rate-limit by content, so that the repeats do not suppress
-    // the warnings about another update.
+    // A client can repeat an update until it is in force. Rate-limit the logged warnings by their content, so that the
+    // repeats do not suppress the warnings about another update.
     if !warnings.is_empty()
         && let Some(held_back) = pace.due_about((config.sequence(), &warnings))
     {
@@ -165,8 +166,8 @@ fn check_wrapped(config: &ChannelConfig, wrapped: &Bytes, moment: Moment) -> Res
         ));
         Refusal::unavailable(format!("{FINAL_CHECKS}the identity of this orderer {why}, try another one: {reject}"))
     })?;
-    // If the allowlist rejects this orderer's identity, members would refuse the request without an answer. So send the
-    // client to another orderer.
+    // If this orderer's certificate is not of a form that `allowlist` permits, the consenters would refuse the request
+    // without an answer. So send the client to another orderer.
     allowlist::check_config_creator(config, &envelope)
         .map_err(|why| Refusal::unavailable(format!("{FINAL_CHECKS}try another orderer: {why}")))?;
     if wrapped.len() > CONFIG_BLOCK_BYTES_MAX {

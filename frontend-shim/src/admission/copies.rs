@@ -10,16 +10,17 @@ use super::{Admissible, Admitted, ValidationResult, check_ready};
 use crate::channels::known::Known;
 use crate::channels::{Channel, Channels};
 
-/// Admits an envelope that was validated before, after the checks that depend on the time or on this process, or
-/// refuses it because its channel is not ready. Returns `None` if any other check may fail: full validation then words
-/// the refusal.
+/// Admits an envelope that is in the cache of validated envelopes, without verifying its signature again. Refuses it if
+/// its channel is not ready. Returns `None` if the envelope is not cached, its creator has expired or the disk is
+/// nearly full: the caller then runs the full validation, which words any refusal.
 pub(crate) fn admit(channels: &Channels, bytes: &Bytes, timing: &Timing) -> Option<(ValidationResult, EnvelopeDigest)> {
     let known = channels.known().find(bytes)?;
     let envelope = Envelope::decode(bytes.clone()).ok()?;
     let channel = channels.find(envelope.channel_id())?;
     let config = channel.config();
     let digest = known.under(&config)?;
-    // Use only a cached identity. Deserialising one could validate a certificate chain, which only the pool may do.
+    // Look the creator up only in the MSP's cache. Deserialising an identity could validate a certificate chain, which
+    // is slow and may run only on the validation threads.
     let creator = config.msps().cached(&envelope.signature_header().ok()?.creator)?;
     let is_unexpired = |now| now < creator.certificate().not_after_unix_s();
     let is_permitted = channels.room().lack().is_none() && timing.moment().expiry_unix_s().is_none_or(is_unexpired);

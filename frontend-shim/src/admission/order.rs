@@ -1,4 +1,4 @@
-//! The interface through which admitted envelopes reach the cluster.
+//! The interface through which admitted envelopes reach the ordering nodes.
 
 use std::sync::Arc;
 
@@ -12,13 +12,14 @@ use tokio::time::Instant;
 
 /// Submits admitted envelopes to the cluster.
 pub trait Submit: Send + Sync {
-    /// Submits an order. The future completes when enough nodes have stored the order that it cannot be lost, or when
-    /// the submission has failed or reached its deadline. Must not block, and the order must proceed even if the future
-    /// is not polled to its end.
+    /// Submits an envelope for ordering. The future completes when enough nodes have stored the envelope that it cannot
+    /// be lost, or when the submission has failed or reached its deadline. Must not block, and the submission must
+    /// proceed even if the future is not polled to its end.
     fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>>;
 
-    /// Checks that enough of the consenters in `next` are reachable to continue the channel, and has them show that
-    /// their group can decide. Only admission checks this: at ordering, the nodes could come to different answers.
+    /// Checks, before a config update is submitted, that enough consenters of the `next` configuration are reachable to
+    /// continue the channel. If they form a new group, they must also show that it can reach consensus. Only admission
+    /// checks this: during ordering, the nodes could come to different answers.
     fn try_move(
         &self,
         _channel: &ChannelId,
@@ -29,15 +30,16 @@ pub trait Submit: Send + Sync {
     }
 }
 
-/// An order with its channel, deadline and origin.
+/// An admitted envelope that is to be submitted, with its channel, its deadline and the client connection that it came
+/// on.
 #[derive(Debug)]
 pub struct Submission<'a> {
     pub channel: &'a ChannelId,
     pub order: Order,
     /// When the client must be answered.
     pub deadline: Instant,
-    /// The number of the client connection that the envelope came on. A frontend learns which connections send their
-    /// envelopes to the other orderers too.
+    /// The number of the client connection that the envelope came on. By it the frontend learns which clients send
+    /// their envelopes to all orderers, so that only one orderer needs to submit them.
     pub connection: Option<u64>,
     /// The envelope's digest, if admission has computed it.
     pub digest: Option<[u8; 32]>,
@@ -109,10 +111,10 @@ pub enum SubmitError {
     /// This process is shutting down.
     #[error("the ordering service is shutting down")]
     Closed,
-    /// The envelope itself is at fault, with the reason for the client.
+    /// The envelope is invalid, so no orderer would take it. Holds the reason for the client.
     #[error("{0}")]
     Refused(String),
-    /// Whether the update may be ordered depends on nodes that have not answered. It was not submitted.
+    /// Whether a config update may be ordered depends on nodes that have not answered. The update was not submitted.
     #[error("{0}")]
     Undecided(String),
 }

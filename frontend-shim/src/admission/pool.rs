@@ -16,8 +16,8 @@ use crate::limits::{VALIDATION_BYTES_MAX, VALIDATION_LONG_BYTES_MAX, VALIDATION_
 /// A fixed set of validation threads, with a quota in bytes for the messages that they work on. Clones share both.
 #[derive(Clone, Debug)]
 pub(crate) struct ValidationPool {
-    /// The pool's threads. `None` if the system could not start any: envelopes are then validated by the task that
-    /// reads them.
+    /// The validation threads. `None` if the system could not start any: each envelope is then validated by the task
+    /// that reads it from its client.
     threads: Option<Arc<WorkThreads>>,
     quota: Arc<Semaphore>,
     bytes_max: usize,
@@ -47,18 +47,20 @@ impl ValidationPool {
         Self { threads, quota: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// Reserves quota for a message, if it is free now.
+    /// Reserves the pool's byte quota for a message of this size. `None` if too little is free now.
     pub(crate) fn try_acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.quota.clone().try_acquire_many_owned(self.cost(bytes)).ok()
     }
 
-    /// Waits for capacity for a message. Never `None`, since the semaphore is never closed. Do not keep this future
-    /// across a wait for a client: the quota may be granted while it is not polled.
+    /// Waits until the pool's byte quota has room for a message of this size, and reserves it. Never returns `None`,
+    /// since the semaphore is never closed. Do not keep this future while waiting for a client: it may be granted quota
+    /// while it is not polled, which other clients would then lack.
     pub(crate) async fn acquire(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
         self.quota.clone().acquire_many_owned(self.cost(bytes)).await.ok()
     }
 
-    /// The permits that a message of this size needs. A message larger than the whole quota takes all of them.
+    /// How much of the pool's byte quota a message of this size takes. A message larger than the whole quota takes all
+    /// of it.
     fn cost(&self, bytes: usize) -> u32 {
         const { assert!(VALIDATION_BYTES_MAX < VALIDATION_LONG_BYTES_MAX && VALIDATION_LONG_BYTES_MAX <= u32::MAX as usize) };
         bytes.saturating_add(VALIDATION_OVERHEAD_BYTES).min(self.bytes_max) as u32
@@ -77,8 +79,8 @@ impl ValidationPool {
         }
     }
 
-    /// Runs a job on the pool, and releases `permit` when the job is done. The future gives `None` if the job panicked.
-    /// The job runs even if the future is dropped.
+    /// Runs a job on the pool, and releases `permit`, its share of the byte quota, when the job is done. The future
+    /// gives `None` if the job panicked. The job runs even if the future is dropped.
     pub(crate) fn run<T: Send + 'static>(
         &self,
         permit: OwnedSemaphorePermit,
@@ -87,7 +89,7 @@ impl ValidationPool {
         let (done, result) = oneshot::channel();
         self.spawn(move || {
             let _permit = permit;
-            // Sending fails only if the client has disconnected.
+            // Sending the result fails only if the client has disconnected, and then nobody needs it.
             let _ = done.send(job());
         });
         Box::pin(async move { result.await.ok() })

@@ -1,7 +1,7 @@
 //! Recognises an update that is refused only because it is in force already.
 //!
-//! A client that has got SERVICE_UNAVAILABLE sends its update again. If the first copy was ordered after all, the second
-//! fails the check of versions. BAD_REQUEST would tell the client that its change has not been made.
+//! A client that has got SERVICE_UNAVAILABLE sends its update again. If the first copy was ordered after all, the
+//! second fails the check of versions. BAD_REQUEST would tell the client that its change has not been made.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ use crate::channels::recent_updates::UpdateDigests;
 /// changed the same elements. May read files.
 ///
 /// # Errors
-/// The answer for the client.
+/// The refusal to send to the client.
 pub(super) fn check_in_force(
     channel: &Channel,
     config: &ChannelConfig,
@@ -50,8 +50,8 @@ pub(super) fn check_in_force(
     }
 }
 
-/// Whether every element that the update changes has, in the configuration, the version and content that the update
-/// wrote.
+/// Whether the configuration shows all of an update's changes: every element that the update changes has the version
+/// and the content that the update wrote.
 fn is_reflected(config: &ChannelConfig, update: &Envelope) -> bool {
     bounds::check_update(config.bundle(), update.data()).is_ok()
         && SignedUpdate::read(update.bytes()).is_ok_and(|update| {
@@ -59,8 +59,8 @@ fn is_reflected(config: &ChannelConfig, update: &Envelope) -> bool {
         })
 }
 
-/// Whether `present` has every change that `written` makes. An update changes the elements of its write set that its
-/// read set lacks, or has with another version.
+/// Whether the config group `present` has every change that an update's write set, `written`, makes to it. An update
+/// changes the elements of its write set that its read set lacks, or has with another version.
 fn is_group_reflected(written: &Group, read: Option<&Group>, present: Option<&Group>) -> bool {
     let Some(present) = present else { return false };
     let is_subgroup_reflected = |(name, group): (&String, &Group)| {
@@ -74,7 +74,8 @@ fn is_group_reflected(written: &Group, read: Option<&Group>, present: Option<&Gr
         && written.groups.iter().all(is_subgroup_reflected)
 }
 
-/// Whether `present` has every changed element of `written`. `parts` gives the version and the content of an element.
+/// Whether `present` has every config value or policy that an update's write set, `written`, changes. `parts` gives the
+/// version and the content of such an element.
 fn are_reflected<E, C: PartialEq>(
     written: &BTreeMap<String, E>,
     read: Option<&BTreeMap<String, E>>,

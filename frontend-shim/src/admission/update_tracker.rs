@@ -1,8 +1,8 @@
 //! Submits a configuration update, and follows it until its client can be told the outcome.
 //!
 //! A CONFIG envelope applies to exactly one config sequence. If another configuration comes into force first, the nodes
-//! skip the envelope although they have stored it. So SUCCESS waits for the config block. An update that was overtaken is
-//! validated under the new configuration, and then wrapped again or refused
+//! skip the envelope although they have stored it. So SUCCESS waits for the config block. An update that was overtaken
+//! is validated under the new configuration, and then wrapped again or refused
 //! (fabric-channel/CONTRACT.md#validation-at-ordering).
 //!
 //! Nothing is submitted after the answer. A client that is told of an unknown outcome sends its update again, see
@@ -24,7 +24,8 @@ use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};
 
-/// Submits wrapped updates and tracks them. Clones share the memory quota.
+/// Submits configuration updates and follows each until its outcome is known. Clones share the byte quota for the
+/// updates in progress.
 #[derive(Clone)]
 pub(crate) struct UpdateTracker {
     submit: Arc<dyn Submit>,
@@ -41,7 +42,7 @@ struct Tracked {
     update: WrappedUpdate,
 }
 
-/// What has become of an update, now that the configuration that it was wrapped for has been replaced.
+/// What has become of a submitted update, once the configuration that it was validated against has been replaced.
 enum UpdateOutcome {
     /// The config block with this number holds the update.
     InForce(u64),
@@ -58,7 +59,8 @@ impl UpdateTracker {
         Self { submit, quota: Arc::new(Semaphore::new(UPDATES_BYTES_MAX)) }
     }
 
-    /// Submits an update, even if the future is not polled. The future succeeds once a decided block holds the update.
+    /// Submits an update, even if the future is not polled. The future succeeds once a decided config block holds the
+    /// update.
     pub(crate) fn submit(
         &self,
         channel: Arc<Channel>,
@@ -67,8 +69,8 @@ impl UpdateTracker {
         timing: Timing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        // The update and its CONFIG envelope are both kept, so both are charged. No update exceeds the whole quota:
-        // nothing above 4 MiB is wrapped.
+        // Charge the byte quota for the update and for its CONFIG envelope, because both stay in memory. No update
+        // exceeds the whole quota: admission refuses those above 4 MiB.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are in progress, try again later";
@@ -91,7 +93,8 @@ impl Tracked {
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {
         self.submit_and_wait().await?;
         loop {
-            // Read the state before the ledger, so that the last look at a closed channel sees all its blocks.
+            // Read whether the channel is closed before reading its ledger. If it is closed, the search for the update
+            // then sees all its blocks.
             let is_closed = self.channel.state() == ChannelState::Closed;
             let tracked = self.clone();
             match tokio::task::spawn_blocking(move || tracked.outcome()).await.map_err(|_| unknown_outcome())? {
@@ -120,15 +123,16 @@ impl Tracked {
             () = self.wait_for_change() => return Ok(()),
             Err(error) = self.submit() => error,
         };
-        // The submission may have failed because of a new configuration that reaches this process a moment later.
+        // The submission may have failed because another configuration came into force. Wait a moment for that
+        // configuration to reach this process before reporting the failure.
         timeout(CONFIG_CHANGE_WAIT, self.wait_for_change()).await.map_err(|_| match error {
             SubmitError::TimedOut | SubmitError::Closed => unknown_outcome(),
             error => reject_submitted(&self.channel, error),
         })
     }
 
-    /// Submits the update. An update that changes the consenters first gets a trial, so that a channel moves only to a
-    /// group that can decide.
+    /// Submits the update. If it changes the consenters, they are tested first, so that a channel moves only to a group
+    /// that can reach consensus.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
         if let Some(next) = &self.update.config_to_probe {
@@ -160,7 +164,8 @@ impl Tracked {
         let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else {
             return UpdateOutcome::Unknown;
         };
-        // Match by the content of the change, because another frontend may have wrapped the same update.
+        // Look for the update in the new config blocks by the content of its change, because another frontend may have
+        // wrapped the same update in another CONFIG envelope.
         if let Some(applied) = recent.iter().find(|it| it.sequence >= first_new && it.is_same_change(&digests)) {
             return UpdateOutcome::InForce(applied.block);
         }

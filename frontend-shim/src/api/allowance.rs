@@ -1,7 +1,8 @@
 //! A quota that all clients share, of which one host may take half.
 //!
-//! So no host can starve the others. Half is far above what one gateway or one network behind a proxy needs. Clients on
-//! Unix sockets are local and have no bound of their own.
+//! Such quotas bound connections, streams and the memory for messages. The limit of a half keeps one host from starving
+//! the others, and is far above what one gateway or one network behind a proxy needs. Clients on Unix sockets are
+//! local, so only the total applies to them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -16,7 +17,8 @@ pub(crate) enum Host {
 }
 
 impl Host {
-    /// Parses the address that a listener gives for its client.
+    /// Finds the host in a client's address, such as `10.0.0.1:4711`. Any text that is not an IP address with a port
+    /// means a local client.
     pub(crate) fn of(address: &str) -> Self {
         match address.parse::<SocketAddr>().map(|address| address.ip().to_canonical()) {
             Ok(IpAddr::V6(ip)) => Self::At(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
@@ -46,7 +48,7 @@ pub(crate) struct Share {
     amount: usize,
 }
 
-/// Which bound is reached: the total, or that of one host.
+/// Which limit of a shared quota is reached: the total, or the half that one host may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LimitReached {
     OfAll,
@@ -73,7 +75,7 @@ impl SharedQuota {
         Ok(Share { allowance: Arc::clone(self), host, amount })
     }
 
-    /// The limit that this kind of shortage refers to: the total, or one host's part.
+    /// The size of the limit that was reached: the whole quota, or half of it for a host with an IP address.
     pub(crate) const fn bound(&self, lack: LimitReached) -> usize {
         match lack {
             LimitReached::OfAll | LimitReached::OfHost(Host::Here) => self.total_max,
@@ -88,15 +90,15 @@ impl SharedQuota {
 }
 
 impl Share {
-    /// Whether this share belongs to `allowance` and counts towards the limit that was reached, so that releasing it
-    /// would help.
+    /// Whether this share was taken from the quota `allowance` and counts towards the limit that was reached, so that
+    /// releasing it would help.
     pub(crate) fn is_blocking(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) -> bool {
         Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
     }
 }
 
 impl LimitReached {
-    /// Whether this host's shares count towards the limit that was reached.
+    /// Whether what this host holds of the quota counts towards the limit that was reached.
     pub(crate) fn concerns(self, host: Host) -> bool {
         self == Self::OfAll || self == Self::OfHost(host)
     }

@@ -57,7 +57,8 @@ use crate::limits::{BROADCAST_OUTSTANDING_MAX, UPDATE_DECISION_WAIT, VALIDATION_
 use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
 
-/// The parts of the process that a Broadcast stream works with. Clones share them.
+/// Serves Broadcast streams: validates their envelopes, submits them for ordering, and answers. Clones share the
+/// validation threads and the queues.
 #[derive(Clone)]
 pub struct BroadcastHandler {
     channels: Channels,
@@ -71,11 +72,12 @@ pub struct BroadcastHandler {
     updates: UpdateTracker,
     timing: Timing,
     refusals: Arc<RefusalLog>,
-    /// The address of the connection that this clone serves.
+    /// The client's address, for log lines. Each connection has its own clone of the handler.
     client: Arc<str>,
 }
 
-/// A validation pool with one handler's queue. All envelopes in a queue are validated by the same rules.
+/// A pool of validation threads, with the queue through which one handler feeds it. All envelopes in a queue are
+/// validated with the same signer and clock.
 #[derive(Clone)]
 struct Lane {
     pool: ValidationPool,
@@ -124,8 +126,8 @@ impl BroadcastHandler {
         self.with_own_queue()
     }
 
-    /// Gives the handler new validation queues. Changed rules need that, because a whole batch is validated by one set
-    /// of rules.
+    /// Gives the handler validation queues of its own. This is needed after a change of its signer, clock or expiry
+    /// checks, because a whole batch of envelopes is validated with one handler's settings.
     fn with_own_queue(mut self) -> Self {
         (self.ordinary, self.long) = (self.ordinary.pool.into(), self.long.pool.into());
         self
@@ -145,8 +147,8 @@ impl BroadcastHandler {
         Arc::new(self.clone()).answer_received(envelopes, Authorisation::default())
     }
 
-    /// Answers the envelopes of one stream of a client connection. `authorisation` records when the connection's first
-    /// envelope is accepted.
+    /// Answers the envelopes of one stream of a client connection. `authorisation` records that an envelope of the
+    /// connection was accepted, which protects the connection from eviction.
     pub(crate) fn answer_received<R, E>(self: Arc<Self>, envelopes: R, authorisation: Authorisation) -> Answers<R, E> {
         Answers {
             handler: self,
@@ -165,7 +167,7 @@ impl BroadcastHandler {
         if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
-    /// Refuses an envelope that was too long to be read, in the words of the size filter.
+    /// Refuses an envelope that was too long to be read, with the error text of Fabric's size filter.
     fn refuse_length(&self, bytes: usize, bytes_max: usize, mut trace: Traced) -> BoxFuture<'static, Validated> {
         let info = format!("message payload is {bytes} bytes and exceeds maximum allowed {bytes_max} bytes");
         trace.as_deref_mut().and_then(OpenTrace::on_ready);
@@ -179,9 +181,9 @@ impl BroadcastHandler {
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
 
-    /// Validates an envelope as soon as the pool has capacity. At `deadline` the envelope is refused as overloaded,
-    /// while its client can still try another orderer. The envelope holds its share of the message quota while it
-    /// waits.
+    /// Validates an envelope as soon as the validation pool has capacity. At `deadline` the envelope is refused as
+    /// overloaded, while its client can still try another orderer. The envelope holds its share of the memory quota for
+    /// incoming messages while it waits.
     fn validate_when_capacity_frees(
         &self,
         bytes: Bytes,
@@ -200,7 +202,8 @@ impl BroadcastHandler {
         }))
     }
 
-    /// Validates an envelope, even if the future is not polled.
+    /// Starts the validation of an envelope, which proceeds even if the future is not polled. `permit` is the
+    /// envelope's share of the validation pool's byte quota.
     fn validate(
         &self,
         permit: OwnedSemaphorePermit,
@@ -209,10 +212,12 @@ impl BroadcastHandler {
         mut trace: Traced,
     ) -> BoxFuture<'static, Validated> {
         let (began, subject) = (Instant::now(), trace.as_deref_mut().and_then(OpenTrace::on_ready));
-        // Admitting a copy of an already validated envelope in this task costs less than the trip to the pool.
+        // Look a short envelope up in the cache of validated envelopes right here. Admitting a cached one costs less
+        // than handing it to a validation thread.
         let is_short = subject.is_none() && bytes.len() <= COPY_IN_TASK_BYTES_MAX;
         let copy = is_short.then(|| copies::admit(&self.channels, &bytes, &self.timing)).flatten();
-        // Leave refusals to the pool: logging one may need a signature verification.
+        // Use the cached result only if it admits the envelope. Leave refusals to the validation threads, because
+        // logging one may need a signature verification.
         let validating = match copy.filter(|(validation, _)| validation.verdict.is_ok()) {
             Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
@@ -267,8 +272,9 @@ impl BroadcastHandler {
     ) -> BoxFuture<'static, Result<(), Refusal>> {
         let order = match (admitted.what, &self.signer) {
             (Admissible::Update(update), Some((signer, _))) => {
-                // A change of consenters gets extra time for its trial. The trial's refusal names the remedy, so the
-                // client must get that refusal instead of a timeout.
+                // An update that changes the consenters gets extra time, because the new consenters are tested first.
+                // If they fail the test, the refusal names the remedy, so the client must get that refusal instead of a
+                // timeout.
                 let trial = if update.config_to_probe.is_some() { trial::TIME_MAX } else { Duration::ZERO };
                 let deadline = deadline + trial + UPDATE_DECISION_WAIT;
                 return self.updates.submit(admitted.channel, *update, signer.clone(), self.timing.clone(), deadline);
@@ -303,7 +309,7 @@ struct Validated {
     digest: Option<EnvelopeDigest>,
 }
 
-/// The final result for an envelope.
+/// The result with which an envelope's client is answered, and what the metrics and the audit log need to record it.
 struct Outcome {
     result: Result<(), Refusal>,
     telemetry: Telemetry,
@@ -313,7 +319,8 @@ struct Outcome {
     is_new_update: bool,
 }
 
-/// A task that waits for pool capacity for an envelope, and then returns the future of its validation.
+/// A task that waits until the validation pool has capacity for an envelope, and then returns the future of its
+/// validation.
 type AwaitingCapacity = AbortOnDropHandle<Option<BoxFuture<'static, Validated>>>;
 
 /// The answers of one Broadcast stream.
@@ -326,11 +333,13 @@ pub struct Answers<R, E> {
     tracer: Option<CallTracer>,
     /// The client's envelopes. `None` once nothing more is read.
     envelopes: Option<R>,
-    /// The task that waits for pool capacity for the last envelope read. The stream is not read meanwhile.
+    /// The task that waits until the validation pool has capacity for the last envelope read. The client's stream is
+    /// not read meanwhile.
     awaiting_capacity: Option<AwaitingCapacity>,
     /// The envelopes in validation, in order of arrival.
     validated: InOrder<Validated>,
-    /// The submitted envelopes, then any refusal that ends the stream.
+    /// The pending results of the submitted envelopes, in order of arrival. The last may be a refusal, which ends the
+    /// stream.
     waiting: InOrder<Outcome>,
     /// The error with which the client's stream broke. It is passed on after the last answer.
     broken: VecDeque<E>,
@@ -356,8 +365,8 @@ where
     R: Stream<Item = Result<M, E>> + Unpin,
     M: Into<Received>,
 {
-    /// Reads the envelopes that have arrived and starts their validation, until the pool is full or too many are
-    /// unanswered.
+    /// Reads the envelopes that have arrived and starts their validation, until the validation pool is full or too many
+    /// envelopes are unanswered.
     fn read(&mut self, cx: &mut Context<'_>) {
         while self.poll_capacity(cx).is_ready() && self.validated.len() + self.waiting.len() < BROADCAST_OUTSTANDING_MAX
         {
@@ -381,12 +390,12 @@ where
         }
     }
 
-    /// Ready when no envelope waits for capacity any more.
+    /// Ready when no envelope of this stream waits for capacity in the validation pool.
     fn poll_capacity(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if let Some(awaiting_capacity) = &mut self.awaiting_capacity {
             match std::task::ready!(awaiting_capacity.poll_unpin(cx)) {
                 Ok(Some(validating)) => self.validated.push_back(validating),
-                // The task fails only when the tokio runtime is shutting down.
+                // The task that waits for validation capacity fails only when the tokio runtime is shutting down.
                 _ => self.stop_reading(),
             }
             self.awaiting_capacity = None;
@@ -417,8 +426,8 @@ where
             let is_new_update = matches!(verdict, Ok((Admitted { what: Admissible::Update(_), .. }, _)));
             let call = entry.and_then(|entry| self.begin_call(*entry, is_new_update));
             // Check again that the channel is ready, because a client that reads no answers can delay its submission at
-            // will. By then the channel's name may stand for another chain, in which the nodes would take the envelope
-            // as admitted.
+            // will. By then the channel may have been removed and its name reused for a new chain, whose nodes would
+            // take the envelope as admitted.
             let is_still_ready = |Admitted { channel, what }: &Admitted| check_ready(channel, what.is_update());
             match verdict.and_then(|valid| is_still_ready(&valid.0).map(|()| valid)) {
                 Ok((admitted, deadline)) => {
@@ -504,10 +513,10 @@ where
 }
 
 /// The longest envelope that the stream's own task looks up in the cache of validated envelopes. Longer ones go to the
-/// pool.
+/// validation threads.
 const COPY_IN_TASK_BYTES_MAX: usize = 64 << 10;
 
-/// `BroadcastResponse{status: SUCCESS}`.
+/// The protobuf encoding of a `BroadcastResponse` with the status SUCCESS.
 const SUCCESS: &[u8] = &[0x08, 0xc8, 0x01];
 
 #[cfg(test)]

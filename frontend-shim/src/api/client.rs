@@ -1,7 +1,7 @@
-//! A client of the gRPC surface that works on encoded messages.
-//! Our own tools and tests use it.
+//! A gRPC client of Broadcast, Deliver and the health service that works on encoded messages. Our own tools and tests
+//! use it.
 //!
-//! The counterpart of [`crate::api::service`]. It neither signs nor verifies.
+//! It is the counterpart of [`crate::api::service`], and neither signs nor verifies.
 
 use bytes::{Buf, BufMut, Bytes};
 use fabric_proto::orderer::{BroadcastResponse, DeliverResponse};
@@ -156,14 +156,15 @@ impl Decoder for RawDecoder {
         if len > COPIED_BYTES_MAX {
             return Ok(Some(buffer.copy_to_bytes(len)));
         }
-        // A small message must not keep the whole receive buffer alive while it waits to be ordered.
+        // Copy a small message out of the receive buffer, or the message would keep that whole buffer in memory.
         let mut copy = vec![0; len];
         buffer.copy_to_slice(&mut copy);
         Ok(Some(copy.into()))
     }
 }
 
-/// What a stream allocates before anything arrives: there are many streams, and most receive little.
+/// The size of a stream's receive buffer before anything arrives. It is small because there are many streams, and most
+/// receive little.
 const FIRST_BUFFER_BYTES: usize = 256;
 /// The encoded bytes after which the codec yields to other tasks. This is tonic's default.
 const YIELD_BYTES: usize = 32 * 1024;

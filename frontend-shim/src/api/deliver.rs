@@ -7,7 +7,8 @@
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
 //!
-//! A process that knows that it lacks blocks answers 503 in the place of a request's 403 or 404.
+//! A process that knows that it lacks blocks answers 503 instead of 403 or 404, so that the client tries another
+//! orderer.
 //!
 //! Only certified blocks are served. A stream takes the next block when the earlier ones are written to the connection,
 //! so a client that does not read costs one block and delays no other. Later requests are not read while a range is
@@ -46,7 +47,7 @@ use crate::api::stream_limits::{PoolSlot, Pools};
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedRequest, Counters, Pool, TrafficTarget};
 
-/// The parts of the process that a Deliver stream works with. Clones share them.
+/// Serves Deliver streams: checks their requests and sends the blocks. Clones share the channels, counters and limits.
 #[derive(Clone, Debug)]
 pub struct DeliverHandler {
     channels: Channels,
@@ -54,8 +55,8 @@ pub struct DeliverHandler {
     pool: ValidationPool,
     timing: Timing,
     refusals: Arc<RefusalLog>,
-    /// The longest message that may be sent. The transport enforces it, but only this handler knows the channel to name
-    /// in the log.
+    /// The longest gRPC message that may be sent. The transport enforces this limit. The handler has a copy only to log
+    /// which channel has a block that exceeds it.
     pub(super) send_bytes_max: usize,
     pub(super) pools: Pools,
 }
@@ -143,7 +144,7 @@ impl DeliverHandler {
     }
 
     /// Runs all checks that precede a request's first block. Returns the range to serve, and the stream's slot under
-    /// the operator's limits.
+    /// the limits in `General.Limits.Concurrency`.
     async fn check(
         &self,
         request: Received,
@@ -190,7 +191,7 @@ impl DeliverHandler {
 pub(crate) enum BlockChunking {
     /// Every item of the stream is a whole gRPC message.
     Whole,
-    /// A large block is yielded in pieces while the streams together hold too much memory.
+    /// A large block is read and yielded in pieces whenever the blocks that all streams hold take too much memory.
     PiecesUnderPressure,
 }
 
@@ -202,7 +203,8 @@ struct Session<R> {
     chunking: BlockChunking,
     /// The client's requests. `None` once the stream is to end.
     requests: Option<R>,
-    /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
+    /// The stream's slot under the operator's limits on concurrent streams. Streams that wait for a request, that send
+    /// blocks, that send headers and that serve consenters each have their own limit.
     place: Option<PoolSlot>,
     range: Option<BlockRange>,
     /// The unsent part of a block that is being sent in pieces.
@@ -272,14 +274,15 @@ impl<R> Session<R> {
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(mut block) = self.block.take() else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || block.next_piece().map(|piece| (piece, block))).await;
-        // The blocking task fails only when the tokio runtime is shutting down, or by a panic.
+        // The task that reads the block fails only by a panic, or when the tokio runtime is shutting down.
         let Ok(read) = read else { return Ok(None) };
         let (piece, block) = read?;
         self.block = piece.is_some().then_some(block);
         Ok(piece)
     }
 
-    /// Ends the range, and returns the gRPC message with this status. Any status but SUCCESS ends the stream too.
+    /// Ends the present range of blocks, and returns the gRPC message with this status. Any status but SUCCESS ends the
+    /// stream too.
     fn send_status(&mut self, status: Status) -> Bytes {
         (self.range, self.place) = (None, None);
         if status != Status::Success {

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until};
 
-/// The handshakes of one listener. They end when this is dropped.
+/// The TLS handshakes in progress at one listener. They are aborted when this is dropped.
 #[derive(Debug, Default)]
 pub(crate) struct Handshakes {
     tasks: JoinSet<()>,
@@ -48,7 +48,7 @@ impl Handshakes {
 /// The most handshakes in progress. Even when all clients of a large network reconnect there are far fewer, because
 /// each takes only milliseconds.
 const HANDSHAKES_MAX: usize = 1_000;
-/// How long a handshake is safe from being aborted.
+/// How long a TLS handshake may run before it can be aborted to make room for a new one.
 const HANDSHAKE_GRACE: Duration = Duration::from_secs(1);
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! The one check that every reader of blocks passes, at Deliver and in a frontend's session with a node.
+//! The check of the `Readers` policy that every reader of blocks passes, whether it is a Deliver client or a frontend
+//! that gets blocks from a node.
 
 use fabric_channel::filters::{self, ReaderReject};
 use fabric_channel::{ChannelConfig, SignedData};

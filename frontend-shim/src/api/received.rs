@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::api::allowance::Share;
 
-/// One message of a stream.
+/// One gRPC message that a client has sent on a stream.
 #[derive(Debug)]
 pub enum Received {
     /// The complete message, with its share of the memory quota.
@@ -21,7 +21,7 @@ pub enum Received {
     },
 }
 
-/// A message's share of the memory for messages in flight, released on drop.
+/// A client message's share of the memory quota for messages that are not validated yet. It is released on drop.
 #[derive(Debug, Default)]
 pub struct InFlightShare {
     _share: Option<Share>,
@@ -33,15 +33,15 @@ impl From<Share> for InFlightShare {
     }
 }
 
-/// Whether a channel's policy has accepted any message of a connection. Until then the connection is unauthorised.
-/// Clones share it.
+/// Whether a channel's policy has accepted any message of a client connection. Until then the connection counts as
+/// unauthorised, and may be evicted to make room for others. Clones share the flag.
 #[derive(Clone, Debug)]
 pub(crate) struct Authorisation {
     is_accepted: Arc<AtomicBool>,
     connection: u64,
 }
 
-/// The state of a new connection, which gets the next connection number.
+/// The state of a new client connection: unauthorised, and with the next unused connection number.
 impl Default for Authorisation {
     fn default() -> Self {
         static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
@@ -50,7 +50,7 @@ impl Default for Authorisation {
 }
 
 impl Authorisation {
-    /// The connection's number in this process.
+    /// The number that identifies the client connection within this process.
     pub(crate) const fn connection(&self) -> u64 {
         self.connection
     }

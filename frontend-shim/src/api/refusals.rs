@@ -11,8 +11,8 @@ use tracing::Level;
 
 use crate::channels::Channels;
 
-/// Logs the refusals of one service. Each kind of status has its own rate limit, so that a frequent kind hides no
-/// other.
+/// Logs the refusals of Broadcast or of Deliver. FORBIDDEN, SERVICE_UNAVAILABLE and the remaining statuses each have
+/// their own rate limit, so that a frequent kind hides no other.
 #[derive(Debug, Default)]
 pub(super) struct RefusalLog {
     forbidden: LogPace,

@@ -3,12 +3,11 @@
 //! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (fabric-channel/CONTRACT.md#services,
 //! fabric-channel/CONTRACT.md#transport).
 //!
-//! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
-//! client signed; the memory for all of them is bounded.
-//! Answers are framed here and not by a codec: a codec copies every message into a buffer of its
-//! stream, while a block must leave as the one buffer that all streams share. Connections are served by hyper with
-//! limits of our own: very many streams, windows for large envelopes, no penalty for cancelled streams or frequent
-//! pings.
+//! A request's body is split into messages, which are not decoded here, so an envelope keeps the bytes that its client
+//! signed. The memory for all messages is bounded. Answers are framed here and not by a tonic codec: a codec copies
+//! every message into a buffer of its stream, while a block must leave as the one buffer that all streams share.
+//! Connections are served by hyper with limits of our own: very many streams, flow-control windows that fit large
+//! envelopes, and no penalty for cancelled streams or frequent pings.
 
 mod connection;
 mod connections;
@@ -64,7 +63,7 @@ use crate::limits::{
 };
 use crate::recorders::Recorders;
 
-/// The gRPC services of a process; clones share everything.
+/// The Broadcast, Deliver and health services of a process. Clones share all state and limits.
 #[derive(Clone)]
 pub struct Service {
     channels: Channels,
@@ -73,7 +72,7 @@ pub struct Service {
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// The memory for messages in flight.
+    /// The memory quotas for client messages that are still arriving or wait for validation.
     messages: Arc<MessageQuotas>,
     transport: TransportLimits,
     pools: Pools,
@@ -103,8 +102,8 @@ impl ServiceLimits {
     #[must_use]
     pub fn for_connections(connections_max: usize) -> Self {
         let open_max = descriptors::connections(connections_max);
-        // Keep a sixteenth of the connections in reserve, for new clients that wait while an idle connection is
-        // evicted.
+        // Keep a sixteenth of the allowed connections in reserve. New clients use them while they wait for an idle
+        // connection to be evicted.
         Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
     }
 }
@@ -173,7 +172,7 @@ impl Service {
         self
     }
 
-    /// Limits the rate of clients that show a certificate. Their connections identify them, see
+    /// Limits the rate of clients that show a certificate. A client is identified by its connection's
     /// [`ClientConnection::throttled_as`].
     #[must_use]
     pub fn throttling(mut self, throttling: Throttling) -> Self {
@@ -189,8 +188,8 @@ impl Service {
         self
     }
 
-    /// Sets the client of the connection that this clone serves. The audit log names that caller for its updates,
-    /// instead of only its address.
+    /// Sets the client of the connection that this clone of the service serves. The audit log describes the sender of a
+    /// config update by this [`Caller`], instead of only by its address.
     #[must_use]
     pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
         self.caller = self.recorders.audit.as_ref().map(|_| Arc::new(caller()));
@@ -202,7 +201,7 @@ impl Service {
         let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
         let answer = self.broadcast.answer(envelopes).next().await;
         let response = answer.and_then(Result::ok).and_then(|encoded| BroadcastResponse::decode(encoded).ok());
-        // The handler answers every envelope unless the runtime has stopped.
+        // The Broadcast handler answers every envelope, so an answer is missing only if the tokio runtime has stopped.
         response.unwrap_or_else(|| BroadcastResponse {
             status: Status::ServiceUnavailable.into(),
             info: "this node is stopping".to_owned(),
@@ -232,8 +231,8 @@ impl Service {
         }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
-            // Count the refusal as a rejection by the stream's pool, so that the alerts that Fabric recommends cover
-            // the process's limit on streams too.
+            // The process has reached its limit on all streams. Count the refusal in the metric for Fabric's limits on
+            // concurrency too, so that the alerts that Fabric recommends fire.
             if let Some(pool) = Pool::first_of(method) {
                 self.counters.pool(pool).on_rejected();
             }
@@ -334,7 +333,7 @@ fn stream_response(
     mut call: CountedCall,
     deadline: Deadline,
 ) -> Response {
-    // The first status ends the stream: an error from inside, or the final one.
+    // End the response at the first gRPC status, whether that is an error of the handler or the call's final status.
     let frames = deadline.end(messages).scan(false, move |is_over, item| {
         let _open = &stream;
         if *is_over {
@@ -368,5 +367,5 @@ pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
 /// the headers.
 const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
 const GRPC: &str = "application/grpc";
-/// Answers are joined into one piece for the connection until it has this size.
+/// Broadcast answers that are ready together are joined into one buffer until it has this size.
 const COALESCED_BYTES_MAX: usize = 2048;

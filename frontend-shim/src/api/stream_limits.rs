@@ -1,7 +1,7 @@
 //! The operator's limits on the number of streams: Fabric's `General.MaxConcurrentStreams` and `General.Limits`.
 //!
-//! Fabric needs them to bound its memory, and so has defaults for them. Here the memory of streams is bounded in bytes
-//! (see [`crate::limits`]), so a limit applies only if the operator sets it.
+//! Fabric needs these limits to bound its memory, and so has defaults for them. Here the memory of streams is bounded
+//! in bytes (see [`crate::limits`]), so a limit applies only if the operator sets it.
 
 use std::num::NonZeroU32;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -25,7 +25,8 @@ pub struct StreamLimits {
     pub deliver_blocks: Option<NonZeroU32>,
     /// The most Deliver streams that serve headers.
     pub deliver_headers: Option<NonZeroU32>,
-    /// The most Deliver streams that serve a consenter. It also limits the reserve [`Pool::ConsenterWaiting`].
+    /// The most Deliver streams that serve a consenter. The same number limits [`Pool::ConsenterWaiting`], the slots
+    /// that are reserved for consenters' streams which wait for a request.
     pub replication: Option<NonZeroU32>,
     /// The most Broadcast streams that wait for their first envelope.
     pub broadcast_waiting: Option<NonZeroU32>,
@@ -35,21 +36,24 @@ pub struct StreamLimits {
     pub seek_timeout: Option<Duration>,
 }
 
-/// Enforces the stream limits by handing out slots in pools. Clones share the counts.
+/// Enforces the operator's limits on streams. Each kind of stream has a [`Pool`] of slots, and a stream holds one slot.
+/// Clones share the counts.
 #[derive(Clone, Debug)]
 pub(crate) struct Pools {
     pub(crate) limits: StreamLimits,
     counters: Arc<Counters>,
 }
 
-/// A stream's slot in a pool, released on drop. It holds nothing if the pool has no limit.
+/// A stream's slot under the limit for its kind of stream, released on drop. It holds nothing if that kind has no
+/// limit.
 #[derive(Debug)]
 pub(crate) struct PoolSlot(Option<(Arc<Counters>, Pool)>);
 
-/// The slot of a Broadcast stream, which is held until the last answer. `None` if no limit applies to Broadcast.
+/// A Broadcast stream's slot under the operator's limits on streams, which is held until the last answer. `None` if no
+/// limit applies to Broadcast.
 pub(crate) type BroadcastSlot = Option<Arc<Mutex<PoolSlot>>>;
 
-/// A pool has no slot left for a stream. The text is Fabric's.
+/// The limit for a kind of stream is reached. The error text is Fabric's.
 #[derive(Debug, thiserror::Error)]
 #[error("too many {} {} streams, exceeding concurrency limit ({limit})", .pool.service(), .pool.label())]
 pub(crate) struct PoolFull {
@@ -62,13 +66,13 @@ impl Pools {
         Self { limits: StreamLimits::default(), counters }
     }
 
-    /// Takes a slot in a pool. If the pool is full, counts and logs the rejection.
+    /// Takes a slot under the limit for this kind of stream. If the limit is reached, counts and logs the rejection.
     pub(crate) fn enter(&self, pool: Pool) -> Result<PoolSlot, PoolFull> {
         self.try_enter(pool).inspect_err(|full| self.reject(full))
     }
 
-    /// Takes a slot for a Deliver stream that waits for a request. Consenters have a reserve, so that idle streams of
-    /// other clients cannot keep them from their blocks.
+    /// Takes a slot for a Deliver stream that waits for a request. Consenters have reserved slots, so that idle streams
+    /// of other clients cannot keep them from their blocks.
     pub(crate) fn enter_waiting(&self, is_consenter: impl Fn() -> bool) -> Result<PoolSlot, PoolFull> {
         match self.try_enter(Pool::DeliverWaiting) {
             Err(_) if is_consenter() => self.enter(Pool::ConsenterWaiting),
@@ -101,7 +105,8 @@ impl Pools {
         Ok((envelopes.right_stream(), Some(place)))
     }
 
-    /// Ends a stream of Deliver requests with an error if one is awaited for longer than the operator allows.
+    /// Ends a stream of Deliver requests with an error if the client sends no request within
+    /// [`StreamLimits::seek_timeout`].
     pub(crate) fn with_seek_timeout<M, S>(
         &self,
         requests: S,

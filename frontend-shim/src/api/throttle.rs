@@ -2,10 +2,11 @@
 //!
 //! They apply to every client that shows a TLS certificate, verified or not, as in Fabric. The rate is divided evenly
 //! among the recently active clients, and again among their organisations. A client that has used its share of a second
-//! is not read until the next second; its streams take turns. No envelope is refused.
+//! is not read until the next second, and its streams take turns. No envelope is refused.
 //!
-//! Fabric knows a client by the key identifier that its certificate states. Here the key itself counts, which the
-//! handshake has proved: `cryptogen` writes no identifier, and anybody can state another client's identifier.
+//! Fabric knows a client by the key identifier that its certificate states. Here a client is known by its public key,
+//! whose possession the handshake has proved. The reason is that `cryptogen` writes no identifier, and anybody can
+//! state another client's identifier.
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU32;
@@ -29,8 +30,8 @@ pub struct Throttling {
     pub inactivity_timeout: Duration,
 }
 
-/// The identity under which a connection is throttled: hashes that stand for the key of its certificate and for the
-/// issuer.
+/// The identity under which a connection is throttled: a hash of its certificate's public key for the client, and a
+/// hash that identifies the issuer for the organisation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ThrottledAs {
     client: Key,
@@ -92,11 +93,11 @@ impl Throttle {
     }
 }
 
-/// One rate, divided among clients or organisations.
+/// Divides the permitted rate of envelopes evenly among the active clients, or among their organisations.
 #[derive(Debug)]
 struct Shares {
     throttling: Throttling,
-    /// The time after which shares are renewed: a second, except in tests.
+    /// The time after which each client's count of envelopes starts again: a second, except in tests.
     period: Duration,
     known: Mutex<Known>,
 }
@@ -110,8 +111,8 @@ struct Known {
 /// How much of its share of the rate one client or organisation has used in this period.
 #[derive(Debug)]
 struct Budget {
-    /// The count of this period. The stream that waits for the next period holds the lock, and the others queue behind
-    /// it. A dropped stream leaves the queue.
+    /// The count of envelopes in this period. The stream that waits for the next period holds the lock, and the others
+    /// queue behind it. A dropped stream leaves the queue.
     turn: tokio::sync::Mutex<Turn>,
     seen: Mutex<Instant>,
 }
@@ -128,14 +129,14 @@ impl Shares {
         Self { throttling, period, known }
     }
 
-    /// Waits until the holder of `key` may send another envelope.
+    /// Waits until the client or organisation with this `key` may send another envelope.
     async fn pass(self: &Arc<Self>, key: Key) {
         let budget = self.budget_of(key);
         if budget.turn.try_lock().is_ok_and(|mut turn| self.take(&budget, &mut turn)) {
             return;
         }
-        // Wait in a task of its own. A stream whose client reads no answers is not polled, and would hold the budget's
-        // lock for ever.
+        // Wait for the next period in a separate task. A stream whose client reads no answers is not polled, and would
+        // hold the lock on the sender's count for ever.
         let shares = Arc::clone(self);
         let waiting = tokio::spawn(async move {
             let mut turn = budget.turn.lock().await;
@@ -146,13 +147,15 @@ impl Shares {
         drop(AbortOnDropHandle::new(waiting).await);
     }
 
-    /// Counts an envelope, unless the share of this period is used up.
+    /// Counts an envelope against its sender's share of the rate. Returns false, and counts nothing, if the share of
+    /// this period is used up.
     fn take(&self, budget: &Budget, turn: &mut Turn) -> bool {
         let now = Instant::now();
         if now >= turn.began + self.period {
             *turn = Turn { began: now, used: 0 };
         }
-        // Compute the share anew: other clients may have become active or inactive meanwhile.
+        // Compute the sender's share of the rate anew, because other clients may have become active or inactive
+        // meanwhile.
         let has_room = turn.used < self.share();
         if has_room {
             turn.used += 1;
@@ -178,7 +181,8 @@ impl Shares {
             });
         }
         let is_full = known.budgets.len() >= THROTTLED_CLIENTS_MAX && !known.budgets.contains_key(&key);
-        // Clients beyond `THROTTLED_CLIENTS_MAX` share one budget.
+        // When `THROTTLED_CLIENTS_MAX` clients are tracked already, all further ones are throttled together as one
+        // client.
         let key = if is_full { Key::default() } else { key };
         let budget = known.budgets.entry(key).or_insert_with(|| {
             let turn = tokio::sync::Mutex::new(Turn { began: now, used: 0 });

@@ -1,7 +1,7 @@
 //! The TLS listener of a standalone frontend.
 //!
-//! With mutual TLS a Deliver request must name the certificate it came with (fabric-channel/CONTRACT.md#deliver), so
-//! the certificate's hash goes along with the connection.
+//! With mutual TLS a Deliver request must carry the hash of the client's certificate
+//! (fabric-channel/CONTRACT.md#deliver), so the certificate's hash goes along with the connection.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,10 +17,10 @@ use crate::api::handshakes::Handshakes;
 use crate::api::service::{Accept, Service};
 use crate::audit::Caller;
 
-/// Must the requests of a connection name the client's certificate?
+/// Whether the Deliver requests on a connection must carry the hash of the client's TLS certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum CertificateBinding {
-    /// The listener requires client certificates, so requests must name theirs.
+    /// The listener requires client certificates, so each request must carry the hash of its client's certificate.
     Required,
     /// The listener requires no client certificates.
     NotRequired,
@@ -96,7 +96,7 @@ pub fn client_connection(address: String, connection: &CommonState, binding: Cer
 }
 
 /// Describes a client by its address and its certificate chain, which begins with its own certificate. If the listener
-/// requires no certificate, requests need not name it, but its holder is still throttled.
+/// requires no certificate, requests need not carry its hash, but a client that shows one is still throttled.
 #[must_use]
 pub fn client_with_chain(
     address: String,

@@ -5,7 +5,7 @@
 //! `caller.pid` is 0 for a process in a namespace that this one cannot see. `answer.status` is that of HTTP or Fabric,
 //! `TLS` for a refused handshake, or `NONE` if the call ended first. A signer is `counted` if its signature verifies,
 //! and its identity is valid in the channel and has not signed before; otherwise `flaw` says why not. Signers that
-//! count stand first, and `signers_omitted` counts those beyond the bound.
+//! count stand first, and `signers_omitted` counts those that did not fit into the entry.
 
 use std::fmt::Display;
 use std::sync::Arc;
@@ -50,7 +50,7 @@ pub struct Entry {
     /// What the caller was told.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub answer: Option<Answer>,
-    /// In a `lost` entry: how many entries were lost.
+    /// In an entry with the action `lost`: how many entries were lost before it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) entries: Option<u64>,
 }
@@ -65,7 +65,7 @@ pub enum EventSource {
     StatusSocket,
     /// A Broadcast stream.
     Broadcast,
-    /// A block that the group has ordered.
+    /// A config block that the consenters have ordered.
     Ordering,
     /// An event of the process itself, such as its start or stop.
     Process,

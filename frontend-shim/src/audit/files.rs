@@ -1,6 +1,6 @@
 //! The rotated files of one audit log: `NAME.log`, then `NAME.log.1` and so on, from new to old.
 //!
-//! `tracing-appender` does not serve here: it rotates by time, not by bytes, and drops lines without a trace in the
+//! The crate `tracing-appender` does not fit: it rotates by time, not by bytes, and drops lines without a trace in the
 //! file.
 
 use std::collections::VecDeque;
@@ -38,12 +38,13 @@ impl Files {
         self.name
     }
 
-    /// Can the newest file be opened for writing?
+    /// Checks that the log's newest file can be opened for writing, and creates it if it is missing.
     pub(super) fn check(&self) -> io::Result<()> {
         self.open().map(drop)
     }
 
-    /// Moves lines into the files. After an error, `lines` keeps those that were not written and synced.
+    /// Appends `lines` to the log, and rotates its files when the newest is full. After an error, `lines` keeps those
+    /// that were not written and synced.
     pub(super) fn append(&self, lines: &mut VecDeque<String>) -> io::Result<()> {
         loop {
             let (mut file, bytes) = self.open()?;
@@ -55,8 +56,8 @@ impl Files {
             };
             let count = lines.iter().take_while(fits).count();
             let written = lines.iter().take(count).try_for_each(|line| file.write_all(line.as_bytes()));
-            // Truncate after an error: a full disk may have taken a part of a line, and a second sync would not save
-            // what the first has lost.
+            // After an error, cut the file back to its earlier length, so that all lines are written again. A full disk
+            // may have taken a part of a line, and after a failed sync a second sync would not save the lost data.
             written.and_then(|()| self.sync(&file)).inspect_err(|_| drop(file.set_len(bytes)))?;
             lines.drain(..count);
             if lines.is_empty() {
@@ -66,8 +67,8 @@ impl Files {
         }
     }
 
-    /// Opens the newest file, and returns it with its length. A line that a crash has torn is terminated, so that it
-    /// does not spoil the next one.
+    /// Opens the newest file, and returns it with its length. If a crash has left half a line at its end, a line feed
+    /// is added, so that the next entry is readable.
     fn open(&self) -> io::Result<(File, u64)> {
         DirBuilder::new().recursive(true).mode(AUDIT_FOLDER_MODE).create(&self.dir)?;
         let (path, mut options) = (self.path(0), OpenOptions::new());

@@ -15,7 +15,8 @@ use tokio::net::UnixListener;
 use super::{Answer, AuditLog, AuditLogKind, Call, Caller, Entry, EventSource, Text};
 use crate::status::PeerUser;
 
-/// The entry of an audited request. A handler finds it among the request's extensions, and adds what only it knows.
+/// The audit entry of an HTTP request in progress. A handler finds it among the request's extensions, and adds what
+/// only it knows.
 #[derive(Clone, Debug)]
 pub struct AuditedRequest(Arc<Mutex<Call>>);
 
@@ -44,8 +45,8 @@ pub async fn answer(mut call: Call, mut request: Request, next: Next) -> Respons
     Response::from_parts(head, body)
 }
 
-/// Audits these routes of the status socket. The first part of a path names its action, and a parameter `channel`
-/// its channel.
+/// Audits these routes of the status socket. The first segment of a request's path becomes the entry's action, and the
+/// path parameter `channel` its channel.
 pub fn commands(routes: Router, log: Option<AuditLog>) -> Router {
     match log {
         Some(log) => routes.route_layer(from_fn_with_state(log, on_command)),
@@ -63,8 +64,8 @@ async fn on_command(
     let channel = parameters.iter().flatten().find(|(name, _)| *name == "channel");
     entry.channel = channel.map(|(_, channel)| Text::name(channel));
     entry.caller = request.extensions().get::<ConnectInfo<Caller>>().map(|caller| Arc::new(caller.0.clone()));
-    // Only root and the process's user count as administrators. The socket may be open to monitoring, whose commands
-    // must not displace an administrator's entries.
+    // Only root and the process's user count as administrators. The status socket may be open to monitoring tools,
+    // whose commands must not displace an administrator's entries.
     let user = request.extensions().get::<PeerUser>().copied();
     let is_owner = user.is_some_and(PeerUser::is_owner_or_root);
     let mut call = log.begin(if is_owner { AuditLogKind::Administrator } else { AuditLogKind::Other }, entry);

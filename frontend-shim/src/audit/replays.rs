@@ -1,4 +1,4 @@
-//! Remembers the newest valid updates, to tell a first submission from a replay.
+//! Remembers the newest valid config updates, so that the audit log can tell a first submission from a replay.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -22,5 +22,6 @@ impl Replays {
     }
 }
 
-/// How many updates are remembered, in 32 KiB. Only administrators can make that many valid updates.
+/// How many updates are remembered, in 32 KiB. No other client can push an update out, because only administrators can
+/// make valid updates.
 const KNOWN_MAX: usize = 1024;

@@ -30,7 +30,7 @@ impl Text {
     }
 }
 
-/// What identifies a certificate. One that does not parse has only its hash.
+/// The fields by which an audit entry identifies a certificate. A certificate that does not parse has only its hash.
 #[derive(Clone, Debug, Serialize)]
 pub(super) struct CertificateSummary {
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -15,7 +15,8 @@ use super::text::{CertificateSummary, Text};
 pub struct Update {
     /// The hash of the envelope's payload, which is the same at submission and in the config block.
     sha256: String,
-    /// The hash of the `ConfigUpdate`. A submitter can change all the rest without new signatures of administrators.
+    /// The hash of the `ConfigUpdate`, by which replays are recognised. A submitter can change the rest of the envelope
+    /// without new signatures of administrators.
     #[serde(skip)]
     pub(super) content: [u8; 32],
     submitter: Party,
@@ -30,12 +31,12 @@ pub enum SignatureScope {
     /// Verify as many signatures as an update of its size may have. For an update that is valid, or comes from an
     /// administrator.
     Full,
-    /// Verify the first few signatures, and only if the submitter's signature counts. For an update that anybody may
+    /// Verify the first few signatures, and only if the submitter's signature is valid. For an update that anybody may
     /// have sent.
     Brief,
 }
 
-/// An identity with the verdict on its signature.
+/// The submitter or a signer of an update, and whether its signature counts.
 #[derive(Debug, Serialize)]
 struct Party {
     msp_id: Text,
@@ -64,8 +65,8 @@ impl Update {
                 (Err("not checked, because the submitter's signature does not count"), BRIEF_SIGNERS_MAX)
             }
         };
-        // Walk the message field by field, because decoding all of a hostile message would take many times its size in
-        // memory.
+        // Walk the `ConfigUpdateEnvelope` field by field, because decoding all of a hostile message would take many
+        // times its size in memory.
         let fields = |number: u64| {
             let fields = wire::fields(envelope.data()).map_while(Result::ok);
             fields.filter(move |field| field.number == number).filter_map(|field| field.content())
@@ -81,7 +82,8 @@ impl Update {
             Party::new(&creator, flaw(&mut verdicts, &signed))
         };
         let mut signers: Vec<Party> = fields(SIGNATURES_FIELD).take(examined_max).map(signer).collect();
-        // Put the signatures that count first, so that invalid ones cannot push them out of the entry.
+        // Put the signatures that count first, so that invalid ones cannot push them out of the audit entry, which
+        // holds only a limited number.
         signers.sort_by_key(|signer| !signer.counted);
         signers.truncate(SIGNERS_MAX);
         let omitted = fields(SIGNATURES_FIELD).count() - signers.len();
@@ -112,6 +114,6 @@ fn flaw(verdicts: &mut Result<SignatureVerdicts<'_>, &str>, entry: &SignedData<'
 const CONFIG_UPDATE_FIELD: u64 = 1;
 const SIGNATURES_FIELD: u64 = 2;
 
-/// The most signers in one entry. Even with every character escaped, such an entry has less than 512 KiB.
+/// The most signers in one audit entry. Even with every character escaped, such an entry has less than 512 KiB.
 const SIGNERS_MAX: usize = 64;
 const BRIEF_SIGNERS_MAX: usize = 16;

@@ -30,11 +30,12 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Queue {
     lines: VecDeque<String>,
-    /// The bytes of `lines`, plus those of the lines that the thread has taken but not written.
+    /// The bytes that count against the queue's limit: those of the queued lines, plus those that the writer thread has
+    /// taken but not written yet.
     bytes: usize,
     written: u64,
     lost: u64,
-    /// Lost entries that no `lost` line has reported yet.
+    /// How many audit entries were dropped and are not yet reported in the log by a `lost` line.
     unreported: u64,
     failure: Option<String>,
     is_closed: bool,
@@ -42,7 +43,7 @@ struct Queue {
 }
 
 impl Writer {
-    /// Starts the thread, which waits for `pause` after each write.
+    /// Starts the thread that writes the queued lines to `files`. It waits for `pause` after each write.
     pub(super) fn start(files: Files, bytes_max: usize, pause: Duration) -> io::Result<Self> {
         let writer = Self { name: files.name(), bytes_max, shared: Arc::default() };
         let shared = Arc::clone(&writer.shared);
@@ -94,7 +95,8 @@ impl Shared {
         loop {
             let is_idle = |queue: &mut Queue| queue.lines.is_empty() && queue.unreported == 0 && !queue.is_closed;
             let mut queue = self.changed.wait_while(self.lock(), is_idle).unwrap_or_else(PoisonError::into_inner);
-            // While the disk fails, add no `lost` line at each attempt: the queue would grow without bound.
+            // Queue a `lost` line that counts the dropped entries, but not at each retry while the disk fails: the
+            // queue would grow without bound.
             if queue.failure.is_none() || queue.lines.is_empty() || queue.is_closed {
                 queue.report_losses();
             }

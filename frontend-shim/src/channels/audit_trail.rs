@@ -1,7 +1,7 @@
 //! Records in the audit log each configuration that comes into force on a channel.
 //!
 //! The entries are made from the ledger's config blocks. So they name the signers whichever node took the update, and
-//! none is missed when a state transfer skips configurations. Ordering does no work for them.
+//! none is missed when a state transfer skips configurations. A separate task writes them, so ordering is not slowed.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ pub(super) struct AuditTrail {
     log: AuditLog,
     /// The ledger's height when the channel was added. Older blocks get no audit entries.
     first: u64,
-    /// The newest config sequence that is recorded, or was in force when the channel was added.
+    /// The newest config sequence that the audit log has recorded, or that was in force when the channel was added.
     recorded: u64,
     /// The number and the sequence of the config block that was parsed last. They are cached, because parsing a config
     /// block is expensive.
@@ -60,8 +60,8 @@ impl AuditTrail {
         }
     }
 
-    /// Records the configurations up to sequence `in_force`. Returns the sequence reached, which is lower while the
-    /// ledger lacks blocks that it may still get.
+    /// Writes an audit entry for each new configuration up to sequence `in_force`. Returns the last sequence recorded,
+    /// which is lower while the ledger lacks blocks that it may still get.
     fn record_up_to(&mut self, in_force: u64) -> u64 {
         let is_closed = self.channel.state() == ChannelState::Closed;
         self.record_stored(in_force).filter(|reached| *reached == in_force || !is_closed).unwrap_or_else(|| {
@@ -70,9 +70,9 @@ impl AuditTrail {
         })
     }
 
-    /// Records the configurations whose blocks are stored, and returns the sequence reached; `None` if the ledger
-    /// cannot be read. Does not wait for the newest block, because the next start treats every stored block as
-    /// recorded.
+    /// Writes the audit entries of the configurations whose blocks are in the ledger, and returns the last sequence
+    /// recorded. `None` if the ledger cannot be read. Does not wait for the block of the newest configuration: the next
+    /// start treats every stored block as recorded, so a crash during the wait would lose the earlier entries.
     fn record_stored(&mut self, in_force: u64) -> Option<u64> {
         let ledger = self.channel.ledger();
         let mut number = last_config(ledger, ledger.height().checked_sub(1)?).ok()?;
@@ -108,7 +108,8 @@ impl AuditTrail {
     }
 }
 
-/// Fills in the entry with as much as can be read of a config block and of the configuration before it.
+/// Adds to an audit entry the hash of a config block, what it changes, and who signed its update. Stops at the first
+/// thing that cannot be read.
 fn describe(ledger: &Ledger, number: u64, entry: &mut Entry) -> Option<()> {
     let stored = ledger.read(number).ok()??;
     entry.block_hash = Some(hex::encode(stored.header.hash()));

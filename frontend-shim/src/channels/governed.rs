@@ -2,7 +2,7 @@
 //!
 //! A block may be in the ledger before the configuration that governs it is in force: briefly after each config block,
 //! and after a restart until the process has caught up. Deliver finds that out from the blocks and records it here, so
-//! that it is done once.
+//! that only the first reader has to decode them.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -13,7 +13,7 @@ pub(crate) struct ConfigsInForce {
     config_block: AtomicU64,
     /// For every block below this height, the configuration that governs it or a later one is in force.
     height: AtomicU64,
-    /// The newest config block that readers have waited for too long.
+    /// The newest config block whose configuration readers have waited for so long that a warning was logged.
     late: AtomicU64,
 }
 
@@ -34,7 +34,8 @@ impl ConfigsInForce {
         self.height.fetch_max(height, Ordering::AcqRel);
     }
 
-    /// Records that a reader waited too long for this config block. True for the first such reader.
+    /// Records that a reader has waited too long for this block's configuration to come into force. Returns true for
+    /// the first such reader, so that the warning is logged once.
     pub(crate) fn on_late(&self, number: u64) -> bool {
         self.late.fetch_max(number, Ordering::AcqRel) < number
     }

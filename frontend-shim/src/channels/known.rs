@@ -1,8 +1,9 @@
 //! A cache of recently validated envelopes, so that a copy needs no hashing, signature check or policy evaluation.
 //!
-//! A gateway sends each envelope to every orderer, so a member gets it twice: from the client, and in the leader's
-//! request. Either may come first. A copy is found by the end of its signature, and compared byte for byte. A verdict
-//! holds only under the configuration that it was reached in, and a miss costs time and nothing else.
+//! A gateway sends each envelope to every orderer, so a consenter gets it twice: from the client, and in the consensus
+//! request of the leader's frontend. Either may come first. A copy is found by the end of its signature, and compared
+//! byte for byte. An entry is valid only under the configuration that admitted the envelope, and a miss costs time and
+//! nothing else.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -24,12 +25,13 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Entries {
-    /// The envelopes by their last eight bytes, each with the number of its entry in `oldest_first`. A key that is
-    /// added again has several entries there.
+    /// The cached envelopes, keyed by their last eight bytes. Each comes with the serial number of its newest entry in
+    /// the eviction queue, `oldest_first`. A key that is added again has several entries there.
     by_last_bytes: HashMap<u64, (u64, Known)>,
-    /// The keys in the order of insertion, each with the memory that it is charged.
+    /// The eviction queue: the keys of the cache in the order of insertion, each with the bytes of memory that it is
+    /// charged.
     oldest_first: VecDeque<(u64, usize)>,
-    /// How many entries have been evicted, which is also the number of the oldest remaining one.
+    /// How many entries have been evicted, which is also the serial number of the oldest remaining one.
     forgotten: u64,
     bytes: usize,
 }
@@ -44,7 +46,7 @@ pub struct Known {
 }
 
 impl Known {
-    /// Records that `config` permits the envelope with this digest.
+    /// Makes the cache entry for an envelope that has passed all filters under `config`.
     #[must_use]
     pub fn new(envelope: Bytes, digest: EnvelopeDigest, config: &Arc<ChannelConfig>) -> Self {
         Self { envelope, digest, config: Arc::downgrade(config) }
@@ -58,7 +60,8 @@ impl Known {
 }
 
 impl KnownEnvelopes {
-    /// Turns the cache on, for a process that is a member. A standalone frontend gets no copies, and needs no digests.
+    /// Turns the cache on, in a process that is a consenter. A standalone frontend leaves it off, because it gets no
+    /// second copy of an envelope from the leader, and needs no digests.
     pub fn enable(&self) {
         self.0.is_enabled.store(true, Ordering::Relaxed);
     }
@@ -67,7 +70,7 @@ impl KnownEnvelopes {
         self.0.is_enabled.load(Ordering::Relaxed)
     }
 
-    /// The entry for an envelope with exactly these bytes.
+    /// The cache entry for an envelope with exactly these bytes. `None` if there is none, or the cache is off.
     #[must_use]
     pub fn find(&self, envelope: &[u8]) -> Option<Known> {
         let end = end_of(envelope).filter(|_| self.is_enabled())?;
@@ -75,9 +78,9 @@ impl KnownEnvelopes {
         known.filter(|known| known.envelope == envelope)
     }
 
-    /// Adds envelopes whose shared buffer keeps `bytes` of memory alive. If they fill less than half of the buffer,
-    /// they are copied out, so that requests full of duplicates do not empty the cache. Nothing is added if it would
-    /// take more than a quarter of the cache.
+    /// Caches envelopes that are slices of one buffer of `bytes` bytes, which stays in memory as long as they do. If
+    /// they fill less than half of the buffer, they are copied out, so that requests full of duplicates do not empty
+    /// the cache. Nothing is added if it would take more than a quarter of the cache.
     pub fn keep(&self, mut envelopes: Vec<Known>, bytes: usize) {
         let own_bytes: usize = envelopes.iter().map(|known| known.envelope.len()).sum();
         let is_small_part = own_bytes < bytes / 2;
@@ -92,7 +95,8 @@ impl KnownEnvelopes {
         }
         let (entries, last) = (&mut *self.entries(), envelopes.len() - 1);
         for (at, known) in envelopes.into_iter().enumerate() {
-            // Charge the buffer to the last envelope, because it is freed only when that one is evicted.
+            // Charge the shared buffer's size to the last of its envelopes, because the buffer is freed only when that
+            // envelope is evicted.
             let (end, charge) =
                 (end_of(&known.envelope).unwrap_or(0), ENTRY_BYTES + if at == last { bytes } else { 0 });
             let number = entries.forgotten + entries.oldest_first.len() as u64;
@@ -120,10 +124,12 @@ fn end_of(envelope: &[u8]) -> Option<u64> {
     envelope.last_chunk().copied().map(u64::from_le_bytes)
 }
 
-/// The size of the cache: 3,500 transactions of usual size, more than arrive between two copies of one envelope.
+/// The size of the cache in bytes. It holds 3,500 transactions of usual size, which is more than arrive between the
+/// client's and the leader's copy of one envelope.
 const KNOWN_BYTES_MAX: usize = 16 << 20;
 
-/// The memory that one entry takes in the map and the queue together, which may be half empty.
+/// The memory that the cache needs for one entry besides the envelope. It allows for a hash map and a queue that are
+/// half empty.
 const ENTRY_BYTES: usize = 256;
 
 #[cfg(test)]

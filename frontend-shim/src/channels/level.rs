@@ -1,4 +1,4 @@
-//! The compatibility level of a channel.
+//! The level of a channel: the version of the ordering rules that its group runs (docs/versions.md).
 //!
 //! Admission refuses an update that needs a higher level, because the nodes would skip it after ordering.
 
@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU16, Ordering};
 use blockcutter::Level;
 use fabric_channel::ChannelConfig;
 
-/// What this process knows of the level at which a channel is ordered.
+/// What this process knows of the level, the version of the ordering rules, at which a channel is ordered.
 #[derive(Debug, Default)]
 pub struct ChannelLevel {
     /// The level at which a replica in this process executes the channel, in its present group.
@@ -19,7 +19,7 @@ pub struct ChannelLevel {
 }
 
 impl ChannelLevel {
-    /// Resets the level in force: the next group begins at level 1.
+    /// Resets the level when the channel moves to another group of consenters, because every group begins at level 1.
     pub fn on_moved(&self) {
         self.executed.store(Level::FIRST.0, Ordering::Relaxed);
         self.on_reported(Level::FIRST);
@@ -42,7 +42,8 @@ impl ChannelLevel {
         self.highest.fetch_max(level.0, Ordering::Relaxed);
     }
 
-    /// Refuses an update that the nodes would skip at this level.
+    /// Refuses a config update that needs a higher level than the channel has. The nodes would order it and then skip
+    /// it.
     pub(crate) fn admit_update(&self, current: &ChannelConfig, next: &ChannelConfig) -> Result<(), String> {
         let level = self.in_force();
         let Some((needed, what)) = Level::needed_by(current, next).filter(|(needed, _)| level < *needed) else {

@@ -6,32 +6,34 @@ use std::sync::{Mutex, PoisonError};
 
 use super::Channel;
 
-/// A reason to answer SERVICE_UNAVAILABLE. Several may hold at once. Readers that ask for the best effort are served
-/// during all of them.
+/// A reason why a channel answers SERVICE_UNAVAILABLE, so that clients try another orderer. Several may hold at once.
+/// Readers that ask for the best effort are served during all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outage {
     /// No quorum of the channel's consenters answers: envelopes are refused.
     NoQuorum,
     /// This process has lost contact with the other consenters, which may go on without it: readers get no blocks.
     CutOff,
-    /// The block signatures of this node do not count: envelopes are refused, and readers get only the blocks that are
-    /// here.
+    /// This node's block signatures do not count towards the channel's BlockValidation policy. Envelopes are refused,
+    /// and readers get the stored blocks but may not wait for new ones.
     RejectedIdentity,
-    /// The node has not served the channel for too long: readers get only the blocks that are here.
+    /// This node has been unable to serve the channel for too long. Readers get the stored blocks, but may not wait for
+    /// new ones.
     Stalled,
     /// Too few nodes tell a standalone frontend that they serve the channel: envelopes are refused.
     Unserved,
-    /// The nodes have another chain of this name. Readers get no blocks, because a peer that was reset would commit the
-    /// old chain.
+    /// The ordering nodes have a channel of this name with another genesis block, so the local ledger is of an old
+    /// chain. Readers get no blocks, because a peer that was reset would commit the old chain.
     OtherChain,
 }
 
-/// The outages of a channel.
+/// The outages that hold for a channel now, and the nodes whose absence has caused them.
 #[derive(Debug, Default)]
 pub(super) struct Outages {
     /// One bit for each outage that holds. Atomic, because every envelope reads it.
     set: AtomicU8,
-    /// For each outage's bit, the names of the nodes that were last missing.
+    /// For each outage, keyed by its bit, the names of the nodes that were missing when it last held. Refusals quote
+    /// them.
     absent: Mutex<BTreeMap<u8, String>>,
 }
 

@@ -14,12 +14,12 @@ use prost::Message as _;
 use super::Channel;
 use crate::limits::UPDATES_REMEMBERED;
 
-/// A cache of the updates read from the ledger, newest first. Anybody can trigger a lookup, so no config block is read
-/// twice.
+/// A cache of the updates in the ledger's newest config blocks, newest first. Any client can trigger a lookup, so the
+/// cache makes sure that no config block is read twice.
 #[derive(Default)]
 pub(super) struct RecentUpdates(ArcSwap<Vec<AppliedUpdate>>);
 
-/// The update in a config block.
+/// A config update that has come into force, and the block that holds it.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct AppliedUpdate {
     pub(crate) block: u64,
@@ -32,7 +32,8 @@ pub(crate) struct AppliedUpdate {
 /// Identifies a CONFIG_UPDATE envelope.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UpdateDigests {
-    /// The digest of the update without any signature. `peer channel update` signs anew each time that it is run.
+    /// The digest of the update without any signature. It recognises a repeated update although `peer channel update`
+    /// signs anew each time that it is run.
     pub(crate) change: [u8; 32],
     /// The digests of the envelope's payload and of its signature.
     pub(crate) envelope: [[u8; 32]; 2],
@@ -57,8 +58,8 @@ impl AppliedUpdate {
 }
 
 impl Channel {
-    /// The updates of the newest config blocks, the newest first. None if the ledger does not reach this config sequence
-    /// yet, or cannot be read. May read files.
+    /// The updates of the newest config blocks, the newest first. None if the ledger does not reach this config
+    /// sequence yet, or cannot be read. May read files.
     pub(crate) fn recent_updates(&self, sequence: u64) -> Option<Arc<Vec<AppliedUpdate>>> {
         let reaches = |updates: &[AppliedUpdate]| updates.first().is_some_and(|newest| newest.sequence >= sequence);
         let known = self.recent_updates.0.load_full();

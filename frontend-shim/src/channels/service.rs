@@ -1,5 +1,5 @@
-//! The serving verdict of a channel, which says whether this process serves it, and the evidence for it that no other
-//! module keeps.
+//! Keeps the verdict on whether this process serves a channel, and some of the facts from which
+//! [`channel_life::serving`] computes that verdict.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -14,17 +14,18 @@ use fabric_channel::{ConsensusType, Consenter, go_duration};
 
 use super::{Channel, ChannelState};
 
-/// A channel's serving verdict and the evidence for it. Every envelope reads the verdict, so reading it takes no lock.
+/// The verdict on whether this process serves a channel, and facts from which it is computed. Every envelope reads the
+/// verdict, so reading it takes no lock.
 #[derive(Debug, Default)]
 pub(super) struct Service {
-    /// The serving verdict. `None` in a program that has no registrar to compute one.
+    /// Whether this process serves the channel, and if not, why. `None` until the first verdict is set.
     verdict: ArcSwapOption<Verdict>,
     is_reported_open: AtomicBool,
     taken_up: AtomicU64,
     cut: AtomicU64,
     genesis_hash: OnceLock<[u8; 32]>,
-    /// Peers' requests, keyed by MSP ID and by whether the block was pruned. So the map has at most two entries for
-    /// each organisation of the channel.
+    /// The Deliver requests of peers that start at the highest block, keyed by MSP ID and by whether that block was
+    /// pruned. So the map has at most two entries for each organisation of the channel.
     peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
 }
 
@@ -35,8 +36,9 @@ impl Channel {
         self.service.verdict.load_full()
     }
 
-    /// Sets the channel's serving verdict. Once a verdict is set, the nodes' reports do not open the channel: only a
-    /// verdict does. A change wakes the subscribers of [`Channel::watch_state`].
+    /// Sets the verdict on whether this process serves the channel. From the first call on, only a verdict opens the
+    /// channel for envelopes, and the nodes' reports that it is open do not. A change wakes the subscribers of
+    /// [`Channel::watch_state`].
     pub fn set_verdict(&self, verdict: &Verdict) {
         if self.service.verdict.load().as_deref() != Some(verdict) {
             self.service.verdict.store(Some(Arc::new(verdict.clone())));
@@ -53,14 +55,14 @@ impl Channel {
         self.service.is_reported_open.load(Ordering::Relaxed)
     }
 
-    /// Records the height from which the group's state continues the channel. The ledger gets the blocks below that
-    /// height from other nodes.
+    /// Records the height from which this node's replica goes on cutting the channel's blocks, as after it has restored
+    /// a checkpoint. The ledger can get the blocks below that height only from other nodes.
     pub fn note_taken_up(&self, height: u64) {
         self.service.taken_up.fetch_max(height, Ordering::Relaxed);
         self.note_cut(height);
     }
 
-    /// Records that the group has cut the channel's blocks up to this height.
+    /// Records that the ordering group has cut the channel's blocks up to this height.
     pub fn note_cut(&self, height: u64) {
         self.service.cut.fetch_max(height, Ordering::Relaxed);
     }
@@ -83,8 +85,8 @@ impl Channel {
         Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
     }
 
-    /// Records the identity with which a member says that it signs blocks; empty if it reports none. On a BFT channel
-    /// this may be a renewal of the configured identity.
+    /// Records the identity with which a consenter says that it signs blocks. `identity` is empty if it reports none.
+    /// On a BFT channel this may be a renewal of the configured identity.
     pub fn note_reported_signer(&self, consenter: &Consenter, identity: &Bytes) {
         if !identity.is_empty() {
             self.note_signer(consenter, identity);
@@ -93,8 +95,8 @@ impl Channel {
         }
     }
 
-    /// The least time that one of Fabric's Raft orderers waits without hearing from a leader before it starts an
-    /// election. `None` on a BFT channel.
+    /// The channel's Raft election timeout: the least time that one of Fabric's Raft orderers waits without hearing
+    /// from a leader before it starts an election. Never below `ELECTION_TIMEOUT_MIN`. `None` on a BFT channel.
     #[must_use]
     pub fn election_timeout(&self) -> Option<Duration> {
         let config = self.config.load();
@@ -106,8 +108,8 @@ impl Channel {
         Some(timeout.max(ELECTION_TIMEOUT_MIN))
     }
 
-    /// Takes the peers' requests since the last call. For each organisation these are the one that starts at the
-    /// highest block, and the highest one that was refused as pruned.
+    /// Takes the Deliver requests that peers have made since the last call. For each organisation these are the one
+    /// that starts at the highest block, and the highest one that was refused as pruned.
     #[must_use]
     pub fn take_peer_requests(&self) -> Vec<PeerRequest> {
         let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
@@ -122,7 +124,8 @@ impl Channel {
         }
     }
 
-    /// The serving verdict, if it makes the channel refuse an update (`is_update`) or an ordinary envelope.
+    /// The verdict that this process does not serve the channel, if that verdict refuses a config update (with
+    /// `is_update`) or an ordinary envelope (without).
     pub(crate) fn refusal(&self, is_update: bool) -> Option<Verdict> {
         let verdict = self.service.verdict.load();
         let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };

@@ -1,4 +1,5 @@
-//! The shared settings under which a channel is ordered, and where they come from.
+//! The consensus settings that all consenters of a channel share, and whether they come from a config block or the
+//! local file.
 
 use std::fmt;
 
@@ -10,16 +11,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelSettings {
     pub channel: String,
-    /// The settings as the channel or the local file names them. They may include voting weights that are not in force,
-    /// see `lapsed`.
+    /// The settings as the channel's configuration or the local settings file gives them. They may include voting
+    /// weights that are not in force, see `lapsed`.
     pub settings: GroupSettings,
-    /// The decisions between checkpoints. A standalone frontend knows this number only if the channel names it.
+    /// The number of consensus decisions between two checkpoints. A standalone frontend knows it only if the channel's
+    /// configuration sets it.
     pub checkpoint_interval: Option<u64>,
-    /// The config block that named the settings; none if they come from the file of this process.
+    /// The number of the config block that set the shared settings. `None` if they come from this process's settings
+    /// file.
     pub config_block: Option<u64>,
-    /// Why the weights are not in force, if they are not.
+    /// Why the configured voting weights are not in force, if they are not.
     pub lapsed: Option<String>,
-    /// The settings, as `key = value`, that the local file would need in order to match the channel.
+    /// The settings, as `key = value`, that the local settings file would need in order to match the channel's
+    /// configuration.
     pub file_lacks: Vec<String>,
 }
 
@@ -28,7 +32,7 @@ pub struct ChannelSettings {
 pub struct FileSettings<'a> {
     /// All shared settings but the checkpoint interval.
     pub settings: &'a GroupSettings,
-    /// Decisions between checkpoints. `None` in a standalone frontend.
+    /// The number of consensus decisions between two checkpoints. `None` in a standalone frontend.
     pub checkpoint_interval: Option<u64>,
 }
 

@@ -1,6 +1,7 @@
 //! Tells the tracer which envelopes each newly certified block of a channel holds.
 //!
-//! The task reads the ledger. So it sees ordered and fetched blocks alike, and ordering does no work for traces.
+//! A separate task reads the blocks from the ledger. So it sees ordered and fetched blocks alike, and tracing does not
+//! slow ordering.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -58,5 +59,6 @@ fn marks(channel: &Channel, number: u64) -> Option<Vec<Bytes>> {
     Some(vec![ConfigContent::outline(wrapped.data()).ok()?.last_update?.signature])
 }
 
-/// How many of the newest blocks are read for traces at once, so that a node that catches up does not read them all.
+/// The most blocks that are read for traces at once. Older ones are skipped, so that a node which catches up does not
+/// read its whole ledger.
 const BLOCKS_BEHIND_MAX: u64 = 256;

@@ -30,7 +30,8 @@ use crate::channels::Channel;
 /// The client metrics of one channel. They start from zero when the channel is removed and joined again.
 #[derive(Debug, Default)]
 pub struct ChannelTraffic {
-    /// The counts by message type and status. Most pairs never occur, so each is allocated on first use.
+    /// The counts of Broadcast messages by message type and status. Most pairs never occur, so each is allocated on
+    /// first use.
     broadcast: [[OnceLock<Box<BroadcastCounts>>; BROADCAST_STATUSES.len()]; MESSAGE_TYPES.len() + 1],
     deliver_requests_received: AtomicU64,
     deliver_requests_succeeded: AtomicU64,
@@ -60,11 +61,11 @@ pub(crate) struct BroadcastTimes {
 /// The counts of one channel at one moment.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TrafficSnapshot {
-    /// The channel's name, or [`UNKNOWN`] for requests that name no channel of this process. That label is in capitals
-    /// while a channel is called "unknown".
+    /// The channel's name, or [`UNKNOWN`] for requests that name no channel of this process. That label is `UNKNOWN`,
+    /// in capitals, while a real channel is called "unknown".
     pub channel: String,
-    /// `broadcast_processed_count`, `broadcast_validate_duration` and `broadcast_enqueue_duration`, for the pairs that
-    /// have happened.
+    /// `broadcast_processed_count`, `broadcast_validate_duration` and `broadcast_enqueue_duration`, for each pair of
+    /// message type and status that has occurred.
     pub broadcast: Vec<BroadcastSnapshot>,
     /// Deliver requests that were received. Fabric's metric of this name.
     pub deliver_requests_received: u64,
@@ -115,12 +116,13 @@ impl ChannelTraffic {
         add_one(&self.deliver_blocks_sent);
     }
 
-    /// Records that a block was too long to be sent. Returns whether it is the longest such block so far.
+    /// Records that Deliver could not send a block, because it exceeds `General.MaxSendMsgSize`. Returns whether it is
+    /// the longest such block so far.
     pub(crate) fn on_block_unsent(&self, bytes: usize) -> bool {
         self.longest_unsent_block.fetch_max(bytes as u64, Ordering::Relaxed) < bytes as u64
     }
 
-    /// The size of the longest block that has ended a Deliver stream by exceeding the limit on messages.
+    /// The size of the longest block that has ended a Deliver stream by exceeding `General.MaxSendMsgSize`.
     #[must_use]
     pub fn longest_unsent_block(&self) -> Option<u64> {
         Some(load(&self.longest_unsent_block)).filter(|bytes| *bytes > 0)
@@ -150,7 +152,7 @@ impl ChannelTraffic {
     }
 }
 
-/// The counts that a request adds to: its channel's, or those for unknown channels.
+/// The metrics in which a client's request is counted: those of its channel, or the common ones for unknown channels.
 #[derive(Clone, Debug)]
 pub(crate) enum TrafficTarget {
     Channel(Arc<Channel>),

@@ -1,5 +1,5 @@
-//! The TLS clients that the channels' configurations name.
-//! These are the consenters, and whoever an organization's authority has certified.
+//! Tells the TLS listeners which clients to trust: the consenters of all channels, and whoever holds a certificate from
+//! a TLS authority of one of their organizations.
 
 use std::sync::{Arc, PoisonError};
 

@@ -1,12 +1,12 @@
 //! Loads the signing identity of a local MSP folder.
 //!
-//! The certificate is in `signcerts/`, and its key in `keystore/` or in a token. Loading fails if every signature would
-//! be worthless: the authorities in `cacerts/` did not issue the certificate, or its key is missing. An expired
-//! certificate is only logged as an error, because only a running node can follow the configuration update that
+//! The certificate is in `signcerts/`, and its key in `keystore/` or in a PKCS#11 token. Loading fails if every
+//! signature would be worthless: the authorities in `cacerts/` did not issue the certificate, or its key is missing. An
+//! expired certificate is only logged as an error, because only a running node can follow the configuration update that
 //! replaces it.
 //!
-//! Files that hold something else are skipped, as in Fabric. The key is found by its public key, of which an SKI is the
-//! hash, whatever its file is called. `config.yaml` is not read: the channel's definition of the MSP decides on roles
+//! Files that hold something else are skipped, as in Fabric. The private key is found by its public key, so its file
+//! need not be named after the SKI. `config.yaml` is not read: the channel's definition of the MSP decides on roles
 //! (fabric-channel/CONTRACT.md#local-msp).
 
 use std::path::{Path, PathBuf};
@@ -42,7 +42,7 @@ pub enum KeyError {
     /// A folder lacks the certificate or key that must be in it.
     #[error("{}: no {what} in PEM or DER in this folder", path.display())]
     Missing { path: PathBuf, what: &'static str },
-    /// A folder with more files than a local MSP has.
+    /// A folder has more files than a local MSP plausibly needs.
     #[error("{}: more than {FILES_MAX} files", path.display())]
     TooMany { path: PathBuf },
     /// The folder's authorities do not form a valid MSP.
@@ -80,7 +80,7 @@ pub enum KeyError {
     /// A file with the right kind of content that cannot be used.
     #[error("{}: {reason}", path.display())]
     Unusable { path: PathBuf, reason: String },
-    /// The token does not sign for the certificate.
+    /// The PKCS#11 token fails, or has no private key for the certificate.
     #[error(transparent)]
     Token(#[from] TokenError),
 }
@@ -97,8 +97,8 @@ impl LocalMsp {
     }
 
     /// Reads the folder `dir` as a local MSP, with the private key in `token` if one is given, or else in `keystore`.
-    /// With a token the keystore need not exist; see [`SigningKey::in_token`] for what it is read for. Blocks until the
-    /// token has answered.
+    /// With a token the keystore need not exist. If it does hold the key, the token takes over that key's secrets: see
+    /// [`SigningKey::in_token`]. Blocks until the token has answered.
     ///
     /// # Errors
     /// See [`KeyError`]; the text names the file, folder or token.
@@ -191,8 +191,8 @@ fn own_certificate(folder: &Path) -> Result<(PathBuf, Certificate), KeyError> {
     }
 }
 
-/// The CA certificates and revocation lists of an MSP folder, in PEM. As in Fabric, only the first value of each entry
-/// counts.
+/// The CA certificates and revocation lists of an MSP folder, in PEM. As in Fabric, only the first certificate or list
+/// in each file counts.
 struct Authorities<'a> {
     dir: &'a Path,
     roots: Vec<Bytes>,
@@ -232,11 +232,12 @@ impl<'a> Authorities<'a> {
         Self { dir: self.dir, roots: pem(roots), intermediates: pem(intermediates), revocation_lists }
     }
 
-    /// Validates the certificate without regard to roles, and returns it in its sanitised form.
+    /// Validates the certificate without regard to roles, and returns it sanitised as in Fabric, with a low-S
+    /// signature.
     fn validate(&self, certificate: &Certificate, path: &Path, msp_id: &str) -> Result<Certificate, KeyError> {
         let pem = Bytes::from(certificate.to_pem());
-        // Accept Ed25519 here, because each channel's capabilities decide on it. The MSP version that supports Ed25519
-        // needs an administrator, so the certificate itself stands in as one.
+        // Accept Ed25519 here, because each channel's capabilities decide on it. An MSP of the version that supports
+        // Ed25519 must list an administrator, so the MSP that is built for this check lists the certificate itself.
         let (version, admins) = match certificate.public_key().algorithm() {
             KeyAlgorithm::Ed25519 => (MspVersion::V3_0, vec![pem.clone()]),
             _ => (MspVersion::V1_0, Vec::new()),

@@ -1,10 +1,10 @@
 //! Private keys that sign as Fabric signs (fabric-channel/CONTRACT.md#signing).
 //!
 //! ECDSA signs the SHA-256 digest on every curve, whatever Fabric's security level is, in DER and with the smaller of
-//! the two `s` values. Ed25519 signs the message. RSA is no key of an identity: it is the TLS key by which a channel of
-//! type etcdraft names a consenter, and signs only that member's own statements.
+//! the two `s` values. Ed25519 signs the message. An RSA key never belongs to an MSP identity. It can only be the TLS
+//! key by which a channel of type etcdraft names a consenter, and it signs only that consenter's own statements.
 //!
-//! A node signs its blocks with this, and admission signs the CONFIG envelopes of configuration updates.
+//! A node signs its blocks with such a key, and admission signs the CONFIG envelopes of configuration updates.
 
 mod file_key;
 
@@ -24,7 +24,7 @@ use tokio::sync::watch;
 use self::file_key::FileKey;
 use crate::identity::token::{Secret, SecretSource, TokenError, TokenKey};
 
-/// A private key, read from a file or held by a token.
+/// A private key, read from a file or held by a PKCS#11 token.
 pub struct SigningKey {
     private: Private,
     spki_der: Vec<u8>,
@@ -89,8 +89,9 @@ impl SigningKey {
         if keys.is_empty() { Err(SigningKeyError::Kind) } else { Ok(keys) }
     }
 
-    /// The key with this `SubjectPublicKeyInfo` in a token. If the same key is given as `file` too, the token takes
-    /// over its secrets, so that a member keeps its vote key when its key moves into the token.
+    /// Wraps the key with this `SubjectPublicKeyInfo` in a PKCS#11 token. If the same key is given as `file` too, the
+    /// token takes over the secrets derived from that file. A consenter derives the key for its consensus votes from
+    /// such a secret, and so keeps it after moving to a token.
     #[must_use]
     pub fn in_token(key: TokenKey, spki_der: &[u8], file: Option<Self>) -> Self {
         let file = file.and_then(|file| match file.private {
@@ -113,16 +114,17 @@ impl SigningKey {
         self.msp_dir.as_deref()
     }
 
-    /// Signs a message. A key from a file cannot fail. A token can, and then the signature is empty: use
+    /// Signs a message. A key from a file cannot fail. A PKCS#11 token can, and then the signature is empty: use
     /// [`Self::try_sign`] where the key may be in a token.
     ///
-    /// # Panics The system has no randomness or no memory left.
+    /// # Panics
+    /// The system has no randomness or no memory left.
     #[must_use]
     pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         self.try_sign(message).unwrap_or_default()
     }
 
-    /// Signs a message. A token blocks the thread for up to some seconds.
+    /// Signs a message. If the key is in a PKCS#11 token, blocks the thread for up to some seconds.
     ///
     /// # Errors
     /// The token fails.
@@ -136,8 +138,9 @@ impl SigningKey {
         }
     }
 
-    /// The secret that belongs to this key under a label. It is the same at every start once [`Self::keep_secret`] has
-    /// succeeded. A token blocks the thread.
+    /// A secret of 32 bytes that is tied to this key and to `label`, from which further keys can be derived. It is the
+    /// same at every start once [`Self::keep_secret`] has succeeded. Blocks the thread if the key is in a PKCS#11
+    /// token.
     pub fn secret(&self, label: &[u8]) -> Result<Secret, TokenError> {
         match &self.private {
             Private::File(key) => Ok(Secret { value: key.secret(label), origin: SecretSource::Kept }),
@@ -150,7 +153,8 @@ impl SigningKey {
         }
     }
 
-    /// The secret derived from this key's file, if there is such a file. A token may keep a different secret.
+    /// The secret for `label` that is derived from this key's file, if the key exists as a file. A PKCS#11 token that
+    /// holds the same key may keep a different secret.
     #[must_use]
     pub fn secret_of_file(&self, label: &[u8]) -> Option<[u8; 32]> {
         match &self.private {
@@ -159,7 +163,8 @@ impl SigningKey {
         }
     }
 
-    /// Makes sure that [`Self::secret`] gives this secret from now on. A token blocks the thread.
+    /// Makes sure that [`Self::secret`] gives this secret from now on. Blocks the thread if the key is in a PKCS#11
+    /// token.
     ///
     /// # Errors
     /// The token can neither derive nor store the secret.
@@ -206,8 +211,8 @@ impl MemberKey for SigningKey {
         self.sign(message)
     }
 
-    /// Panics if a token fails, because any other secret would make the member count as faulty. A node uses
-    /// [`SigningKey::secret`] instead.
+    /// Panics if the key's PKCS#11 token fails. Falling back to another secret would change the consenter's vote key,
+    /// and make it count as faulty. A node uses [`SigningKey::secret`] instead, which returns the error.
     fn derive_secret(&self, label: &[u8]) -> [u8; 32] {
         let kept = self.secret(label).and_then(|secret| self.keep_secret(label, &secret).map(|()| secret.value));
         kept.expect("a key from a file has every secret")
@@ -235,12 +240,14 @@ pub struct SigningIdentity {
     certificate: Certificate,
     serialised: Bytes,
     key: Arc<SigningKey>,
-    /// The certificate of the last renewal, with its serialised form. All clones share it.
+    /// The newest certificate of this identity, with the `SerializedIdentity` that holds it. A renewal replaces both
+    /// for all clones.
     current: watch::Sender<(Certificate, Bytes)>,
 }
 
 impl SigningIdentity {
-    /// Makes the identity of a certificate's owner in the MSP `msp_id`. The certificate must be in its sanitised form.
+    /// Makes the identity of a certificate's owner in the MSP `msp_id`. The certificate must be sanitised as in Fabric,
+    /// with a low-S signature.
     #[must_use]
     pub fn new(msp_id: &str, certificate: Certificate, key: Arc<SigningKey>) -> Self {
         let serialised = fabric_channel::serialise(msp_id, certificate.to_pem().as_bytes());
@@ -295,7 +302,7 @@ impl SigningIdentity {
         &self.msp_id
     }
 
-    /// The identity's certificate, in its sanitised form.
+    /// The identity's certificate, sanitised as in Fabric, with a low-S signature.
     #[must_use]
     pub const fn certificate(&self) -> &Certificate {
         &self.certificate

@@ -1,7 +1,8 @@
 //! Signing keys in a PKCS#11 token.
 //!
 //! [`TokenKey`] is what the rest of the process sees: it bounds the time of every call and knows whether the token
-//! works. Behind it is a [`Device`], which is a vendor's library except in tests and measurements.
+//! works. It calls a [`Device`], which wraps the vendor's PKCS#11 library. Tests and benchmarks substitute other
+//! devices.
 
 mod device;
 mod error;

@@ -1,9 +1,10 @@
-//! Turns the pushes of nodes into certified blocks: one task per channel.
+//! Turns the signed headers and bodies that nodes push into certified blocks, with one task for each channel.
 //!
 //! The collector works on the lowest uncertified block. Once its header is certified ([`frontend_client::tally`]) the
-//! block needs a body. If a node of this process orders the channel, that is the shared ledger's block. Otherwise it is
-//! a pushed body that matches the header's hash ([`frontend_client::body_search`]). A faulty or silent node is logged
-//! and counted, and has no other effect. A block is verified under the configuration in the ledger below it.
+//! block needs a body. If a node of this process orders the channel, the body comes from the ledger, which that node
+//! shares with the frontend. Otherwise it must be a pushed body that matches the header's hash
+//! ([`frontend_client::body_search`]). A faulty or silent node is logged and counted, and has no other effect. A block
+//! is verified under the configuration of the last config block before it.
 //!
 //! Blocks are stored on a blocking thread. On a busy machine the trip to that thread and back takes longer than the
 //! work. So the whole collector moves there, and stays while further blocks are ready. It never waits for a block on
@@ -41,7 +42,8 @@ pub(crate) use self::error::CollectorError;
 use crate::channels::{Channel, ChannelState};
 use crate::links::inbox::Inbox;
 
-/// The collector of one channel.
+/// Gathers the nodes' signatures and the body of each block of one channel, and stores the certified block in the
+/// ledger.
 pub(crate) struct Collector {
     inbox: Arc<Inbox>,
     channel: Arc<Channel>,
@@ -52,11 +54,13 @@ pub(crate) struct Collector {
     number: u64,
     phase: Phase,
     silence: Silence,
-    /// The bytes received from each node when the search for a body began, or at the search's last deadline.
+    /// The bytes that each node had sent when the collector began to wait for a block's body, or when that wait last
+    /// timed out. Growth since then shows that a node is still sending, and not silent.
     received_bytes: Vec<u64>,
-    /// An estimate of the size of block bodies: the recent maximum, decaying by an eighth with each pushed body.
+    /// An estimate of the size of block bodies, which sets how many blocks the nodes may push ahead. It is the recent
+    /// maximum, decaying by an eighth with each pushed body.
     usual_body_bytes: usize,
-    /// When the collector next offers the nodes credit to push more blocks.
+    /// When the collector next tells the nodes up to which block they may push.
     credit_due: Instant,
     error_pace: LogPace,
     stats: Arc<CollectorStats>,
@@ -74,7 +78,7 @@ pub(crate) struct CollectorStats {
 enum Phase {
     /// The block waits for signatures.
     Tallying(Tally<Signed>),
-    /// The header is certified; the block waits for its body.
+    /// The header has enough signatures, and the block waits for its body.
     Certified(Arc<Certified<Signed>>, Option<BodySearch>),
 }
 
@@ -93,11 +97,12 @@ struct Ready {
     body: Body,
 }
 
-/// Where the body of a block is. The body has not been compared with the certified header yet.
+/// Where the body of the next block comes from. The body has not been compared with the certified header yet.
 enum Body {
     /// The block is in the ledger already, stored by the node that shares the ledger or before a restart.
     Stored,
-    /// The node that shares the ledger has signed the block, but not decided it yet.
+    /// The node in this process has built and signed the block ahead of the consensus decision, and has not stored it
+    /// yet.
     Tentative(Bytes),
     /// A node has pushed the body.
     Pushed { replica: ReplicaId, body: Bytes, found: Instant },
@@ -110,8 +115,8 @@ impl Collector {
         let channel = inbox.channel().clone();
         let number = channel.ledger().certified_height();
         let (verifier, config, tally) = start_at(channel.ledger(), number, &group)?;
-        // Install the ledger's configuration, because the channel may have been added with an older one, that of its
-        // first block.
+        // Put the ledger's newest configuration in force, because the channel may have been added with an older one,
+        // that of its first block.
         on_config(&channel, bodies, config);
         channel.change_signers(Signers::listen);
         let silence = Silence::new(inbox.nodes().len());
@@ -178,8 +183,8 @@ impl Collector {
             }
         };
         tracing::info!("channel {}: other nodes order it after block {last}", self.channel.id());
-        // Install the configuration of the last block, because the channel's host learns of the move only from that
-        // configuration.
+        // The channel has moved to other consenters. Put the configuration of its last block here in force, because the
+        // rest of the process learns of the move only from that configuration.
         let config = loop {
             match config_of(self.channel.ledger(), last) {
                 Ok(config) => break config,
@@ -210,8 +215,8 @@ impl Collector {
             _ = heights.changed() => {}
             () = tokio::time::sleep_until(deadline.into()) => {}
         }
-        // Offer credit again at regular times, however often the collector is woken: a node that lags may not have
-        // taken the last offer.
+        // Tell the nodes again at regular times up to which block they may push, however often the collector is woken.
+        // A node that lags may have missed the last such message.
         let now = Instant::now();
         if now >= self.credit_due {
             self.inbox.extend_credit();
@@ -232,7 +237,7 @@ impl Collector {
         self.inbox.skip_to(number, self.window_blocks());
         self.number = number;
         self.phase = Phase::Tallying(tally);
-        // No node may push the next blocks before it has credit for them.
+        // Tell the nodes the new range at once, because no node pushes blocks that it has not been allowed to.
         self.inbox.extend_credit();
         Ok(())
     }
@@ -264,8 +269,9 @@ impl Collector {
         Ok(body.map(|body| Ready { certified, body }))
     }
 
-    /// The body of the block as the node that shares the ledger has signed it tentatively. This is needed only if the
-    /// block is certified before that node has decided and stored it.
+    /// The body of the next block, if the node in this process has built it ahead of the consensus decision and its
+    /// header is the certified one. This is needed only if the block is certified before that node has decided and
+    /// stored it.
     fn tentative_body(&self, certified: &Certified<Signed>) -> Option<Body> {
         let hash = certified.header_hash(self.number);
         let blocks = self.channel.tentative().from(self.number);
@@ -273,7 +279,8 @@ impl Collector {
         Some(Body::Tentative(block.data.clone()))
     }
 
-    /// Finds a pushed body that claims the certified data hash. If there is none, asks a node for the body.
+    /// Finds a pushed body whose push names the data hash of the certified header. If there is none, asks a node for
+    /// the body.
     fn pushed_body(&mut self, certified: &Certified<Signed>, pushes: &[(ReplicaId, Push)]) -> Option<Body> {
         let (now, source) = (Instant::now(), body_source(self.frontend, self.number, self.group.view()));
         if let Phase::Certified(_, seeking @ None) = &mut self.phase {
@@ -289,8 +296,9 @@ impl Collector {
         body
     }
 
-    /// Stores ready blocks, in one trip to a blocking thread. Clients see each block as soon as it is stored. After an
-    /// error, the collector's next block is the one that has failed.
+    /// Stores `ready`, and further blocks for as long as they have their signatures and bodies. Runs on a blocking
+    /// thread. Clients see each block as soon as it is stored. After an error, the collector resumes at the block that
+    /// has failed.
     fn store_while_ready(&mut self, mut ready: Ready, stop: &CancellationToken) -> Result<(), CollectorError> {
         let (until, mut bytes) = (self.number + TRIP_BLOCKS_MAX, 0);
         while self.store(&ready)? {
@@ -305,7 +313,8 @@ impl Collector {
         Ok(())
     }
 
-    /// Stores the certificate, and the block if the ledger lacks it. False if a node has pushed a wrong body.
+    /// Stores a block's signatures in the ledger, and the block if the ledger lacks it. False if a node has pushed a
+    /// wrong body.
     fn store(&mut self, ready: &Ready) -> Result<bool, CollectorError> {
         let certified = &*ready.certified;
         match &ready.body {
@@ -325,7 +334,8 @@ impl Collector {
 
     fn certify_stored(&self, certified: &Certified<Signed>) -> Result<(), CollectorError> {
         let (ledger, number) = (self.channel.ledger(), self.number);
-        // The block may be gone: the node may just have fast-forwarded to the start of a pruned ledger.
+        // Compare the stored block with the certified header, unless the block is gone. The node in this process may
+        // just have skipped it, because the other nodes have pruned it.
         if ledger.read_unless_pruned(number)?.is_some_and(|it| it.header.hash() != certified.header_hash(number)) {
             return Err(CollectorError::Diverged(number));
         }
@@ -401,14 +411,16 @@ impl Collector {
     }
 }
 
-/// Puts the configuration of a certified block in force. Where a node shares the ledger, the node does that.
+/// Puts the configuration of a certified block in force. Does nothing in a frontend inside a node, where the node puts
+/// configurations in force.
 fn on_config(channel: &Channel, bodies: Bodies, config: ChannelConfig) {
     if bodies == Bodies::Pushed {
         channel.install_config(config);
     }
 }
 
-/// The verifier, configuration and tally for collecting block `number`, which is not 0.
+/// Prepares the collection of block `number`, which is not 0. Returns the verifier of its signatures, the configuration
+/// that governs it, and an empty tally of signatures.
 fn start_at(
     ledger: &Ledger,
     number: u64,
@@ -424,7 +436,8 @@ fn report(inbox: &Inbox, number: u64, replica: ReplicaId, misbehaviour: Misbehav
     inbox.complain(&inbox.nodes()[replica.index()], number, misbehaviour, what);
 }
 
-/// The nodes that have sent at least `BUSY_BYTES_MIN` since the counts in `received_bytes`. Updates those counts.
+/// The nodes that are busy sending, and so may be in the middle of a large body. These have sent at least
+/// `BUSY_BYTES_MIN` since the counts in `received_bytes` were taken. Updates those counts.
 fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     let counted = inbox.nodes().iter().zip(received_bytes).filter_map(|(node, bytes)| {
         let before = std::mem::replace(bytes, node.received_bytes());
@@ -433,12 +446,13 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
     counted.collect()
 }
 
-/// A node counts as busy sending if this many bytes have come from it. The slowest usable link carries this much within
-/// the shortest timeout.
+/// A node counts as busy sending, and not as silent, if this many bytes have come from it while a block's body was
+/// awaited. The slowest usable link carries this much within the shortest timeout for a body.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
 
-/// A trip to the blocking thread ends after `TRIP_BLOCKS_MAX` blocks, or with the block that reaches `TRIP_BYTES`.
-/// Nodes get their credit between trips, so both are a small part of the window.
+/// The collector leaves the blocking thread after storing `TRIP_BLOCKS_MAX` blocks, or the block that reaches
+/// `TRIP_BYTES`. Only then does it allow the nodes to push further blocks, so both limits are a small part of what the
+/// nodes may push ahead.
 const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
 const TRIP_BYTES: usize = WINDOW_BYTES / 8;
 

@@ -1,7 +1,7 @@
 //! The frontend's counters for each node.
 //!
-//! A node's misbehaviour is counted every time, and logged at most once for each interval and kind. The counters go to
-//! the status page and decide nothing.
+//! A node's misbehaviour is counted every time, and logged at most once in `REPORT_INTERVAL` for each kind. The
+//! counters go to the status page and decide nothing.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
@@ -15,29 +15,30 @@ use serde::{Deserialize, Serialize};
 /// Everything a frontend counts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FrontendCounters {
-    /// Requests in flight without enough acknowledgements.
+    /// Requests that were sent to the nodes, and that too few of them have acknowledged so far.
     pub requests_in_flight: u64,
-    /// Bytes of envelopes that are taken and not yet acknowledged.
+    /// The bytes of the envelopes that the frontend has accepted and that too few nodes have stored so far.
     pub submitted_bytes: u64,
-    /// Envelopes acknowledged.
+    /// Envelopes that enough nodes have stored, so that their clients got SUCCESS.
     pub envelopes_held: u64,
-    /// Envelopes refused because too much was waiting.
+    /// Envelopes that were refused because too many others were waiting for the nodes.
     pub envelopes_overloaded: u64,
     /// Envelopes whose clients were told that no acknowledgement came.
     pub envelopes_timed_out: u64,
-    /// Acknowledged envelopes that another frontend's request had ordered.
+    /// Envelopes that were answered with SUCCESS because another node's frontend had submitted the same envelope.
     #[serde(default)]
     pub envelopes_shared: u64,
-    /// Envelopes forwarded to the leader's frontend.
+    /// Envelopes that were forwarded to the frontend of the consensus leader, for it to submit.
     #[serde(default)]
     pub envelopes_forwarded: u64,
-    /// How often an envelope waited in vain for another frontend's request to order it.
+    /// How often this frontend left an envelope to another node's frontend, which did not get it ordered in time.
     #[serde(default)]
     pub envelopes_overdue: u64,
-    /// Waiting envelopes that were used to complete an abridged request of the leader.
+    /// Envelopes that the leader's request named only by digest, and that this frontend supplied from its clients'
+    /// copies.
     #[serde(default)]
     pub envelopes_restored: u64,
-    /// Requests sent.
+    /// Requests, each a signed batch of envelopes, that were sent to the nodes.
     pub requests_sent: u64,
     /// Requests sent again to a node.
     pub requests_resent: u64,
@@ -72,7 +73,8 @@ pub struct NodeCounters {
     pub wrong_headers: u64,
     /// Pushed bodies that did not belong to their header.
     pub wrong_bodies: u64,
-    /// Bodies that the node did not send although it was its turn or it was asked.
+    /// Block bodies that the node did not send, although it was asked for them or it was its turn among the nodes to
+    /// send one.
     pub silent_bodies: u64,
     /// Blocks that the node pushed although they were not asked for.
     pub beyond_credit: u64,
@@ -82,7 +84,7 @@ pub struct NodeCounters {
     pub refused: u64,
 }
 
-/// How far the collector of a channel has come.
+/// The counts of the task that collects one channel's blocks from the nodes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChannelCounters {
     pub channel: String,
@@ -94,7 +96,7 @@ pub struct ChannelCounters {
     pub stopped: Option<String>,
 }
 
-/// The live numbers behind [`NodeCounters`].
+/// The frontend's running counts for one node. [`NodeCounters`] is a snapshot of them.
 #[derive(Debug)]
 pub struct NodeRecord {
     replica: ReplicaId,
@@ -138,7 +140,8 @@ impl NodeRecord {
         &self.name
     }
 
-    /// Counts a misbehaviour, and logs it unless the same kind was logged for this node within `REPORT_INTERVAL`.
+    /// Counts a violation of the protocol by this node, and logs it unless the same kind was logged for this node
+    /// within `REPORT_INTERVAL`.
     pub fn complain(&self, misbehaviour: Misbehaviour, detail: &dyn std::fmt::Display) {
         let count = self.misbehaviour_counts[misbehaviour as usize].fetch_add(1, Ordering::Relaxed) + 1;
         if self.is_due(misbehaviour) {

@@ -1,5 +1,5 @@
-//! A cache of the envelope digests of recent requests. Whoever hashes the envelopes first fills it, and their execution
-//! reads it.
+//! A cache of the digests of the envelopes in recent consensus requests, so that each envelope is hashed only once. The
+//! frontend or its node fills it, whichever hashes first. The node reads it when it executes the ordered request.
 //!
 //! An entry is keyed by its request's digest and depends only on that request, so a miss costs time and nothing else.
 
@@ -67,7 +67,7 @@ const fn weight(digests: &[EnvelopeDigest]) -> usize {
     size_of_val(digests) + 6 * size_of::<Digest>()
 }
 
-/// The size of the cache, enough for more envelopes than a group has in flight.
+/// The size of the cache in bytes. It holds the digests of more envelopes than a group has in flight.
 const REQUEST_DIGESTS_BYTES_MAX: usize = 2 << 20;
 
 #[cfg(test)]

@@ -1,4 +1,6 @@
-//! Runs the [`Dispatcher`] of a frontend inside a member, between its clients, its relay and its node.
+//! Runs the [`Dispatcher`] of a frontend inside a consenter. A gateway sends each envelope to every orderer, and the
+//! dispatcher decides whether this frontend submits it or leaves that to the leader's frontend
+//! (docs/internals/dispatch.md).
 //!
 //! Callers take a lock and do the work themselves, so an envelope passes no further task. One task runs the timer.
 
@@ -24,33 +26,37 @@ use crate::links::hint::{Abridged, Arrived, Hint, Incomplete};
 use crate::links::node_handle::NodeHandle;
 use crate::links::relay::{Queue, Waiting};
 
-/// Tells who leads the group at our node; `None` while the leader is being replaced.
+/// A function that gives the consensus leader as the node in this process sees it. `None` while the leader is being
+/// replaced.
 pub type LeaderOf = Box<dyn Fn() -> Option<ReplicaId> + Send + Sync>;
 
-/// Gives the last instance that our node has delivered, and the highest that enough other nodes have delivered.
+/// A function that gives the last consensus instance that the node in this process has delivered, and the highest that
+/// enough other nodes have delivered.
 type ProgressOf = Box<dyn Fn() -> (InstanceId, InstanceId) + Send + Sync>;
 
-/// The shared handle to a frontend's [`Dispatcher`], through which its node reports requests and decisions.
+/// The shared handle to the [`Dispatcher`], which decides whether this frontend or the leader's submits an envelope.
+/// The node in this process reports its requests and consensus decisions here.
 pub struct Dispatch {
     me: ReplicaId,
     nodes: Vec<Arc<NodeHandle>>,
-    /// The quota for each member's forwarded envelopes.
+    /// For each member of the group, the byte quota for the envelopes that it forwards to this frontend.
     forwarded: Vec<Arc<Semaphore>>,
     queue: Queue,
     progress: OnceLock<ProgressOf>,
     /// The dispatcher and its timer. `None` unless the frontend runs.
     state: Mutex<Option<State>>,
-    /// Wakes the timer when a deadline comes up that is earlier than the armed one.
+    /// Wakes the dispatcher's timer task when a deadline comes up that is earlier than the one it sleeps until.
     earlier: Notify,
     started: Instant,
-    /// The frontend follows the group's requests until this many seconds after `started`.
+    /// Until when, in seconds after `started`, the node must report requests and decisions to this frontend. Each
+    /// envelope that arrives extends the time.
     active_until: AtomicU64,
 }
 
 struct State {
     dispatcher: Dispatcher<Waiting>,
     leader: LeaderOf,
-    /// When the timer will wake.
+    /// The deadline until which the dispatcher's timer task sleeps.
     armed: Option<Instant>,
 }
 
@@ -77,14 +83,14 @@ impl Dispatch {
         }
     }
 
-    /// Starts the dispatcher. Reports that come before this call are ignored.
+    /// Starts the dispatcher. Requests and decisions that the node reports before this call are ignored.
     pub(crate) fn begin(&self, leader: LeaderOf) {
         let state = State { dispatcher: Dispatcher::new(self.me, self.nodes.len()), leader, armed: None };
         *self.state.lock().unwrap_or_else(PoisonError::into_inner) = Some(state);
     }
 
-    /// Sets the function that reports how far our node and the others have delivered. Without it, our node is never
-    /// taken to lag.
+    /// Sets the function that reports up to which consensus instance the node in this process and the other nodes have
+    /// delivered. Without it, this node is never taken to lag.
     pub fn follow_progress(&self, progress: impl Fn() -> (InstanceId, InstanceId) + Send + Sync + 'static) {
         drop(self.progress.set(Box::new(progress)));
     }
@@ -95,22 +101,23 @@ impl Dispatch {
         self.started.elapsed().as_secs() < self.active_until.load(Ordering::Relaxed)
     }
 
-    /// Reports a valid request that has reached our node. Hashes its envelopes, unless the request is this frontend's
-    /// own.
+    /// Tells the dispatcher of a valid consensus request that has reached the node in this process. Hashes its
+    /// envelopes, unless the request is this frontend's own.
     pub fn on_request(&self, request: &Sealed<Request>, is_own: bool) {
         let commands = command::decode(request.value().body.clone()).unwrap_or_default();
         let digests = if is_own { Arc::default() } else { self.digests().of(request.digest(), &commands, &[]) };
         self.on_commands(request, &commands, &digests);
     }
 
-    /// Where this frontend and its node keep the digests of requests' envelopes.
+    /// The cache of the digests of the envelopes in recent requests, which this frontend shares with its node.
     #[must_use]
     pub const fn digests(&self) -> &RequestDigests {
         self.queue.digests()
     }
 
-    /// Reports a valid request whose body our node has decoded into `commands`. `all` has the digests of the request's
-    /// ordinary envelopes, or is empty if the request is this frontend's own.
+    /// Tells the dispatcher of a valid consensus request whose body the node in this process has decoded into
+    /// `commands`. `all` has the digests of the request's ordinary envelopes, or is empty if the request is this
+    /// frontend's own.
     pub fn on_commands(&self, request: &Sealed<Request>, commands: &[Command], mut all: &[EnvelopeDigest]) {
         let mut channels: BTreeMap<ChannelId, (Amount, Vec<EnvelopeDigest>)> = BTreeMap::new();
         for command in commands {
@@ -127,7 +134,8 @@ impl Dispatch {
         });
     }
 
-    /// Reports a decision that our node has executed. See [`Dispatcher::on_decision`] for the arguments.
+    /// Tells the dispatcher of a consensus decision that the node in this process has executed. See
+    /// [`Dispatcher::on_decision`] for the arguments.
     pub fn on_decision(
         &self,
         (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
@@ -136,18 +144,21 @@ impl Dispatch {
         self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
     }
 
-    /// Reports an executed decision, so that the clients of the ordered envelopes are answered. See [`Executed::tell`].
+    /// Reports a consensus decision that the node has executed, so that the clients of the ordered envelopes are
+    /// answered. See [`Executed::tell`].
     pub fn on_executed(&self, executed: Executed<'_>) {
         self.with(|dispatcher, now, outlet| executed.tell(dispatcher, now, outlet));
     }
 
-    /// Reports a state that our node has restored, so that the clients of the envelopes which that state has ordered
-    /// are answered.
+    /// Reports that the node in this process has restored its state from a checkpoint. Clients whose envelopes that
+    /// state shows as ordered are answered.
     pub fn on_restored(&self, state: &GroupState) {
         self.with(|dispatcher, _, outlet| frontend_client::executed::report_restored(state, dispatcher, outlet));
     }
 
-    /// Takes an envelope that a member has forwarded. Our node must have validated it under this config sequence.
+    /// Takes an envelope that another member's frontend has forwarded, for this frontend to submit. The node in this
+    /// process must have validated it under this config sequence. The envelope is dropped if that member has used up
+    /// its byte quota.
     pub fn on_forwarded(&self, member: ReplicaId, channel: ChannelId, sequence: u64, envelope: Bytes) {
         let bytes = u32::try_from(envelope.len() + ENVELOPE_OVERHEAD_BYTES).unwrap_or(u32::MAX);
         let permit = self.forwarded.get(member.index()).map(|quota| Arc::clone(quota).try_acquire_many_owned(bytes));
@@ -160,23 +171,26 @@ impl Dispatch {
         });
     }
 
-    /// Passes on the leader's report that it already had an envelope which this frontend forwarded.
+    /// Tells the dispatcher that the leader already had an envelope which this frontend forwarded, so its client sends
+    /// to the leader too.
     pub fn on_copy_reported(&self, member: ReplicaId, digest: EnvelopeDigest) {
         self.with(|dispatcher, now, _| dispatcher.on_copy_reported((digest, member), now));
     }
 
-    /// Passes on a member's announcement that the envelopes with these digests wait at its frontend.
+    /// Tells the dispatcher of a member's announcement that the envelopes with these digests wait at its frontend.
     pub fn on_announced(&self, member: ReplicaId, digests: &[EnvelopeDigest]) {
         self.with(|dispatcher, now, outlet| dispatcher.on_announced((digests, member), now, outlet));
     }
 
-    /// The bytes of the waiting envelope with this digest, if this member may refer to it by digest.
+    /// The bytes of the envelope with this digest that waits in this frontend, if `member` may name it by digest alone
+    /// in a request.
     #[must_use]
     pub fn refer_to(&self, member: ReplicaId, digest: &EnvelopeDigest) -> Option<Bytes> {
         self.with_referenced_envelope(member, digest, |waiting| waiting.order().envelope().clone())
     }
 
-    /// Completes a member's abridged request with the envelopes that wait in this frontend.
+    /// Completes a request in which `member` has replaced some envelopes by their digests. The envelopes come from this
+    /// frontend's clients.
     pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
         abridged.restore(|digest, named| {
             self.with_referenced_envelope(member, digest, |waiting| {
@@ -186,14 +200,15 @@ impl Dispatch {
         })
     }
 
-    /// Takes the request of this frontend that `reference` stands for. The frontend sends its own node such references
-    /// instead of requests.
+    /// Returns the request of this frontend that `reference` stands for. The frontend sends the node in its own process
+    /// such references instead of requests, which saves copying and hashing.
     #[must_use]
     pub fn take_own(&self, reference: &Abridged) -> Option<Arrived> {
         self.queue.hand_off().take(reference.digest()).map(Arrived::from)
     }
 
-    /// From now on, passes requests to our own node by reference. The node gets them from [`Self::take_own`].
+    /// From now on, sends the node in this process only a reference to each request. The node gets the request itself
+    /// from [`Self::take_own`].
     pub(crate) fn hand_off_requests(&self) {
         self.queue.hand_off().open_to(self.me);
     }
@@ -218,13 +233,14 @@ impl Dispatch {
         });
     }
 
-    /// Records the sequence base that the group's state has for this channel.
+    /// Records the offset that requests for this channel must add to their config sequence, as the group's replicated
+    /// state has it. The offset tells the channel from earlier ones of the same name.
     pub fn on_base(&self, channel: &ChannelId, base: u64) {
         self.with(|dispatcher, _, _| dispatcher.on_base(channel, base));
         self.queue.chains().raise_base(channel, base);
     }
 
-    /// Submits the envelopes of this channel that wait in the dispatcher.
+    /// Submits this channel's envelopes now, instead of waiting for the leader's frontend to order them.
     pub fn flush_channel(&self, channel: &ChannelId) {
         self.with(|dispatcher, now, outlet| dispatcher.flush_channel(channel, now, outlet));
     }
@@ -286,7 +302,8 @@ impl Dispatch {
         self.active_until.store((self.started.elapsed() + ACTIVE_FOR).as_secs(), Ordering::Relaxed);
     }
 
-    /// Sends a hint to a member that takes hints. If its outbox is full the hint is lost, which costs only time.
+    /// Sends a dispatch message to another member, if that member takes such messages. If the queue to it is full the
+    /// message is lost, which only delays envelopes.
     fn send(&self, to: ReplicaId, message: &Hint) {
         if let Some(node) = self.nodes.get(to.index()).filter(|node| node.cooperates()) {
             let _ = node.send(message.encode());
@@ -294,7 +311,8 @@ impl Dispatch {
     }
 }
 
-/// The dispatcher's output: envelopes go to the relay, and dispatch messages to the links.
+/// Carries out the dispatcher's decisions: passes envelopes to the relay that submits them, answers clients, and sends
+/// dispatch messages to other members.
 struct RelayOutlet<'a>(&'a Dispatch);
 
 impl Outlet<Waiting> for RelayOutlet<'_> {
@@ -331,8 +349,8 @@ impl Outlet<Waiting> for RelayOutlet<'_> {
     }
 }
 
-/// How long the frontend follows the group's requests after its last envelope. Longer than any envelope waits, and than
-/// the pauses of a client that sends now and then.
+/// How long after its last envelope the frontend still has its node report requests and decisions. This is longer than
+/// any envelope waits, and than the pauses of a client that sends now and then.
 const ACTIVE_FOR: Duration = Duration::from_secs(60);
 
 #[cfg(test)]

@@ -2,15 +2,15 @@
 //!
 //! The frontend sends [`Hello`] first; the node answers [`Welcome`] or [`ToFrontend::Refused`]. After that either side
 //! may send at any time. The link authenticates its ends, so only what third parties must verify is signed: requests
-//! carry their seal, block headers their block signature.
+//! carry the frontend's signature, their *seal*, and block headers carry the node's block signature.
 //!
 //! Over `ordering-frontend/2` a frontend also sends a [`crate::release::Notice`], at first and with each ping, and the
 //! node answers with its own. Over `ordering-frontend/3` the hello also carries an [`EnrolmentProof`]. A frontend that
 //! wants the bodies of blocks is refused without one, whichever version it speaks.
 //!
-//! **Credit.** A node pushes blocks of a channel from the number first subscribed and below `until`; a later
-//! [`ToNode::Subscribe`] of the same session only moves both forward, unless [`ToNode::Unsubscribe`] came between.
-//! So the frontend bounds what it must hold.
+//! **Credit.** A frontend limits which blocks a node may push to it. The node pushes a channel's blocks from the number
+//! `from` of the first subscription, and below `until`. A later [`ToNode::Subscribe`] of the same session only moves
+//! both forward, unless [`ToNode::Unsubscribe`] came between. So the frontend bounds what it must hold.
 
 mod codec;
 mod proof;
@@ -24,7 +24,7 @@ use replica_host::settings::handshake::HandshakeParameters;
 
 pub use self::proof::{EnrolmentProof, Statement};
 
-/// The version of the protocol that this crate speaks.
+/// The version number in the handshake of a session between a frontend and a node.
 pub const VERSION: u16 = 2;
 
 /// From a frontend to a node.
@@ -32,17 +32,17 @@ pub const VERSION: u16 = 2;
 pub enum ToNode {
     /// The first frame, which identifies the frontend.
     Hello(Hello),
-    /// A request under the frontend's seal, to be opened by `Sealed::<Request>::open`.
+    /// A consensus request with envelopes, signed by the frontend. `Sealed::<Request>::open` verifies and decodes it.
     Submit(Bytes),
-    /// Requests pushes of a channel's blocks from `from` on, below `until`.
+    /// Asks the node to push a channel's blocks with numbers from `from` up to, but not including, `until`.
     Subscribe {
         channel: ChannelId,
         /// The first block that the frontend wants. Only a session's first subscription to the channel sets the start.
         from: u64,
-        /// The frontend's credit: the node pushes only blocks below this number.
+        /// The node pushes only blocks below this number, so that the frontend controls how many it must buffer.
         until: u64,
     },
-    /// Stops the pushes of a channel. The next subscription to it begins anew.
+    /// Stops the pushing of a channel's blocks. The next subscription to the channel sets a new first block.
     Unsubscribe { channel: ChannelId },
     /// Requests a block again, with its body. A node that lacks it does nothing.
     FetchBlock { channel: ChannelId, number: u64 },
@@ -68,14 +68,14 @@ pub struct Hello {
     pub version: u16,
     /// The ordering group that the frontend wants a session with.
     pub group: GroupId,
-    /// The frontend's key, certified by its TLS identity.
+    /// The public key with which the frontend signs requests, certified by its TLS identity.
     pub credential: Credential,
-    /// Whether the frontend wants the bodies of blocks.
+    /// Whether the frontend wants the bodies of blocks, or only signed headers because it shares a node's ledger.
     pub bodies: Bodies,
     /// The group's parameters as the frontend knows them, for the node to compare with its own.
     pub terms: Box<HandshakeParameters>,
-    /// The proof of the identity with which the frontend reads blocks. Only a node that speaks `ordering-frontend/3`
-    /// can decode a hello with a proof.
+    /// The proof that the frontend holds the MSP identity with which the frontend reads blocks. Only a node that speaks
+    /// `ordering-frontend/3` can decode a hello with a proof.
     pub proof: Option<EnrolmentProof>,
 }
 
@@ -90,7 +90,7 @@ pub enum ToFrontend {
     Answer(RequestAnswer),
     /// A block as this node signed it.
     Push(Push),
-    /// A channel has opened at this node since [`Welcome`].
+    /// A channel has begun to take envelopes at this node since the session's [`Welcome`].
     Opened(Opened),
     /// The answer to [`ToNode::Ping`].
     Pong(u64),
@@ -107,7 +107,7 @@ pub struct Welcome {
     pub channels: Vec<Opened>,
 }
 
-/// A channel that takes envelopes.
+/// A node's report that one of its channels is open, and so takes envelopes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Opened {
     pub channel: ChannelId,
@@ -117,14 +117,14 @@ pub struct Opened {
     pub height: u64,
 }
 
-/// Most channels a node may name: more than one ordering group serves.
+/// The most channels that a node may list in a [`Welcome`]. This is more than one ordering group serves.
 pub const CHANNELS_MAX: usize = 4096;
 
-/// A Ping of this number asks for heartbeats until the session ends. Unlike answers to pings, heartbeats do not queue
-/// behind the requests that were sent before.
+/// A [`ToNode::Ping`] with this number asks the node to send heartbeats until the session ends. Unlike answers to
+/// pings, heartbeats do not queue behind the requests that were sent before.
 pub const HEARTBEATS_WANTED: u64 = u64::MAX;
 
-/// A Pong of this number is a heartbeat.
+/// A [`ToFrontend::Pong`] with this number is a heartbeat, and answers no ping.
 pub const HEARTBEAT: u64 = u64::MAX - 1;
 
 /// The interval between heartbeats.

@@ -1,9 +1,9 @@
-//! Runs the tasks that make up the frontend of one ordering group.
-//! These are its relay, its links to the nodes, and a collector for each of its channels.
+//! Runs the tasks that make up the frontend of one ordering group. These are a relay that submits envelopes, a link to
+//! each node, and a collector of signed blocks for each channel.
 //!
-//! A node embeds one for its own clients, with a link to itself inside the process and the ledger in common; a
-//! standalone process has one for each group whose channels it serves. It tolerates `f` nodes that are down, silent or
-//! malicious, and trusts no single node.
+//! A node embeds a frontend for its own clients. That frontend reaches the node inside the process, and shares its
+//! ledgers. A standalone process has one frontend for each group whose channels it serves. A frontend tolerates `f`
+//! nodes that are down, silent or malicious, and trusts no single node.
 
 use std::collections::BTreeMap;
 use std::hash::{BuildHasher as _, RandomState};
@@ -55,13 +55,16 @@ pub struct FrontendSetup {
     pub group: OrderingGroup,
     /// How each node is reached. A member that is not listed counts as down.
     pub nodes: Vec<NodeEndpoint>,
-    /// The frontend's TLS identity. It is shown to the nodes, and certifies the key that seals requests.
+    /// The frontend's TLS identity. It is shown to the nodes, and certifies the key with which the frontend signs
+    /// requests.
     pub identity: TlsIdentity,
-    /// The identity that the nodes check against each channel's `Readers`.
+    /// The frontend's MSP identity, which the nodes check against each channel's `Readers` policy.
     pub enrolment: SigningIdentity,
-    /// Whether the bodies of blocks are pushed, or come from a shared ledger.
+    /// Whether the nodes push the bodies of blocks, or the frontend reads them from the ledger of the node in its
+    /// process.
     pub bodies: Bodies,
-    /// Width of a session's window: `session_window` of the group's `mod_smart::Limits`.
+    /// How many consecutively numbered requests the frontend may have open at the nodes. It must equal `session_window`
+    /// of the group's `mod_smart::Limits`.
     pub session_window: u64,
 }
 
@@ -77,9 +80,9 @@ pub struct NodeEndpoint {
 /// Where a node is.
 #[derive(Debug)]
 pub enum NodeAddress {
-    /// The node is dialled over TLS, at its address in the directory.
+    /// The node is dialled over TLS, at the address that the group's [`Directory`] gives for it.
     Dial(Arc<Directory>),
-    /// In this process: the frontend's end of a stream whose other end serves the node's session.
+    /// The node is in this process. Holds the frontend's end of an in-memory stream, whose other end the node serves.
     InProcess(DuplexStream),
 }
 
@@ -152,7 +155,8 @@ impl Frontend {
     }
 }
 
-/// The frontend inside a member before it runs, so that the node can be given [`Self::dispatch`] when it starts.
+/// A frontend inside a consenter that is not running yet. It starts in two steps, because the node needs
+/// [`Self::dispatch`] for its own start.
 pub struct MemberFrontend {
     prepared: Prepared,
     dispatch: Arc<Dispatch>,
@@ -165,7 +169,7 @@ impl MemberFrontend {
         Ok(Self { dispatch: prepared.handle.0.new_dispatch(me), prepared })
     }
 
-    /// Where the node must report its requests and decisions.
+    /// The handle to which the node must report the requests that it receives and the decisions that it executes.
     #[must_use]
     pub fn dispatch(&self) -> Arc<Dispatch> {
         Arc::clone(&self.dispatch)
@@ -177,7 +181,8 @@ impl MemberFrontend {
         drop(self.prepared.own_session.set(Box::new(connect)));
     }
 
-    /// Starts the frontend, which shares requests with the frontends of the other members.
+    /// Starts the frontend. It cooperates with the other members' frontends, so that an envelope which a client sends
+    /// to all of them is submitted only once.
     #[must_use]
     pub fn start(self, leader: LeaderOf) -> FrontendHandle {
         let running = &self.prepared.handle.0;
@@ -275,14 +280,14 @@ impl Prepared {
 }
 
 impl FrontendHandle {
-    /// The name of this frontend: the key that its requests are sealed with.
+    /// The id of this frontend, which is the public key that verifies its requests.
     #[must_use]
     pub fn id(&self) -> FrontendId {
         self.0.id
     }
 
-    /// Collects the blocks of a channel of the group, from the first that is not certified on, and opens the channel
-    /// for envelopes once enough nodes report it as open. Its ledger holds the genesis block at least.
+    /// Starts collecting a channel's blocks from the nodes, beginning with the first uncertified one. Opens the channel
+    /// for envelopes once enough nodes report it as open. The channel's ledger must hold at least the genesis block.
     ///
     /// # Errors
     /// The channel is served already, or its ledger is not one of this group.
@@ -327,15 +332,17 @@ impl FrontendHandle {
         drop(self.0.linked.set(Box::new(linked)));
     }
 
-    /// Lets a frontend inside member `me` share requests with those of the other members. The node must report its
-    /// requests and decisions to the returned [`Dispatch`]. Only the first call counts.
+    /// Makes the frontend inside member `me` cooperate with the other members' frontends, so that an envelope which a
+    /// client sends to all of them is submitted only once. The node must report its requests and decisions to the
+    /// returned [`Dispatch`]. Only the first call counts.
     #[must_use]
     pub fn dispatch_as(&self, me: ReplicaId, leader: LeaderOf) -> Arc<Dispatch> {
         let running = &self.0;
         Arc::clone(running.dispatch.get_or_init(|| running.run_dispatch(running.new_dispatch(me), leader)))
     }
 
-    /// Records whether all channels have left the group. Its nodes may be gone then, which is not worth a warning.
+    /// Records whether all channels have left the ordering group. If so, its nodes may have stopped serving it, and
+    /// failures to reach them are not logged as warnings.
     pub fn set_quiescent(&self, is_quiescent: bool) {
         self.0.is_quiescent.store(is_quiescent, Ordering::Relaxed);
     }
@@ -353,7 +360,8 @@ impl FrontendHandle {
         self.0.nodes.iter().filter(|node| node.is_connected()).map(|node| node.replica).collect()
     }
 
-    /// For each consenter id, what that node reports of the channel.
+    /// What each node reports of the channel, by consenter id: whether it has the channel, and how its chain compares
+    /// with the local one.
     #[must_use]
     pub fn claims(&self, id: &ChannelId) -> Vec<(u32, Claim)> {
         let nodes = self.0.group.consenters().iter().zip(&self.0.nodes);
@@ -366,12 +374,14 @@ impl FrontendHandle {
         self.0.relay.is_blocked(id)
     }
 
-    /// Notes the TLS client key that a member has reported to the node in this process.
+    /// Records the TLS client key that a member has reported to the node in this process. An update that changes the
+    /// member's TLS certificates is checked against that key.
     pub fn note_client_key(&self, member: ReplicaId, key: &bytes::Bytes) {
         self.0.nodes.iter().filter(|node| node.replica == member).for_each(|node| node.note_client_key(key));
     }
 
-    /// Sets how a frontend inside a node connects to that node for a trial. Later calls are ignored.
+    /// Sets how a frontend inside a node connects to that node when it tests a new group of consenters. Later calls are
+    /// ignored.
     pub fn reach_own_node(&self, connect: OwnNode) {
         drop(self.0.own_node.set(connect));
     }
@@ -466,8 +476,8 @@ impl Submit for FrontendHandle {
                 return relay
                     .submit_by(channel, order, deadline, |waiting| dispatch.on_client(waiting, digest, source));
             }
-            // Flush the dispatcher first, so that envelopes which were admitted before a configuration are ordered
-            // before it.
+            // First submit the envelopes that wait for the leader's frontend, so that envelopes which were admitted
+            // before a config update are ordered before it.
             (Order::Config { .. }, Some(dispatch), _) => dispatch.flush(),
             _ => {}
         }
@@ -504,8 +514,8 @@ impl Submit for FrontendHandle {
 }
 
 impl Running {
-    /// Spawns a task of the frontend. Nothing replaces a task that panics, so its channels are marked as errored, and
-    /// the process asks for a restart.
+    /// Spawns a task of the frontend. Nothing replaces a task that panics, so the frontend's channels are then marked
+    /// as errored, and the process asks for a restart.
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         let subscriptions = Arc::clone(&self.subscriptions);
         self.tasks.spawn(async move {
@@ -534,7 +544,8 @@ impl Running {
 /// The interval at which a frontend polls whether enough nodes have opened a channel.
 const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
 
-/// The transport of each link. Fails if a node is named twice, or is no member.
+/// Chooses for each node how to reach it: by TLS, or inside this process. Fails if a node is named twice, or is no
+/// member of the group.
 fn transports(
     endpoints: Vec<NodeEndpoint>,
     identity: &TlsIdentity,

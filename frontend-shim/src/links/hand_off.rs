@@ -1,7 +1,8 @@
 //! Hands a frontend's sealed requests to the node in its own process, which then neither copies nor hashes them.
 //!
-//! The session between the two carries only a reference, in the form of an abridged request. If the request has been
-//! evicted when the reference arrives, the node refuses the reference and is sent the bytes.
+//! The session between the two carries only a reference, which is an [`Abridged`] request without a body. If the
+//! request has been evicted from the bounded queue here when the reference arrives, the node refuses the reference and
+//! is sent the bytes.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
@@ -12,7 +13,7 @@ use mod_smart::{Digest, ReplicaId, Request, Sealed};
 
 use crate::links::hint::{Abridged, Hint};
 
-/// The sealed requests that the node in this process has not taken yet. Clones share them.
+/// The frontend's signed requests that the node in this process has not taken yet. Clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HandOff(Arc<Shared>);
 
@@ -29,7 +30,7 @@ struct Waiting {
 }
 
 impl HandOff {
-    /// From now on, requests for this node are handed over by reference.
+    /// Names the node in this process. From now on it is sent references to requests instead of their bytes.
     pub(crate) fn open_to(&self, node: ReplicaId) {
         self.0.node.get_or_init(|| node);
     }
@@ -45,7 +46,8 @@ impl HandOff {
         Some(Hint::Abridged(Abridged::new(request, Bytes::new())).encode())
     }
 
-    /// Takes the request with this digest. Earlier requests are dropped, because their references must have been lost.
+    /// Takes the request with this digest. Earlier requests are dropped: references arrive in order, so theirs must
+    /// have been lost.
     pub(crate) fn take(&self, digest: Digest) -> Option<Sealed<Request>> {
         let mut waiting = self.waiting();
         let earlier = waiting.oldest_first.iter().position(|request| request.digest() == digest)?;

@@ -1,4 +1,5 @@
-//! The control messages by which the frontends of a group's members spare each other work (docs/internals/dispatch.md).
+//! The control messages by which the frontends of a group's members avoid submitting the same envelope several times
+//! (docs/internals/dispatch.md).
 //!
 //! A frontend sends them in its session with another member, and only after that node has sent [`COOPERATES`]. Any of
 //! them may be lost or ignored.
@@ -17,38 +18,43 @@ use replica_host::net::framing::{Frame, encode_frame};
 /// The kind of the empty control message by which a node says that it takes dispatch messages in this session.
 pub const COOPERATES: u8 = 140;
 
-/// From a member's frontend to another member.
+/// A dispatch message between the frontends of two members. It helps them to submit an envelope only once, although its
+/// client has sent it to both.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Hint {
-    /// To the leader: the body of a request, whose envelopes it should put into one of its own.
+    /// To the leader: envelopes, encoded as a request's body, that the leader's frontend should submit in a request of
+    /// its own.
     Forward(Bytes),
     /// From the leader to a member: the leader already had the forwarded envelope with this digest.
     Copy(EnvelopeDigest),
-    /// To the leader: the envelopes with these digests wait at the sender.
+    /// To the leader: the sender has the envelopes with these digests from its clients, so the leader need not send it
+    /// their bytes.
     Announce(Vec<EnvelopeDigest>),
-    /// From the leader: a request without the envelopes that the receiver has announced.
+    /// From the leader: a request in which the envelopes that the receiver has announced are replaced by their digests.
     Abridged(Abridged),
 }
 
-/// A sealed request in whose body some envelopes are replaced by a [`reference()`].
+/// A signed consensus request in which the envelopes that the receiver already has are replaced by a short
+/// [`reference()`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Abridged {
     session: SessionId,
     sequence: Sequence,
     digest: Digest,
-    /// The bytes of the sealed request before its body.
+    /// The bytes of the signed request that precede its body.
     head: Bytes,
     body: Bytes,
 }
 
-/// A sealed request that is still to be verified, with what this process knows of its envelopes.
+/// A signed request that has reached a node and is still to be verified. It records which of its envelopes this process
+/// has validated already.
 #[derive(Clone, Debug)]
 pub struct Arrived {
-    /// The encoded request. Its seal has not been verified yet.
+    /// The encoded request. Its signature has not been verified yet.
     pub bytes: Bytes,
-    /// The request itself, if the frontend in this process has handed it over.
+    /// The decoded request, if it comes from the frontend in this process and so needs no verification.
     pub sealed: Option<Sealed<Request>>,
-    /// The body whose envelopes `admitted` describes.
+    /// The request's body as it was put together here. The positions in `admitted` refer to the envelopes of this body.
     body: Bytes,
     admitted: Vec<Option<EnvelopeDigest>>,
 }
@@ -67,9 +73,10 @@ impl From<Sealed<Request>> for Arrived {
 }
 
 impl Arrived {
-    /// For each ordinary envelope of the opened request, in order: its digest if this process has admitted it. Empty if
-    /// the opened request's body differs from the body that was completed here. A faulty sender can cause that by
-    /// hiding the start of the body in the head, which would shift the positions.
+    /// For each ordinary envelope of the verified request `opened`, in order: its digest if this process has validated
+    /// it already. Empty if that request's body differs from the body that was completed here. A faulty sender can
+    /// cause that by hiding the start of the body in the bytes before it, which would shift the positions of the
+    /// envelopes.
     #[must_use]
     pub fn admitted(&self, opened: &Request) -> &[Option<EnvelopeDigest>] {
         let is_same = std::ptr::eq(&opened.body[..], &self.body[..]) || opened.body == self.body;
@@ -77,7 +84,7 @@ impl Arrived {
     }
 }
 
-/// Why an abridged request cannot be completed.
+/// Why the envelopes that a request names only by digest cannot be put back into it.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Incomplete {
     /// The receiver no longer has one of the envelopes.
@@ -86,7 +93,7 @@ pub enum Incomplete {
     /// No correct frontend makes a request of this size.
     #[error("an abridged request of {0} bytes")]
     TooLong(usize),
-    /// The body is not a list of commands.
+    /// The request's body does not decode as a list of `blockcutter` commands.
     #[error(transparent)]
     Malformed(#[from] CommandError),
 }
@@ -112,7 +119,7 @@ impl Hint {
         }
     }
 
-    /// Decodes a control message; `None` if it is of another kind. Bytes behind the known fields are ignored.
+    /// Decodes a dispatch message. `None` if the frame is of another kind. Bytes behind the known fields are ignored.
     ///
     /// # Errors
     /// The control message is too short, or announces too many envelopes.
@@ -135,7 +142,8 @@ impl Hint {
 }
 
 impl Abridged {
-    /// Abridges a request. `body` is its body with references in the place of some envelopes.
+    /// Makes the shortened form of a request. `body` is the request's body with some envelopes replaced by a
+    /// [`reference()`].
     #[must_use]
     pub fn new(request: &Sealed<Request>, body: Bytes) -> Self {
         let Request { id, body: whole } = request.value();
@@ -155,8 +163,9 @@ impl Abridged {
         &self,
         find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,
     ) -> Result<Arrived, Incomplete> {
-        // Only a request of a single envelope is larger than a batch, and abridging replaces that envelope by a
-        // reference. So a correct frontend sends no abridged body of this length.
+        // Refuse an oversized body. A request exceeds `BATCH_BYTES_MAX` only if it holds a single envelope, and
+        // shortening it replaces that envelope by a digest. So no correct frontend sends a shortened body of this
+        // length.
         if self.body.len() > 2 * BATCH_BYTES_MAX {
             return Err(Incomplete::TooLong(self.body.len()));
         }
@@ -175,7 +184,8 @@ impl Abridged {
                 *envelope = found;
             }
         }
-        // Only a request of one envelope is larger than a batch.
+        // Bound the size of the completed request. A correct frontend exceeds `BATCH_BYTES_MAX` only with a request of
+        // a single envelope.
         if bytes > if references > 1 { 2 * BATCH_BYTES_MAX } else { BODY_BYTES_MAX } {
             return Err(Incomplete::TooLong(bytes));
         }
@@ -199,13 +209,14 @@ impl Abridged {
     }
 }
 
-/// The bytes that stand for an envelope in an abridged request: a zero, and the envelope's digest.
+/// The bytes that stand for an envelope in a request to a node that already has it: a zero, and the envelope's digest.
 #[must_use]
 pub fn reference(digest: &EnvelopeDigest) -> Bytes {
     [&[REFERENCE], &digest[..]].concat().into()
 }
 
-/// The first byte of a reference. No envelope begins with it, because Protocol Buffers have no field 0.
+/// The first byte of the digest reference that replaces an envelope in a request. No envelope begins with it, because
+/// Protocol Buffers have no field 0.
 const REFERENCE: u8 = 0;
 
 const FORWARD: u8 = 141;

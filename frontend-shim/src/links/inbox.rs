@@ -1,7 +1,8 @@
-//! The buffer of one channel's pushed blocks ([`frontend_client::pushed_blocks`]).
+//! The buffer for the signed blocks that the nodes push for one channel ([`frontend_client::pushed_blocks`]).
 //!
-//! Links fill it without waiting. The collector reads the pushes of the next block and moves the window, which gives
-//! the nodes credit to push more.
+//! The links to the nodes fill it without waiting. It takes a *window* of block numbers that begins at the lowest
+//! uncertified block. The collector moves the window as it certifies blocks, and then gives the nodes *credit*: the
+//! permission to push up to the window's new end.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -72,7 +73,8 @@ impl Inbox {
         &self.nodes
     }
 
-    /// Takes a block from a node, or reports the node's misbehaviour.
+    /// Buffers a signed block that a node has pushed. If the push violates the protocol, that is counted against the
+    /// node.
     pub(crate) fn put(&self, node: &NodeHandle, push: Push) {
         let number = push.number;
         let (is_next, outcome) = {
@@ -114,17 +116,18 @@ impl Inbox {
         }
     }
 
-    /// Waits until there may be something new for the next block.
+    /// Waits until a node may have pushed something for the lowest uncertified block.
     pub(crate) async fn changed(&self) {
         self.changed.notified().await;
     }
 
-    /// Each node's push of the lowest uncertified block.
+    /// What each node has pushed for the lowest uncertified block: its signed header, and perhaps the body.
     pub(crate) fn of_next(&self) -> Vec<(ReplicaId, Push)> {
         self.lock().blocks.of_next().map(|(replica, push)| (replica, push.clone())).collect()
     }
 
-    /// Asks a node for the body of the next block. False if it cannot be asked now.
+    /// Asks a node for the body of the lowest uncertified block. False if there is no session with the node, or the
+    /// queue to it is full.
     pub(crate) fn fetch(&self, replica: ReplicaId) -> bool {
         let blocks = &mut self.lock().blocks;
         let fetch = ToNode::FetchBlock { channel: self.channel.id().clone(), number: blocks.next() };
@@ -135,17 +138,17 @@ impl Inbox {
         is_sent
     }
 
-    /// Drops a node's body of the next block, which has proved wrong.
+    /// Drops the body that a node has pushed for the lowest uncertified block, because it does not match the header.
     pub(crate) fn drop_body(&self, replica: ReplicaId) {
         self.lock().blocks.drop_body(replica);
     }
 
-    /// Moves to the following block, with a window of `window_blocks`.
+    /// Moves on after a block is certified. From then on the nodes may push `window_blocks` blocks ahead.
     pub(crate) fn advance(&self, window_blocks: u64) {
         self.lock().blocks.advance(window_blocks);
     }
 
-    /// Moves forward to block `number`, with a window of `window_blocks`.
+    /// Skips the blocks below `number`. From then on the nodes may push `window_blocks` blocks ahead.
     pub(crate) fn skip_to(&self, number: u64, window_blocks: u64) {
         let blocks = &mut self.lock().blocks;
         while blocks.next() < number {
@@ -153,7 +156,8 @@ impl Inbox {
         }
     }
 
-    /// Extends the credit of each node that has used a quarter of the window or more.
+    /// Allows nodes to push further blocks. To save messages, a node is told only once it has used up a quarter or more
+    /// of the range that it may push ahead.
     pub(crate) fn extend_credit(&self) {
         let mut state = self.lock();
         let (next, until) = (state.blocks.next(), state.blocks.until());

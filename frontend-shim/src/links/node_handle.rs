@@ -33,16 +33,17 @@ pub(crate) struct NodeHandle {
     /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether the first has come.
     is_asked: AtomicBool,
     has_heartbeat: AtomicBool,
-    /// Whether the node's heartbeats have been missing for some seconds.
+    /// Whether the node is connected, but has sent neither a heartbeat nor anything else for some seconds.
     pub(crate) are_heartbeats_missing: AtomicBool,
-    /// Does the node take dispatch messages in this session?
+    /// Whether the node has said in this session that it takes the messages by which frontends avoid submitting an
+    /// envelope twice.
     cooperates: AtomicBool,
     is_in_process: AtomicBool,
     /// The TLS client key that the node has reported as its own.
     client_key: ArcSwapOption<Bytes>,
 }
 
-/// The frame was not taken: there is no session, or too much waits already.
+/// A frame was not queued for a node, because there is no session with it or its queue is full.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("the node takes no more now")]
 pub(crate) struct NotSent;
@@ -73,7 +74,7 @@ impl NodeHandle {
         self.record.connected.load(Ordering::Relaxed)
     }
 
-    /// Puts a frame into the session's outbox.
+    /// Queues a frame for sending to the node. Does not wait.
     pub(crate) fn send(&self, frame: Bytes) -> Result<(), NotSent> {
         // Ask for heartbeats before sending a large frame. Pings queue behind it, so on a slow link the node would seem
         // silent.
@@ -123,7 +124,7 @@ impl NodeHandle {
         self.has_heartbeat.store(true, Ordering::Relaxed);
     }
 
-    /// Asks for heartbeats, once in each session.
+    /// Asks the node to send heartbeats, unless it has been asked in this session already.
     pub(crate) fn ask_for_heartbeats(&self) {
         if !self.is_asked.swap(true, Ordering::Relaxed) && self.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).is_err()
         {
@@ -148,7 +149,7 @@ impl NodeHandle {
         self.up_signal.notified().await;
     }
 
-    /// Starts a session, and returns the outbox that its writer drains.
+    /// Starts a session, and returns its queue of outgoing frames, which the caller writes to the connection.
     pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));

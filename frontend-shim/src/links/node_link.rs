@@ -1,8 +1,8 @@
 //! Keeps a session with one node, reconnecting when it ends.
 //!
 //! Each node has its own task, so a node that is down, slow or silent delays no other. Outgoing frames come from the
-//! session's outbox, on which no sender waits. Incoming frames go to the relay or the channels. At the start of a
-//! session, the link repeats the subscriptions and the relay repeats the unacknowledged requests.
+//! session's outbox, a bounded queue on which no sender waits. Incoming frames go to the relay or the channels. At the
+//! start of a session, the link repeats the subscriptions and the relay repeats the unacknowledged requests.
 
 use std::future::pending;
 use std::pin::{Pin, pin};
@@ -45,7 +45,7 @@ use crate::release::{Notice, RELEASE_NOTICE};
 pub(crate) enum Transport {
     /// By TLS over TCP, dialled again after each session.
     Dial {
-        /// Gives the node's address and pinned key.
+        /// Gives the node's address, and the key by which the channel's configuration identifies it.
         directory: Arc<Directory>,
         /// The TLS identity that is shown to the node.
         identity: TlsIdentity,
@@ -54,16 +54,18 @@ pub(crate) enum Transport {
     InProcess(Option<DuplexStream>),
 }
 
-/// Begins another session with the node in this process. None once its group has ended.
+/// A function that opens another session with the node in this process. It returns `None` once that node has left the
+/// ordering group.
 pub(crate) type OwnSession = Box<dyn Fn() -> Option<DuplexStream> + Send + Sync>;
 
 /// The link to one node.
 pub(crate) struct NodeLink {
     pub(crate) node: Arc<NodeHandle>,
-    /// The first frame of every session, without the proof, which is made for each connection.
+    /// The first frame of every session, without the proof of the frontend's MSP identity, which is made for each
+    /// connection.
     pub(crate) hello: Hello,
-    /// The first frame for a connection on which the frontend shows its delegated TLS key. The credential in a hello
-    /// must match the connection's certificate.
+    /// The first frame for a connection on which the frontend shows a delegated TLS key, one that its enrolment key
+    /// vouches for. The credential in a hello must match the connection's certificate.
     pub(crate) delegates_hello: Option<Hello>,
     /// The MSP identity that the node checks against each channel's `Readers` policy.
     pub(crate) enrolment: SigningIdentity,
@@ -72,7 +74,8 @@ pub(crate) struct NodeLink {
     /// Reconnects to the node in this process. Even that session ends if the process or its disk stalls for some
     /// seconds.
     pub(crate) own_session: Arc<OnceLock<OwnSession>>,
-    /// Whether this frontend runs in a process of its own, and so expects reports from the nodes.
+    /// Whether this frontend runs in a process of its own, and so expects the nodes to report which channels they
+    /// serve.
     pub(crate) is_standalone: bool,
     /// Set once the group has no channels left, so that a missing node is not worth a warning.
     pub(crate) is_quiescent: Arc<AtomicBool>,
@@ -139,9 +142,9 @@ impl NodeLink {
                 }
             };
             if self.node.record.snapshot().sessions > sessions {
-                // Brief sessions have a backoff of their own, because a node may end each session at once. It is
-                // separate from the backoff of failed dials, so that a node which crashes soon after a long absence
-                // does not inherit the long pause.
+                // A session has just ended. Pause longer after each brief session, because a node may end every session
+                // at once. This backoff is separate from that of failed dials, so that a node which crashes soon after
+                // a long absence does not inherit the long pause.
                 if began.elapsed() >= RECONNECT_AFTER_MAX {
                     (pause_after_session, last_logged) = (RECONNECT_AFTER_MIN, None);
                 }
@@ -171,8 +174,8 @@ impl NodeLink {
         self.session(stream, hello, release_message, renewed).await
     }
 
-    /// Signs the enrolment proof; `None` if the token fails. The session is then tried without it, because the frontend
-    /// inside a consenter needs no proof.
+    /// Signs the proof of the frontend's MSP identity. `None` if the PKCS#11 token fails. The session is then tried
+    /// without a proof, because the frontend inside a consenter needs no proof.
     async fn prove(&self, statement: Statement) -> Option<EnrolmentProof> {
         let enrolment = self.enrolment.clone();
         match spawn_blocking(move || EnrolmentProof::sign(&enrolment, &statement)).await.ok()? {
@@ -184,8 +187,8 @@ impl NodeLink {
         }
     }
 
-    /// Waits until a standalone frontend must show the node a renewed certificate. The delay differs from node to node, so
-    /// that the sessions do not end together.
+    /// Completes when the session must restart, so that a standalone frontend can show the node its renewed enrolment
+    /// certificate. The delay differs from node to node, so that the sessions do not end together.
     fn next_renewal(&self) -> impl Future<Output = ()> {
         let mut renewals = self.enrolment.watch_renewals();
         async move {
@@ -315,7 +318,8 @@ impl NodeLink {
         Ok(())
     }
 
-    /// Passes an event to the relay. It is dropped if the relay has ended.
+    /// Passes a node's answer or a change of its session to the relay, the task that submits requests. The event is
+    /// dropped if the relay has ended.
     async fn tell_relay(&self, event: LinkEvent) {
         drop(self.relay.send(event).await);
     }
@@ -371,7 +375,7 @@ struct OpenSession {
     writer: Writer,
 }
 
-/// Ends the writing task with the session, however the session ends.
+/// The task that writes a session's frames to the connection. It is aborted on drop, however the session ends.
 struct Writer(JoinHandle<()>);
 
 impl Drop for Writer {
@@ -381,8 +385,8 @@ impl Drop for Writer {
 }
 
 impl OpenSession {
-    /// Opens the outbox before the subscriptions and the relay learn of the session, so that none of their frames is
-    /// lost.
+    /// Starts a session's writer, subscribes to all channels, and has the relay resend its requests. The queue of
+    /// outgoing frames is opened first, so that none of these frames is lost.
     async fn begin<W>(link: &NodeLink, writer: FrameWriter<W>) -> Self
     where
         W: AsyncWrite + Unpin + Send + 'static,
@@ -405,8 +409,8 @@ impl OpenSession {
     }
 }
 
-/// Queues frames that are repeated anyway, such as pings. If the outbox is full they are dropped, since the node then
-/// has enough to answer already.
+/// Queues frames that are repeated anyway, such as pings. If the queue to the node is full they are dropped, since the
+/// node then has enough to answer already.
 fn send(outbox: &Outbox, frames: impl IntoIterator<Item = Bytes>) {
     for frame in frames {
         let _ = outbox.push(frame);

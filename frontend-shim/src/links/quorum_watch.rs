@@ -1,12 +1,12 @@
 //! Takes channels of type etcdraft out of service while no quorum of their nodes answers.
 //!
-//! Peers of such channels read from one orderer and notice no stall. They rely on it to end their streams when it has
-//! had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here the outage begins when
-//! too few nodes were in reach within that time. `f` nodes cannot cause an outage: the others are a quorum.
+//! Peers of such channels read from one orderer and notice no stall. They rely on that orderer to end their streams
+//! when it has had no leader for the channel's election timeout (fabric-channel/CONTRACT.md#deliver). Here the outage
+//! begins when too few nodes were in reach within that time. `f` nodes cannot cause an outage: the others are a quorum.
 //!
-//! A node is in reach while its connections stand, unless it has begun to send heartbeats and not a byte comes.
-//! Heartbeats wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node
-//! that sends none is missed later, when its connections time out.
+//! A node is in reach while it is connected, unless it has begun to send heartbeats and then falls silent. Heartbeats
+//! wait neither for requests nor for a disk, so load, idleness and changes of leader do not matter. A node that sends
+//! no heartbeats counts as gone only when its connections time out.
 //!
 //! Peers of BFT channels compare several orderers themselves, and Fabric's orderers keep their streams open.
 
@@ -30,8 +30,9 @@ pub(crate) struct QuorumWatch {
     pub(crate) view: View,
     pub(crate) nodes: Vec<Arc<NodeHandle>>,
     pub(crate) subscriptions: Arc<Subscriptions>,
-    /// The members that the node in this process has links with; its ledger grows by their votes. Unset in a standalone
-    /// frontend, which goes by its own sessions.
+    /// Gives the members that the node in this process has consensus links with. Those links count for a quorum,
+    /// because the node needs their votes to add blocks. Unset in a standalone frontend, which counts its own sessions
+    /// instead.
     pub(crate) linked: Arc<OnceLock<Linked>>,
 }
 
@@ -46,8 +47,8 @@ impl QuorumWatch {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
             let timeouts: Vec<_> = channels.iter().map(|channel| channel.election_timeout()).collect();
-            // A standalone frontend does not vote, so its serving verdict rests on its sessions. It needs the nodes'
-            // heartbeats for channels of any consensus type.
+            // A standalone frontend has no consensus links, so it judges from its sessions whether it serves a channel.
+            // It therefore needs the nodes' heartbeats for channels of any consensus type.
             let has_verdict = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
             if has_verdict || timeouts.iter().any(Option::is_some) {
                 self.listen(&mut silences);
@@ -60,7 +61,8 @@ impl QuorumWatch {
         }
     }
 
-    /// Adds one tick to the silence of each node that is unreachable, and resets the silence of the others.
+    /// Updates for how long each node has been unreachable: adds one tick for each node that is, and resets the time of
+    /// the others.
     fn listen(&self, silences: &mut [Duration]) {
         let linked = self.linked.get().map(|linked| linked());
         for (node, silence) in self.nodes.iter().zip(silences) {
@@ -73,7 +75,8 @@ impl QuorumWatch {
     }
 
     /// Whether enough nodes are reachable: a quorum, or for a standalone frontend as many as must acknowledge an
-    /// envelope. Whether a standalone frontend gets blocks shows separately, in its serving verdict.
+    /// envelope. Whether a standalone frontend gets blocks is checked separately, for the verdict on whether it serves
+    /// the channel.
     fn is_enough(&self, in_reach: Voters) -> bool {
         if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
@@ -85,8 +88,8 @@ impl QuorumWatch {
         if is_lost {
             channel.note_absent(Outage::NoQuorum, self.subscriptions.names_outside(heard().collect()));
         }
-        // With two consenters, neither can go on without the other, so Fabric's orderer keeps serving its readers. Cut
-        // them off only if neither node answers.
+        // With two consenters, neither can go on without the other, so Fabric's orderer keeps serving its readers. End
+        // the readers' streams only if neither node answers.
         channel.set_outage(Outage::CutOff, is_lost && (n > 2 || count == 0));
         if !channel.set_outage(Outage::NoQuorum, is_lost) {
             return;

@@ -1,5 +1,5 @@
-//! Probes the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel. For a
-//! move, it also has them prove this in a [trial](channel_life::trial).
+//! Dials the consenters of a proposed configuration, so that [`reach`] can tell whether they could continue the
+//! channel. If they form a new group, they must also reach a consensus decision in a [trial](channel_life::trial).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -41,7 +41,8 @@ impl ConsenterProber<'_> {
         }
     }
 
-    /// Checks a move by a trial, in which the new group must be seen to decide and to certify.
+    /// Checks an update that moves a channel to a new group of consenters. The group is started on trial, and must be
+    /// seen to reach a decision and to sign a block validly.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
@@ -72,7 +73,7 @@ impl ConsenterProber<'_> {
     }
 
     /// Whether every consenter of `next` answers at its address with the TLS key that `next` names. This node is
-    /// dialled too, because nobody may have had to reach it so far.
+    /// dialled too, because so far no other node may have needed its address.
     async fn do_all_consenters_answer(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
@@ -104,8 +105,9 @@ impl ConsenterProber<'_> {
     async fn probe_consenter(&self, consenter: &Consenter) -> ConsenterProbe {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
-            // Look for a member with another signing key at this consenter's address. A change from etcdraft to BFT is
-            // exempt: it pins other keys of the same nodes, and has a check of its own.
+            // No present member has this consenter's key. Look for a member that runs at the same address with another
+            // signing key. A change from etcdraft to BFT is exempt: it identifies the same nodes by other keys, and has
+            // a check of its own.
             let in_its_place = |member: &Consenter, replica| {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
@@ -115,8 +117,8 @@ impl ConsenterProber<'_> {
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
-        // A member may use delegated TLS keys instead of those that the channel already names. But keys that the update
-        // introduces must be the ones that it really uses.
+        // A member may show TLS keys that its enrolment key vouches for, instead of those that the channel already
+        // names. But keys that the update introduces must be the ones that it really uses.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys);
@@ -133,7 +135,8 @@ impl ConsenterProber<'_> {
             None if answers => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        // Wait briefly for the member's session and its report. Both may be on the way, as after a crash or a move.
+        // Wait briefly for a session with the member, and for its report of its TLS client key. Both may be on the way,
+        // as after a crash or a change of consenters.
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {

@@ -5,11 +5,11 @@
 //! durably ([`frontend_client::in_flight`]).
 //!
 //! Unacknowledged envelopes are bounded in bytes. Past the bound, or with too few nodes reachable, a client is refused
-//! at once. A client that gives up does not withdraw its envelope: once sent, it stays until the table
-//! [gives it up](InFlight::give_up).
+//! at once. A client that gives up does not withdraw its envelope: once sent, it stays in the table of unacknowledged
+//! requests until that table [gives it up](InFlight::give_up).
 //!
-//! One task owns the table; clients reach it through a queue that the byte bound keeps short, nodes through one that
-//! makes their links wait.
+//! One task owns that table. Clients reach the task through a queue that the bound in bytes keeps short. The nodes'
+//! answers come through a bounded queue, and their links wait when it is full.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -43,7 +43,8 @@ use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
 use crate::links::sealing::{Entry, Ready, Sealer};
 
-/// The clients' side of the relay, which gives envelopes their quota and queues them.
+/// The entry to the relay, the task that sends envelopes to the nodes. It charges each envelope to the byte quota for
+/// unacknowledged envelopes, and queues it.
 #[derive(Debug)]
 pub(crate) struct Relay {
     view: View,
@@ -53,7 +54,8 @@ pub(crate) struct Relay {
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
 }
 
-/// The queue into the relay's task, for envelopes that already hold their quota.
+/// The queue into the task that sends envelopes to the nodes. Its envelopes are already charged to the byte quota,
+/// which bounds the queue.
 #[derive(Clone, Debug)]
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
@@ -76,7 +78,7 @@ pub(crate) struct RelayCounters {
     pub(crate) restored: AtomicU64,
 }
 
-/// What links tell the relay.
+/// What the link to a node tells the task that sends requests.
 #[derive(Debug)]
 pub(crate) enum LinkEvent {
     /// A session with this node has begun.
@@ -87,19 +89,22 @@ pub(crate) enum LinkEvent {
     Answer(ReplicaId, RequestAnswer),
 }
 
-/// The relay of a frontend before it runs.
+/// The state of the task that batches envelopes into requests, sends those to the nodes, and counts their
+/// acknowledgements.
 pub(crate) struct RelayTask {
     waiting: mpsc::UnboundedReceiver<Vec<Waiting>>,
     links: mpsc::Receiver<LinkEvent>,
     lanes: Lanes<Waiting>,
     table: InFlight<Waiter, FrontendKey, Arc<NodeHandle>>,
     sessions: SessionPace,
-    /// Whether the session with the highest possible number has ended, so that no further one can begin.
+    /// Whether the nodes have ended the frontend's request session with the highest possible number. No further session
+    /// can begin then, and the error is logged only once.
     has_no_session_left: bool,
-    /// The channels whose requests the nodes keep ignoring: a copy of [`Lanes::blocked`] for the serving verdicts.
+    /// The channels whose requests the nodes keep ignoring: a copy of [`Lanes::blocked`] that other tasks read to tell
+    /// whether a channel is served.
     blocked: Arc<ArcSwap<BTreeSet<ChannelId>>>,
     sealer: Sealer,
-    /// The requests that have a sequence number and are still being sealed, in the order in which they must be sent.
+    /// The requests that have a sequence number and are still being signed, in the order in which they must be sent.
     sealing: FuturesOrdered<JoinHandle<Ready<Vec<Waiter>>>>,
     hand_off: HandOff,
     counters: Arc<RelayCounters>,
@@ -113,12 +118,13 @@ pub(crate) struct Waiting {
     waiter: Waiter,
 }
 
-/// A client that waits, and the quota its envelope takes.
+/// A client that waits for the nodes to store its envelope, and that envelope's share of the byte quota.
 #[derive(Debug)]
 pub(crate) struct Waiter {
-    /// `None` for a forwarded envelope, whose client waits at another frontend.
+    /// Tells the client the result. `None` for an envelope that another frontend has forwarded, because its client
+    /// waits there.
     done: Option<oneshot::Sender<Result<(), SubmitError>>>,
-    /// The ticket of the envelope's request, once it is in one.
+    /// Identifies to [`Lanes`] the request that carries the envelope. `None` until the envelope is put into a request.
     ticket: Option<Ticket>,
     /// The time at which the envelope's client is answered with a timeout, whether it waits at this frontend or
     /// another.
@@ -129,7 +135,8 @@ pub(crate) struct Waiter {
 /// The receiver on which a client learns whether enough nodes have stored its envelope.
 type Outcome = oneshot::Receiver<Result<(), SubmitError>>;
 
-/// Makes a relay to these nodes: the clients' side, the links' side, and the task between them.
+/// Makes the relay that sends a frontend's envelopes to these nodes. Returns the handle for clients, the sender for the
+/// links' events, and the task that serves both.
 pub(crate) fn relay(
     origin: RequestSender<FrontendKey>,
     nodes: Vec<Arc<NodeHandle>>,
@@ -170,7 +177,8 @@ pub(crate) fn relay(
 }
 
 impl Waiting {
-    /// An envelope that another member has forwarded, with its part of that member's quota.
+    /// Wraps an envelope that another member's frontend has forwarded. `permit` is its share of the byte quota for that
+    /// member.
     pub(crate) fn forwarded(channel: ChannelId, order: Order, permit: OwnedSemaphorePermit) -> Self {
         let waiter = Waiter { done: None, ticket: None, deadline: order.deadline().into(), _permit: permit };
         Self::new(channel, order, waiter)
@@ -214,7 +222,7 @@ impl Waiter {
     fn acknowledge(self, counters: &RelayCounters) -> bool {
         let Some(done) = self.done else { return false };
         counters.held.fetch_add(1, Ordering::Relaxed);
-        // Sending fails only if the client has stopped waiting.
+        // Sending the result fails only if the client has stopped waiting.
         drop(done.send(Ok(())));
         true
     }
@@ -227,7 +235,8 @@ impl Waiter {
 }
 
 impl Queue {
-    /// Queues envelopes for the relay. If the relay has ended, their clients learn that it has closed.
+    /// Queues envelopes for sending to the nodes. If the sending task has ended, their clients get
+    /// [`SubmitError::Closed`].
     pub(crate) fn push(&self, envelopes: Vec<Waiting>) {
         drop(self.waiting.send(envelopes));
     }
@@ -248,7 +257,7 @@ impl Queue {
         &self.hand_off
     }
 
-    /// A queue without a relay, and its other end.
+    /// A queue that no task drains, and its receiving end, for tests.
     #[cfg(test)]
     pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
         let (waiting, receiver) = mpsc::unbounded_channel();
@@ -294,7 +303,7 @@ impl Relay {
         &self.queue
     }
 
-    /// Bytes of envelopes that are taken and not yet acknowledged.
+    /// The bytes of the envelopes that the frontend has accepted and that too few nodes have stored so far.
     pub(crate) fn submitted_bytes(&self) -> usize {
         SUBMITTED_BYTES_MAX - self.quota.available_permits()
     }
@@ -310,7 +319,8 @@ impl Relay {
         self.blocked.load().contains(channel)
     }
 
-    /// Gives an envelope its quota and passes it to `route`, which must get it to the queue or acknowledge it.
+    /// Charges an envelope to the byte quota and passes it to `route`, which must either queue it for the nodes or
+    /// answer its client. The future completes with the client's result.
     pub(crate) fn submit_by(
         &self,
         channel: &ChannelId,
@@ -334,12 +344,13 @@ impl Relay {
     }
 
     fn take(&self, channel: &ChannelId, order: Order, deadline: Instant) -> Result<(Waiting, Outcome), SubmitError> {
-        // Too few nodes could store the envelope, so the client should try another orderer instead of waiting.
+        // Too few nodes are connected to store the envelope, so the client should try another orderer instead of
+        // waiting.
         if !self.is_in_reach() {
             return Err(SubmitError::NotOpen);
         }
-        // Cap the charge at the whole quota, so that an even larger envelope can still be sent when nothing else is in
-        // flight.
+        // Charge the envelope at most the whole byte quota, so that an even larger envelope can still be sent when
+        // nothing else is in flight.
         let bytes = (order.envelope().len() + ENVELOPE_OVERHEAD_BYTES).min(SUBMITTED_BYTES_MAX);
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes as u32) else {
             self.queue.counters.overloaded.fetch_add(1, Ordering::Relaxed);
@@ -374,7 +385,7 @@ impl RelayTask {
                 }
                 Some(sealed) = self.sealing.next() => match sealed {
                     Ok(ready) => self.send(ready),
-                    // Sealing fails only when the tokio runtime is shutting down, or by a panic.
+                    // The task that signs a request fails only by a panic, or when the tokio runtime is shutting down.
                     Err(_) => return,
                 },
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
@@ -394,7 +405,8 @@ impl RelayTask {
         }
     }
 
-    /// The earliest time at which a new session may begin. A new session renumbers the requests that were sent.
+    /// The earliest time at which the frontend may begin a new request session. That gives new sequence numbers to the
+    /// requests that are still unacknowledged.
     fn renumbering(&self, now: Instant) -> Option<Instant> {
         self.sessions.due().into_iter().chain(self.table.gives_up_at(Waiter::deadline, now)).min()
     }
@@ -412,8 +424,8 @@ impl RelayTask {
         }
     }
 
-    /// Schedules a new session after the nodes have ended ours. If ours had the highest possible number, the group
-    /// would refuse any further session, so an error is logged instead.
+    /// Schedules a new request session after the nodes have ended this frontend's. If the ended session had the highest
+    /// possible number, the group would refuse any further session, so an error is logged instead.
     fn on_session_ended(&mut self, now: Instant) {
         if !self.table.is_in_last_session() {
             self.sessions.on_ended(now);
@@ -433,8 +445,8 @@ impl RelayTask {
 
     fn give_up_if_due(&mut self, now: Instant) {
         let Some(dropped) = self.table.give_up(Waiter::deadline, session_of_now(), now) else { return };
-        // Do not warn while a channel is blocked. It drops a probe request every few seconds, and its serving verdict
-        // reports that already.
+        // Do not warn of dropped requests while the nodes ignore one of the channels. A test request for such a channel
+        // is dropped every few seconds, and the channel is already reported as not served.
         if !dropped.is_empty() && self.blocked.load().is_empty() {
             tracing::warn!("too few nodes have taken some requests, whose clients have timed out: they are dropped");
         }

@@ -16,14 +16,14 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::admission::order::{Order, Submission, Submit, SubmitError};
 
-/// Maps each channel to the frontend that takes its envelopes. Clones share the table.
+/// Maps each channel to the frontend that takes its envelopes. Its methods may be called from any thread.
 pub struct Router(Arc<Shared>);
 
 struct Shared {
     routes: ArcSwap<BTreeMap<ChannelId, Route>>,
-    // Serialises changes of `routes`. Submitters never take this lock.
+    // Serialises changes to the map from channels to frontends. Submitting an envelope never takes this lock.
     change: Mutex<()>,
-    /// A counter that grows with every change of the routes.
+    /// A counter that grows whenever a channel's route changes. It wakes the envelopes that wait for a moving channel.
     revision: watch::Sender<u64>,
     /// The quota, in bytes, for envelopes that wait while their channel moves.
     quota: Semaphore,
@@ -32,7 +32,7 @@ struct Shared {
 #[derive(Clone)]
 enum Route {
     Open(Arc<dyn Submit>),
-    /// The channel is between two groups, so its envelopes wait.
+    /// The channel is moving from one group of consenters to another, so its envelopes wait.
     Moving,
 }
 
@@ -58,7 +58,8 @@ impl Router {
         self.0.change(|routes| drop(routes.insert(channel, Route::Open(submitter))));
     }
 
-    /// Lets the envelopes of a channel wait until it has a route again, within bounds of time and memory.
+    /// Makes a channel's envelopes wait while it moves to another group, until [`Self::add`] names its new frontend.
+    /// The wait is bounded in time and memory.
     pub fn hold(&self, channel: ChannelId) {
         self.0.change(|routes| drop(routes.insert(channel, Route::Moving)));
     }
@@ -82,7 +83,8 @@ impl Shared {
         self.routes.load().get(channel).cloned()
     }
 
-    /// Waits for the route of a moving channel; `None` if the channel is no longer served.
+    /// Waits until a channel that is moving to another group has a frontend again, and returns that frontend. `None` if
+    /// the channel has been removed.
     async fn arrival(&self, channel: &ChannelId) -> Option<Arc<dyn Submit>> {
         let mut changes = self.revision.subscribe();
         loop {

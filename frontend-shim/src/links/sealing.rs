@@ -1,4 +1,5 @@
-//! Builds and seals requests outside the relay's task, which then only numbers and sends them.
+//! Builds and seals, that is signs, a frontend's requests outside the relay's task, which then only numbers and sends
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +19,7 @@ use crate::links::digests::RequestDigests;
 use crate::links::frame::ToNode;
 use crate::links::hint::{Abridged, Hint, reference};
 
-/// Seals the requests of one frontend.
+/// Encodes and signs the requests of one frontend.
 #[derive(Clone)]
 pub(super) struct Sealer {
     pub(super) group: GroupId,
@@ -31,23 +32,25 @@ pub(super) struct Sealer {
 pub(super) struct Entry {
     pub(super) channel: ChannelId,
     pub(super) order: Order,
-    /// The envelope's digest, if it came through the dispatcher.
+    /// The envelope's digest, if the dispatcher of a frontend inside a consenter has computed it.
     pub(super) digest: Option<EnvelopeDigest>,
-    /// If the dispatcher has gathered the envelope into a batch: the nodes that have it from its client.
+    /// The nodes that have announced that they got this envelope from its client too, and so are sent only its digest.
+    /// `None` unless the leader's dispatcher has batched the envelope.
     pub(super) gathered: Option<Voters>,
 }
 
-/// A sealed request that is ready to be sent, with the clients that wait for it.
+/// A signed request that is ready to be sent, with the clients that wait for it.
 pub(super) struct Ready<W> {
     pub(super) frame: Bytes,
     pub(super) request: Sealed<Request>,
-    /// Shorter frames, for the nodes that have some of the request's envelopes.
+    /// Shorter frames for the nodes that already have some of the request's envelopes. Those envelopes are replaced by
+    /// their digests.
     pub(super) abridged: BTreeMap<ReplicaId, Bytes>,
     pub(super) waiters: W,
 }
 
 impl Sealer {
-    /// Builds and seals a request in a new task, on a blocking thread if the request is large.
+    /// Builds and signs a request in a new task, on a blocking thread if the request is large.
     pub(super) fn start<W: Send + 'static>(
         &self,
         id: RequestId,
@@ -83,7 +86,7 @@ impl Entry {
     }
 }
 
-/// Encodes a request's body for one node, with references in the place of the envelopes that this node already has.
+/// Encodes a request's body for one node, with digests in the place of the envelopes that this node already has.
 fn abridged_body(entries: &[Entry], node: ReplicaId) -> Bytes {
     let mut batch = RequestBatchBuilder::new();
     for entry in entries {
@@ -95,6 +98,6 @@ fn abridged_body(entries: &[Entry], node: ReplicaId) -> Bytes {
     batch.finish()
 }
 
-/// The largest request that is sealed on an async task. Sealing it takes about 0.2 ms, too little to justify a blocking
-/// thread.
+/// The largest request that is signed on an async task. Hashing and signing it takes about 0.2 ms, too little to
+/// justify a blocking thread.
 const SEALED_IN_TASK_BYTES_MAX: usize = 256 << 10;

@@ -1,4 +1,4 @@
-//! Dispatches the nodes' messages to a frontend's channels.
+//! Passes the blocks and reports that the nodes send to the channels of a frontend.
 //!
 //! A frontend serves the channels that its own operator gave it. A channel takes envelopes once `f + 1` nodes report it
 //! as open with the same genesis block as here: one of them is correct. A standalone frontend refuses envelopes while
@@ -29,7 +29,8 @@ use crate::links::node_handle::NodeHandle;
 #[derive(Debug)]
 pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
-    /// The sequence bases to update from the nodes' reports. `None` inside a node, whose own replica supplies them.
+    /// The offsets that tell each channel's requests from those of an earlier channel of the same name. They are
+    /// updated from the nodes' reports. `None` inside a node, whose own replica supplies them.
     chains: Option<Arc<SequenceBases>>,
     state: Mutex<State>,
 }
@@ -44,13 +45,13 @@ struct State {
     removed: BTreeSet<ChannelId>,
     /// The subscribed channels that enough nodes have at some time reported as open.
     were_open: BTreeSet<ChannelId>,
-    /// For each replica, the highest level that it has reported as in force.
+    /// For each replica, the highest level, or version of the ordering rules, that it has reported as in force.
     levels: Vec<Level>,
-    /// For each replica, the latest report of its session. An empty report if the node sends none, and `None` until
-    /// that is known.
+    /// For each replica, the latest report in this session of which channels it serves. An empty report if the node
+    /// sends none, and `None` until that is known.
     reports: Vec<Option<FrontendReport>>,
-    /// For each replica, the newest block of each channel in its latest report. The tips are kept apart from `reports`,
-    /// because they change all the time.
+    /// For each replica, the newest block of each channel in its latest report. These are kept apart from `reports`, so
+    /// that a new block alone does not count as a changed report.
     tips: Vec<BTreeMap<ChannelId, Tip>>,
 }
 
@@ -105,7 +106,7 @@ impl Subscriptions {
         }
     }
 
-    /// Do enough nodes say that a channel is open at them?
+    /// Whether at least `f + 1` nodes report the channel as open, with the same genesis block as here.
     pub(crate) fn is_open(&self, id: &ChannelId) -> bool {
         let state = self.lock();
         let Some(inbox) = state.inboxes.get(id) else { return false };
@@ -146,14 +147,16 @@ impl Subscriptions {
         }
     }
 
-    /// Whether a node has reported so many channels that one more needs a new session, whose Welcome leaves out those
-    /// that are gone. The bound differs from node to node, so that the sessions do not end together.
+    /// Whether a node has reported so many open channels that the session must restart before one more is recorded. The
+    /// new session's `Welcome` leaves out the channels that are gone. The bound differs from node to node, so that the
+    /// sessions do not end together.
     pub(crate) fn has_too_many_channels(&self, node: &NodeHandle, id: &ChannelId) -> bool {
         let (state, at) = (self.lock(), node.replica.index());
         state.opened[at].len() >= CHANNELS_MAX / 2 + at && !state.opened[at].contains_key(id)
     }
 
-    /// Records that a channel is open at a node. Returns its inbox, if we have the channel with the same genesis block.
+    /// Records that a channel is open at a node. Returns the buffer for the channel's pushed blocks, if this frontend
+    /// has the channel with the same genesis block.
     fn note_opened(&self, node: &NodeHandle, opened: Opened) -> Option<Arc<Inbox>> {
         let mut state = self.lock();
         state.opened[node.replica.index()].insert(opened.channel.clone(), opened.clone());
@@ -162,7 +165,8 @@ impl Subscriptions {
         inbox.filter(|inbox| inbox.genesis() == opened.genesis)
     }
 
-    /// Records a node's report, and updates the channels from it. `None` means that the node's session has ended.
+    /// Records a node's report of which channels it serves, and updates the channels from it. `None` means that the
+    /// node's session has ended.
     pub(crate) fn on_report(&self, node: &NodeHandle, mut report: Option<FrontendReport>) {
         let mut state = self.lock();
         state.tips[node.replica.index()] = report.as_mut().map(|it| std::mem::take(&mut it.tips)).unwrap_or_default();
@@ -182,7 +186,8 @@ impl Subscriptions {
         }
     }
 
-    /// Updates a channel from the nodes' reports: its signers, its sequence base, and whether it is open and served.
+    /// Updates a channel from the nodes' reports: the identities that sign its blocks, the offset that requests add to
+    /// its config sequence, and whether it is open and served by enough nodes.
     fn apply_node_reports(&self, state: &mut State, inbox: &Inbox) {
         let (channel, id, view) = (inbox.channel(), inbox.channel().id(), self.group.view());
         for node in inbox.nodes() {
@@ -228,7 +233,7 @@ impl Subscriptions {
         names.collect::<Vec<_>>().join(", ")
     }
 
-    /// What a node says of one of the channels.
+    /// What a node reports of a channel: whether it has the channel, and how its chain compares with the local one.
     pub(crate) fn claim(&self, node: &NodeHandle, id: &ChannelId) -> Claim {
         let (state, at) = (self.lock(), node.replica.index());
         let report = state.reports[at].as_ref().filter(|_| !node.are_heartbeats_missing.load(Ordering::Relaxed));
@@ -247,7 +252,7 @@ impl Subscriptions {
         Some(Arc::clone(self.lock().inboxes.get(id)?.channel()))
     }
 
-    /// Records the level that a node reports as in force.
+    /// Records the level, or version of the ordering rules, that a node reports as in force.
     pub(crate) fn on_level(&self, node: &NodeHandle, level: Level) {
         let (mut state, level) = (self.lock(), level.min(Level::HIGHEST));
         if level > state.levels[node.replica.index()] {
@@ -261,7 +266,8 @@ impl Subscriptions {
         Level::vouched(self.group.view(), |replica| state.levels[replica.index()])
     }
 
-    /// Passes a pushed block to its channel's inbox. A push for a channel that was never subscribed to is misbehaviour.
+    /// Passes a pushed block to its channel's buffer. A push for a channel that was never subscribed to is
+    /// misbehaviour.
     pub(crate) fn on_push(&self, node: &NodeHandle, push: Push) {
         node.record.pushes.fetch_add(1, Ordering::Relaxed);
         let inbox = self.lock().inboxes.get(&push.channel).cloned();

@@ -21,16 +21,16 @@ use tokio::time::timeout;
 /// Connects to the node in this process, which may be unable to reach its own public address.
 pub type OwnNode = Arc<dyn Fn() -> DuplexStream + Send + Sync>;
 
-/// How a member is reached.
+/// How the frontend reaches a consenter of the group that is being tested.
 pub enum Route<'a> {
-    /// Dial this contact with our TLS identity. The member must show its TLS key, or a key delegated by the given
-    /// enrolment key.
+    /// Dial this contact with our TLS identity. The member must show its TLS key, or a key that the given enrolment key
+    /// vouches for.
     Dial(Contact, Option<Spki>, &'a TlsIdentity),
     /// The member is the node in this process.
     Own(&'a OwnNode),
 }
 
-/// The connection to a member that has answered an inquiry.
+/// The connection to a consenter of a new group that has reported its state. The trial's proposal is sent over it next.
 pub struct TrialConnection {
     reader: FrameReader<Box<dyn AsyncRead + Send + Unpin>>,
     writer: Box<dyn AsyncWrite + Send + Unpin>,
@@ -53,8 +53,8 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
 
-/// Sends the members the proposal of the trial, and returns as soon as enough of them have seen the group decide.
-/// `outcomes` has the results that are known without asking.
+/// Asks the members of a new group to start it on trial, and returns as soon as enough of them have seen the group
+/// decide an empty request. `outcomes` has the members' results that are known without asking.
 ///
 /// # Errors
 /// Too few members have seen the group decide.
@@ -99,8 +99,9 @@ impl TrialConnection {
     }
 }
 
-/// How long to wait for a node's answer to a probe or an inquiry. A working node answers sooner.
+/// How long to wait for a node's answer to a TLS handshake or to a question about its state in a new group. A working
+/// node answers sooner.
 pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The longest that a trial takes, with its inquiry and its proposal.
+/// The longest that the test of a new group of consenters takes: asking for their state, and then having them decide.
 pub(crate) const TIME_MAX: Duration = TRIAL_TIME.saturating_add(ANSWER_TIMEOUT.saturating_mul(2));

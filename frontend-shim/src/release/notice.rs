@@ -1,4 +1,5 @@
-//! The control message in which one end of a link names its release, over version 2 of either protocol.
+//! The control message in which one end of a connection names its release. It is sent between nodes, and between a
+//! frontend and a node, from version 2 of their protocols on.
 //!
 //! Control messages of unknown kinds, bytes after the known fields and numbers with unknown names are ignored, so a
 //! later release can add them freely. Anything that the other end must understand needs a new protocol name in the TLS
@@ -18,14 +19,15 @@ use super::VERSION;
 /// The frame kind of a [`Notice`].
 pub const RELEASE_NOTICE: u8 = 129;
 
-/// The message in which a process names its release, its levels, and the limits that both ends must share.
+/// The message in which a process names its release, the levels of the ordering rules that it supports and runs, and
+/// the limits that must be equal at both ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Notice {
     /// The release's version, escaped for a log line.
     pub release: String,
-    /// The highest level that the release supports.
+    /// The highest level, or version of the ordering rules, that the release supports.
     pub highest: Level,
-    /// From a node to a frontend: the level in force.
+    /// In a notice from a node to a frontend: the level of the ordering rules that the group runs.
     pub level: Level,
     shared: Vec<(String, u64)>,
 }
@@ -48,7 +50,8 @@ impl Notice {
         Self { release: VERSION.to_owned(), highest: Level::HIGHEST, level, shared }
     }
 
-    /// Describes the first shared limit whose value differs between the two notices.
+    /// Describes the first limit that must be equal at both ends, but differs between the two notices. `None` if there
+    /// is none.
     #[must_use]
     pub fn difference(&self, theirs: &Self) -> Option<String> {
         self.shared.iter().find_map(|(name, here)| {

@@ -1,15 +1,15 @@
 //! The file `release.toml` of a data folder, which names the newest release that has used it.
 //!
-//! A release that stores something which earlier ones must not even look at raises `layout` first. Unknown keys are
-//! ignored.
+//! The file also has a number, `layout`, and a release refuses a folder whose number is higher than it knows. A release
+//! raises `layout` before it stores something that earlier ones must not read. Unknown keys are ignored.
 //!
 //! A folder has layout 2 only while an earlier release could fork a chain with it: see [`Stamp::bar_earlier_releases`].
 //!
-//! A wrong checksum means damage, which a node repairs. An unknown version, record or command with a correct checksum
-//! means a later release, so the program stops and changes nothing. Some files carry no version: those in `joined`, and
-//! `left-over`, `vote-keys` and `settings.toml`. A release that changes one of them, or the size of a
-//! segment's header, must raise `layout`. A release that drops a format refuses it, and names the last one that reads
-//! it.
+//! In the folder's other files, a wrong checksum means damage, which a node repairs. An unknown version, record or
+//! command with a correct checksum means a later release, so the program stops and changes nothing. Some files carry no
+//! version: those in `joined`, and `left-over`, `vote-keys` and `settings.toml`. A release that changes one of them, or
+//! the size of the header of a segment file, must raise `layout`. A release that drops a format refuses it, and names
+//! the last one that reads it.
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -19,11 +19,11 @@ use serde::{Deserialize, Serialize};
 
 use super::VERSION;
 
-/// The record of which release wrote a data folder.
+/// The record, in `release.toml`, of the newest release that has used a data folder.
 #[derive(Debug)]
 pub struct Stamp {
     dir: PathBuf,
-    /// The content of the file. `None` if it is missing or damaged; the first release wrote none.
+    /// The content of `release.toml`. `None` if the file is missing or damaged. Release 0.1.0 wrote none.
     found: Option<Written>,
 }
 
@@ -34,14 +34,15 @@ struct Written {
 }
 
 impl Stamp {
-    /// Reads the stamp of a data folder, before anything in it is touched. The folder need not exist.
+    /// Reads `release.toml` of a data folder. Call this before anything in it is touched. The folder need not exist.
     ///
     /// # Errors
     /// The folder is for later releases only, or the file cannot be read.
     pub fn read(dir: &Path) -> io::Result<Self> {
         let file = dir.join(FILE);
         let found = match std::fs::read(&file) {
-            // Treat a damaged stamp as missing. Every other file has a version of its own, so the start can go on.
+            // Treat a damaged `release.toml` as missing, so that the start can go on. Ledgers and journals carry format
+            // versions of their own.
             Ok(bytes) => toml::from_slice::<Written>(&bytes).ok(),
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => None,
             Err(error) => return Err(io::Error::new(error.kind(), format!("cannot read {}: {error}", file.display()))),
@@ -60,19 +61,20 @@ impl Stamp {
         format!("{} was written by {writer}, start that one", self.dir.display())
     }
 
-    /// Writes this release's version into the stamp, unless a later release has used the folder.
+    /// Writes this release's version into `release.toml`, unless a later release has used the folder.
     pub fn renew(&self) {
         if self.later().is_some() || self.found.as_ref().is_some_and(|found| found.release == VERSION) {
             return;
         }
-        // Read the stamp again, because its layout may have changed since the start began.
+        // Read `release.toml` again before writing it, because its `layout` may have changed since it was first read.
         if let Err(error) = Self::read(&self.dir).map_err(Into::into).and_then(|now| now.write(now.layout())) {
             tracing::warn!(%error, "cannot note the release in the data folder");
         }
     }
 
-    /// Makes earlier releases refuse the folder. This is needed in states that they would not notice: the folder's
-    /// chains were exported, or its groups have lost their journals.
+    /// Makes earlier releases refuse the data folder, by raising `layout` in `release.toml`. This is needed when the
+    /// folder's chains were exported, or its groups have lost their journals. An earlier release would not notice that,
+    /// and could fork a chain.
     pub fn bar_earlier_releases(dir: &Path) -> anyhow::Result<()> {
         Self::read(dir)?.set_layout(LAYOUT_BARRED)
     }
@@ -92,7 +94,7 @@ impl Stamp {
 
     fn write(&self, layout: u32) -> anyhow::Result<()> {
         let text = toml::to_string(&Written { release: self.later().unwrap_or(VERSION).to_owned(), layout })?;
-        // Open the folder without its exclusive lock, which the audit log holds if it is kept in this folder.
+        // Open the data folder without its exclusive lock, which the audit log holds if it is kept in this folder.
         Ok(DirDisk::open_shared(&self.dir)?.replace(FILE, "release.new", text.as_bytes())?)
     }
 

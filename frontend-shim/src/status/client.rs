@@ -52,8 +52,8 @@ async fn call(path: &Path, method: Method, route: &str) -> Result<Result<String,
 
 type Answer = Result<(StatusCode, Bytes), FetchError>;
 
-/// Sends one request. The future is boxed, or each calling crate would compile the HTTP client again. It is `Sync`,
-/// because the futures of the published functions are.
+/// Sends one request to the status socket. The future is boxed, or each calling crate would compile the HTTP client
+/// again. It is `Sync`, so that the futures of [`fetch`], [`order`] and [`query`] are too.
 fn ask<'a>(path: &'a Path, method: Method, route: &'a str) -> Pin<Box<dyn Future<Output = Answer> + Send + Sync + 'a>> {
     Box::pin(exchange(path, method, route))
 }
@@ -79,7 +79,7 @@ async fn exchange(path: &Path, method: Method, route: &str) -> Answer {
     tokio::time::timeout(time_max, asking).await.map_err(silent)?
 }
 
-/// Why there is no report.
+/// Why a request to the status socket has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
     /// No process answers on the socket.
@@ -91,7 +91,7 @@ pub enum FetchError {
     /// The answer broke off, or was too long.
     #[error("the status report could not be read: {0}")]
     Body(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// The answer is no report.
+    /// The answer does not parse as a status report.
     #[error("the status report does not parse: {0}")]
     Json(#[from] serde_json::Error),
 }
@@ -99,7 +99,8 @@ pub enum FetchError {
 /// The longest answer that is read from the status socket.
 const REPORT_BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// How long a query may take. Longer than the process itself waits for a report.
+/// How long a query on the status socket may take. This is longer than the queried process waits for its own report, so
+/// that its 503 arrives first.
 const QUERY_TIME_MAX: Duration = Duration::from_secs(30);
 
 const fn remedy(code: u16) -> &'static str {

@@ -18,7 +18,7 @@ pub struct Reporter<T> {
     turns: Arc<Semaphore>,
 }
 
-/// No report came in time.
+/// The status report could not be built in time, most likely because a disk hangs.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("this process has not been able to report on itself for {} s: check whether its disk hangs", TIME_MAX.as_secs())]
 pub struct NoReport;

@@ -22,7 +22,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::audit::Caller;
 use crate::status::{NoReport, Reporter, StatusReport};
 
-/// Makes a fresh report; called for every request.
+/// A function that builds a fresh status report. The server calls it for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
 
 /// The user at the other end of a connection to the status socket. Handlers find it among the extensions of a request.
@@ -37,7 +37,7 @@ impl PeerUser {
         Self(stream.peer_cred().ok().map(|credentials| credentials.uid()))
     }
 
-    /// Whether the peer is root, or the user that runs this process.
+    /// Whether the user at the other end of the socket is root, or the user that runs this process.
     #[must_use]
     pub fn is_owner_or_root(self) -> bool {
         self.0.is_some_and(|user| user == 0 || user == geteuid().as_raw())

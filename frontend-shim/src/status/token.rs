@@ -12,7 +12,8 @@ pub struct TokenReport {
     pub label: String,
     /// Why the token does not sign, if it does not.
     pub failure: Option<String>,
-    /// Have calls to the token hung for so long that only a restart helps? The JSON shows this as a complaint.
+    /// Whether calls to the token have hung for so long that only a restart helps. The JSON report has no such field,
+    /// and lists [`Self::HANGS`] among its complaints instead.
     #[serde(skip)]
     pub hangs: bool,
 }

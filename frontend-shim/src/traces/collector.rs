@@ -1,4 +1,5 @@
-//! The client of a collector: `opentelemetry-otlp` encodes the spans and retries a request, over our [`Transport`].
+//! The client of an OpenTelemetry collector: `opentelemetry-otlp` encodes the spans and retries a request, over our
+//! [`Transport`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,9 +17,9 @@ use tokio::time::timeout;
 
 use super::transport::{Connector, Protocol, Stream, Transport};
 
-/// Where spans go, and how.
+/// The address, protocol and credentials of the OpenTelemetry collector that receives the spans.
 pub(super) struct Collector {
-    /// `host:port`.
+    /// The collector's address, as `host:port`.
     pub(super) address: String,
     /// The collector's URL, including the path for exports.
     pub(super) url: Uri,
@@ -32,7 +33,7 @@ pub(super) struct Collector {
 
 /// Exports spans to one collector, one request at a time.
 pub(super) struct Client {
-    /// `host:port`.
+    /// The collector's address, as `host:port`.
     pub(super) address: String,
     exporter: opentelemetry_otlp::SpanExporter,
     transport: Arc<Transport>,
@@ -44,7 +45,7 @@ impl Client {
     pub(super) fn new(collector: Collector, resource: &Resource) -> Result<Self, ExporterBuildError> {
         let Collector { address, url, protocol, tls, headers, timeout } = collector;
         let transport = Arc::new(Transport::new(connector(address.clone(), tls), protocol, headers));
-        // Only the timeout ends the retries.
+        // Retry a failed export any number of times, until the export's timeout ends it.
         let retries = RetryPolicy::recommended()
             .with_max_retries(usize::MAX)
             .with_initial_delay(FIRST_PAUSE)
@@ -63,7 +64,7 @@ impl Client {
 
     /// Sends the spans in one request. Returns how many of them the collector has rejected.
     pub(super) async fn export(&self, spans: Vec<SpanData>) -> anyhow::Result<u64> {
-        // The library looks at its own timeout only between attempts.
+        // Apply the timeout here too, because `opentelemetry-otlp` looks at its own timeout only between attempts.
         let exported = timeout(self.timeout, self.exporter.export(spans)).await;
         match (exported, self.transport.take_outcome()) {
             (Err(_), _) => Err(anyhow!("no answer within {:?}", self.timeout)),

@@ -1,6 +1,8 @@
-//! The client's place in its trace, from the headers `traceparent` and `tracestate` of W3C Trace Context.
+//! Reads the client's span, which becomes the parent of our spans, from the headers `traceparent` and `tracestate` of
+//! W3C Trace Context.
 //!
-//! The propagator of `opentelemetry_sdk` accepts ids of a wrong length, and has no bound in bytes that fits the quota.
+//! The propagator of `opentelemetry_sdk` accepts ids of a wrong length, and does not bound `tracestate` tightly enough
+//! for our memory quota, so it is not used.
 
 use std::sync::Arc;
 
@@ -26,14 +28,15 @@ impl Parent {
         Some(Self { state: state(metadata), ..Self::parse(value.as_bytes())? })
     }
 
-    /// This span as the parent that a sampler reads. Samplers do not read the state.
+    /// This span as the context that OpenTelemetry's sampler reads. It leaves out `tracestate`, which samplers ignore.
     pub(super) fn context(&self) -> Context {
         let flags = TraceFlags::default().with_sampled(self.is_sampled);
         let span = SpanContext::new(self.trace_id.into(), self.span_id.into(), flags, true, TraceState::NONE);
         Context::new().with_remote_span_context(span)
     }
 
-    /// Reads `version-trace-span-flags`. A later version may append fields, which are not looked at.
+    /// Parses a `traceparent` header, which has the form `version-trace-span-flags`. A later version may append fields,
+    /// which are not looked at.
     pub(super) fn parse(value: &[u8]) -> Option<Self> {
         let (known, rest) = value.split_at_checked(KNOWN_BYTES)?;
         let mut fields = known.split(|byte| *byte == b'-');

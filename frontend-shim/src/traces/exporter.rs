@@ -18,7 +18,7 @@ use super::{Tracer, spans};
 #[derive(Debug)]
 pub(crate) struct ExporterGuard {
     closed: CancellationToken,
-    /// Disconnects when the thread has ended. The lock only makes the guard `Sync`.
+    /// A channel that disconnects when the exporter's thread has ended. The lock only makes the guard `Sync`.
     ended: std::sync::Mutex<mpsc::Receiver<()>>,
 }
 
@@ -106,8 +106,8 @@ impl Exporter {
 }
 
 const INTERVAL: Duration = Duration::from_millis(500);
-/// The most traces in one export. With the longest names such a request has 2.2 MiB, and gRPC servers take 4 MiB by
-/// default.
+/// The most traces in one export. With the longest channel names and transaction ids, such a request has 2.2 MiB, and
+/// gRPC servers take 4 MiB by default.
 const BATCH_TRACES_MAX: usize = 256;
 /// How long closing waits for the last export. A collector that hangs must not keep the process from ending.
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! The standard variables `OTEL_*`: what was written, and what it means.
 //!
-//! The libraries of OpenTelemetry can read most of them, but they ignore an unusable value without a word, do not decode
-//! the attributes, and lack the three variables for TLS.
+//! The libraries of OpenTelemetry can read most of them, but they ignore an unusable value without a word, do not
+//! decode the attributes, and lack the three variables for TLS.
 //!
 //! The section below becomes a part of docs/reference/settings.md.
 //!
@@ -59,7 +59,7 @@ pub(super) struct Resolved {
     pub(super) resource: Resource,
 }
 
-/// A variable that is set.
+/// An environment variable that is set, with its value.
 #[derive(Clone, Copy)]
 struct Variable<'a> {
     name: &'a str,
@@ -75,7 +75,8 @@ impl TraceSettings {
         Self(ours.map(|(name, value)| (name.to_owned(), value.trim().to_owned())).collect())
     }
 
-    /// `None` if no traces are wanted. An error names the variable, and quotes no value that may be a secret.
+    /// Turns the `OTEL_*` variables into the collector, the sampler and the process's attributes. `None` if no traces
+    /// are wanted. An error names the variable, and quotes no value that may be a secret.
     pub(super) fn resolve(&self) -> Result<Option<Resolved>, String> {
         let is_disabled = self.variable("OTEL_SDK_DISABLED").is_some_and(|it| it.is("true"));
         let Some(endpoint) = self.of_exporter("ENDPOINT").filter(|_| !is_disabled) else { return Ok(None) };
@@ -178,7 +179,8 @@ impl TraceSettings {
         let host =
             nix::sys::utsname::uname().map(|it| it.nodename().to_string_lossy().into_owned()).unwrap_or_default();
         let written = self.variable("OTEL_RESOURCE_ATTRIBUTES").map(pairs).transpose()?.unwrap_or_default();
-        // A later attribute replaces an earlier one.
+        // Add the defaults first and the operator's attributes last, because a later attribute replaces an earlier one
+        // of the same name.
         let resource = Resource::builder_empty()
             .with_service_name(SERVICE_NAME)
             .with_attribute(KeyValue::new("service.version", env!("CARGO_PKG_VERSION")))
@@ -250,5 +252,6 @@ const SERVICE_NAME: &str = "fabric-orderer";
 const TIMEOUT_MS: u32 = 10_000;
 /// The variable by which OpenSSL and Go replace the system's authorities.
 const SYSTEM_BUNDLE: &str = "SSL_CERT_FILE";
-/// Where Debian and Alpine, and where Red Hat's systems list the public authorities.
+/// The files in which the system lists the public certificate authorities: first that of Debian and Alpine, then that
+/// of Red Hat.
 const SYSTEM_AUTHORITIES: [&str; 2] = ["/etc/ssl/certs/ca-certificates.crt", "/etc/pki/tls/certs/ca-bundle.crt"];

@@ -2,12 +2,12 @@
 //!
 //! `docs/monitoring.md#traces` lists the spans and their attributes.
 //!
-//! Each stage begins where the one before it ends, and has length 0 if it was over already, as for a duplicate. A
-//! refused envelope ends in its stage with an error. A configuration update has `Broadcast.ProcessConfigUpdateMsg` and
-//! `Broadcast.Configure`, and one from `osnadmin` is not traced. In a refused envelope the attributes are only claims.
-//! The names `ProcessNormalMsg`, `WaitReady` and `Order`, and `traceparent` in the call's metadata, follow a proposal
-//! for Fabric: <https://github.com/hyperledger/fabric/pull/5535>. A trace context inside a signed transaction is
-//! ignored.
+//! Each stage begins where the one before it ends, and has length 0 if its event came earlier, as when the envelope's
+//! block existed before a duplicate arrived. A refused envelope ends in its stage with an error. A configuration update
+//! has `Broadcast.ProcessConfigUpdateMsg` and `Broadcast.Configure`, and one from `osnadmin` is not traced. In a
+//! refused envelope the attributes are what the client claims, unverified. The names `ProcessNormalMsg`, `WaitReady`
+//! and `Order`, and `traceparent` in the call's metadata, follow a proposal for Fabric:
+//! <https://github.com/hyperledger/fabric/pull/5535>. A trace context inside a signed transaction is ignored.
 
 use std::time::Instant;
 
@@ -18,7 +18,8 @@ use opentelemetry_sdk::trace::{IdGenerator as _, RandomIdGenerator, SpanData, Sp
 
 use super::trace::{Stage, Trace};
 
-/// The span of the call, and then those of its stages.
+/// Converts a trace into spans: first that of the Broadcast call, and then one for each stage that the envelope has
+/// reached.
 pub(super) fn of(trace: &Trace) -> Vec<SpanData> {
     let wall_time = |at: Instant| trace.arrived_at + at.duration_since(trace.arrived);
     let state = trace.parent.as_ref().and_then(|it| it.state.as_deref()?.parse().ok()).unwrap_or(TraceState::NONE);

@@ -23,18 +23,19 @@ pub(super) struct BlockKey {
     pub(super) number: u64,
 }
 
-/// Traces that move between lists under the lock, and so are boxed.
+/// A list of traces. They are boxed, so that moving one between lists under the table's lock is cheap.
 type Traces = VecDeque<Box<Trace>>;
 
-/// The traces that wait for a block or a reader, and the newest blocks. The traces are bounded by their quota, the rest
-/// by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
+/// The traces that wait for a block or a reader, and the times and envelopes of the newest blocks. The traces are
+/// bounded by the tracer's memory quota, and the rest by [`BLOCKS_MAX`] and [`ENVELOPES_MAX`].
 #[derive(Debug, Default)]
 pub(super) struct Table {
     without_block: HashMap<EnvelopeKey, Traces>,
     blocks: HashMap<BlockKey, Block>,
     /// The keys of `blocks`, oldest first.
     block_order: VecDeque<BlockKey>,
-    /// The envelopes of the newest blocks, traced or not: a copy may still arrive.
+    /// For each envelope of the newest blocks, the block that holds it. Untraced envelopes are included, because a
+    /// traced copy may still arrive.
     envelopes: HashMap<EnvelopeKey, BlockKey>,
     envelope_order: VecDeque<EnvelopeKey>,
     finished: Traces,
@@ -49,7 +50,8 @@ struct Block {
 }
 
 impl Table {
-    /// Takes the trace of an answered envelope. Without a key, no block is expected.
+    /// Takes the trace of an answered envelope, and keeps it until the envelope's block is delivered. If `envelope` is
+    /// `None`, no block is expected and the trace is finished.
     pub(super) fn take(&mut self, trace: Box<Trace>, envelope: Option<EnvelopeKey>) {
         let Some(envelope) = envelope else { return self.finished.push_back(trace) };
         match self.envelopes.get(&envelope) {
@@ -61,7 +63,8 @@ impl Table {
     pub(super) fn on_block(&mut self, key: BlockKey, stage: Stage, now: Instant) {
         if stage == Stage::Decided {
             self.block(key).decided.get_or_insert(now);
-        // A delivery adds no entry, so that readers of old blocks do not displace new ones.
+        // Record a delivery only for a block that the table knows, so that readers of old blocks do not displace new
+        // blocks.
         } else if let Some(block) = self.blocks.get_mut(&key) {
             block.delivered.get_or_insert(now);
             block.undelivered.iter_mut().for_each(|trace| trace.reach(Stage::Delivered, now));
@@ -71,7 +74,8 @@ impl Table {
 
     pub(super) fn on_certified(&mut self, key: BlockKey, envelopes: &[EnvelopeKey], at: Instant) {
         let block = self.block(key);
-        // A reader may have noticed the certificate earlier.
+        // A reader may have got the block before the tracer learnt that it is certified. Use the earlier time, so that
+        // the stages stay in order.
         block.certified.get_or_insert(block.delivered.map_or(at, |delivered| delivered.min(at)));
         for envelope in envelopes {
             for trace in self.without_block.remove(envelope).unwrap_or_default() {
@@ -98,7 +102,8 @@ impl Table {
                 trace.fail("no block with this envelope was seen in time", now);
                 self.finished.push_back(trace);
             }
-            // Shrink the list, or a steady flow of copies would keep the memory of the traces that have expired.
+            // Shrink the list of this envelope's traces, or a steady flow of copies of the envelope would keep the
+            // memory of the traces that have expired.
             traces.shrink_to(2 * traces.len());
             !traces.is_empty()
         });
@@ -109,13 +114,13 @@ impl Table {
         }
     }
 
-    /// Finishes all traces as they are.
+    /// Marks all traces as ready for export, without waiting for their blocks or readers.
     pub(super) fn finish_all(&mut self) {
         self.finished.extend(self.without_block.drain().flat_map(|(_, traces)| traces));
         self.finished.extend(self.blocks.values_mut().flat_map(|block| std::mem::take(&mut block.undelivered)));
     }
 
-    /// The oldest finished traces.
+    /// Removes and returns up to `count_max` of the traces that are ready for export, oldest first.
     pub(super) fn take_finished(&mut self, count_max: usize) -> Traces {
         self.finished.drain(..count_max.min(self.finished.len())).collect()
     }
@@ -124,12 +129,13 @@ impl Table {
         trace.block = Some(key.number);
         let Some((certified, block)) = self.blocks.get_mut(&key).and_then(|block| Some((block.certified?, block)))
         else {
-            // The block is so old that its times are forgotten.
+            // The envelope's block is so old that the table has forgotten its times, so this envelope is a duplicate.
             trace.is_duplicate = true;
             return self.finished.push_back(trace);
         };
         trace.is_duplicate = certified < trace.arrived;
-        // A tentative block is certified before its decision.
+        // A block that the nodes sign ahead of the consensus decision may be certified before it is decided. End the
+        // stage of the decision at the earlier time, so that the stages stay in order.
         trace.reach(Stage::Decided, block.decided.map_or(certified, |decided| decided.min(certified)));
         trace.reach(Stage::Certified, certified);
         match block.delivered {

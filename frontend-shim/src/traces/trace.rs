@@ -12,15 +12,16 @@ use tokio::sync::OwnedSemaphorePermit;
 
 use super::context::{Parent, STATE_BYTES_MAX};
 
-/// What an envelope reaches, in this order. Each stage is a span, which begins where the one before it ends.
+/// The stages that a traced envelope passes, in this order. Each stage is a span, which begins where the one before it
+/// ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Stage {
-    /// There is capacity to validate the envelope.
+    /// The validation pool has capacity for the envelope.
     Ready,
     Admitted,
-    /// The envelope is answered with SUCCESS.
+    /// Enough nodes have stored the envelope, and its client is answered with SUCCESS.
     Held,
-    /// The decision that completes the envelope's block is known here.
+    /// This process has learnt of the consensus decision that completes the envelope's block.
     Decided,
     Certified,
     /// A Deliver stream has taken the envelope's block.
@@ -32,7 +33,7 @@ impl Stage {
         [Self::Ready, Self::Admitted, Self::Held, Self::Decided, Self::Certified, Self::Delivered];
 }
 
-/// The channel, id and type that an envelope claims. They are not verified.
+/// The channel, transaction id and header type that a traced envelope claims. They are not verified.
 #[derive(Debug)]
 pub(crate) struct Subject {
     pub(super) channel: Box<str>,
@@ -40,12 +41,12 @@ pub(crate) struct Subject {
     pub(super) header_type: Option<HeaderType>,
 }
 
-/// Where a trace gets its [`Subject`]. The thread that validates the envelope fills it, because decoding a hostile
-/// envelope takes long.
+/// The slot that receives a traced envelope's channel, transaction id and type. The thread that validates the envelope
+/// fills it, because decoding a hostile envelope takes long.
 pub(crate) type SubjectSlot = Arc<OnceLock<Subject>>;
 
 impl Subject {
-    /// `None` if the envelope does not parse.
+    /// Reads the channel, transaction id and type from an envelope. `None` if the envelope does not parse.
     pub(crate) fn of(envelope: Bytes) -> Option<Self> {
         let envelope = Envelope::decode(envelope).ok()?;
         Some(Self {
@@ -56,14 +57,15 @@ impl Subject {
     }
 }
 
-/// The path of one envelope so far.
+/// The times at which one envelope has passed each stage so far.
 #[derive(Debug)]
 pub(super) struct Trace {
     pub(super) id: TraceId,
     pub(super) parent: Option<Parent>,
     pub(super) subject: SubjectSlot,
     pub(super) arrived: Instant,
-    /// The arrival by the wall clock. That clock may jump, so it is read only once.
+    /// The envelope's arrival by the wall clock. That clock may jump, so it is read only once, and later times are
+    /// offsets from it.
     pub(super) arrived_at: SystemTime,
     /// The end of each stage that the envelope has passed or failed in.
     pub(super) ends: Vec<Instant>,
@@ -93,7 +95,8 @@ impl Trace {
         }
     }
 
-    /// Ends all stages up to this one. None ends before an earlier one, although a block may overtake the answer.
+    /// Records that the envelope has passed all stages up to this one. No stage ends before an earlier one, although an
+    /// envelope's block may be ready before its client is answered.
     pub(super) fn reach(&mut self, stage: Stage, at: Instant) {
         let end = at.max(self.last_end());
         self.ends.resize(self.ends.len().max(stage as usize + 1), end);
@@ -107,7 +110,7 @@ impl Trace {
         }
     }
 
-    /// Ends the present stage, and the trace with it.
+    /// Records that the envelope has failed in its present stage, which ends the trace.
     pub(super) fn fail(&mut self, why: &'static str, now: Instant) {
         self.ends.push(now.max(self.last_end()));
         self.failure = Some(why);
@@ -118,9 +121,10 @@ impl Trace {
     }
 }
 
-/// The most spans of a trace: one for each stage, and one for the call around the first three.
+/// The most spans of a trace: one for each stage, and one for the Broadcast call, which covers the first three stages.
 pub(super) const SPANS_MAX: u64 = Stage::ALL.len() as u64 + 1;
-/// The most memory of one trace, including all that it points to and its entries in the table.
+/// The most memory of one trace, including all that it points to and its entries in the table of traces that wait for a
+/// block.
 pub(super) const TRACE_BYTES_MAX: usize = 2048;
 const NAME_BYTES_MAX: usize = 256;
 

@@ -1,9 +1,9 @@
-//! Carries the requests of `opentelemetry-otlp` to the collector, over HTTP/1.1 or gRPC. It follows no redirect and uses
-//! no proxy.
+//! Carries the requests of `opentelemetry-otlp` to the collector, over HTTP/1.1 or gRPC. It follows no redirect and
+//! uses no proxy.
 //!
-//! The library's own transports report neither the rejected spans nor why an HTTP connection failed, and the one for gRPC
-//! panics at status details that are not base64. Both protocols carry the same messages, so the library always speaks
-//! HTTP, and this module adds the prefix and reads the status of gRPC.
+//! The library's own transports report neither the rejected spans nor why an HTTP connection failed, and the one for
+//! gRPC panics at status details that are not base64. Both protocols carry the same messages, so the library always
+//! speaks HTTP, and this module adds the prefix and reads the status of gRPC.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -50,7 +50,7 @@ impl Connection for Box<dyn Stream> {
     }
 }
 
-/// The HTTP client that the library calls. It serves one request at a time.
+/// The HTTP client through which `opentelemetry-otlp` reaches the collector. It serves one request at a time.
 pub(super) struct Transport {
     connector: Connector,
     protocol: Protocol,
@@ -68,15 +68,16 @@ struct Pool {
     _tasks: DropGuard,
 }
 
-/// Runs the tasks of a pool until the pool is dropped. Otherwise HTTP/2's tasks would keep the socket and its buffers
-/// until their last frames are written, and a collector may never read them.
+/// The executor for the HTTP client's background tasks, which cancels them when the connection pool is dropped.
+/// Otherwise HTTP/2's tasks would keep the socket and its buffers until their last frames are written, and a collector
+/// may never read them.
 #[derive(Clone)]
 struct Tasks(CancellationToken);
 
 /// A request that has failed.
 struct Failure {
     why: String,
-    /// The answer from which the library decides whether and when to retry the request.
+    /// The HTTP response from which `opentelemetry-otlp` decides whether and when to retry the request.
     answer: Box<Response<Bytes>>,
 }
 
@@ -111,13 +112,15 @@ impl Transport {
         if !head.status.is_success() {
             return Err(Failure::of_http(head));
         }
-        // Never retry an unreadable success: the collector has taken the spans, or may have.
+        // Never retry after a successful HTTP status with an unreadable body: the collector has taken the spans, or may
+        // have.
         let unreadable = |error| Failure::permanent(format!("the answer is unreadable: {error}"));
         let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await.map_err(unreadable)?;
         if self.protocol == Protocol::Http {
             return Ok(body.to_bytes());
         }
-        // A refusal may come in the headers.
+        // Read the gRPC status from the trailers, or from the headers if there are none: a refusal may consist of
+        // headers only.
         let status = body.trailers().unwrap_or(&head.headers).get("grpc-status");
         match status.map(|status| Code::from_bytes(status.as_bytes())) {
             Some(Code::Ok) => {
@@ -165,7 +168,8 @@ impl Failure {
     fn of_http(head: Parts) -> Self {
         let why = format!("the answer is HTTP {}", head.status);
         let mut failure = match head.status {
-            // The library retries these too, but would not read their `Retry-After`.
+            // Report 502 and 504 as 503. `opentelemetry-otlp` retries them too, but would not read their `Retry-After`
+            // header.
             StatusCode::BAD_GATEWAY | StatusCode::GATEWAY_TIMEOUT => Self::temporary(why),
             status => Self::new(why, status),
         };

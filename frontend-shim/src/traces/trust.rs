@@ -11,7 +11,8 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-/// Lets a client accept these certificates themselves, beside those that they have issued.
+/// Makes a TLS client accept a server whose own certificate is in `listed`, as well as one whose certificate a listed
+/// authority has issued.
 pub(super) fn accept_listed(config: &mut ClientConfig, listed: Vec<CertificateDer<'static>>) -> anyhow::Result<()> {
     let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(listed.iter().cloned());

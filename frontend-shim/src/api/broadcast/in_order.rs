@@ -1,11 +1,12 @@
-//! Futures whose results are taken in the order in which they were added.
+//! A queue of futures whose results are taken in the order in which the futures were added.
 
 use std::task::{Context, Poll};
 
 use futures::future::BoxFuture;
 use futures::stream::{FuturesOrdered, StreamExt as _};
 
-/// A [`FuturesOrdered`] that allocates nothing for one future at a time. A gateway opens a stream for each envelope.
+/// A [`FuturesOrdered`] that allocates nothing while it holds a single future. That is the usual case, because a Fabric
+/// gateway opens a new Broadcast stream for each envelope.
 #[derive(Default)]
 pub(super) enum InOrder<T> {
     #[default]

@@ -1,4 +1,5 @@
-//! Validates a batch of envelopes without waiting for the signatures of its config updates.
+//! Validates a batch of Broadcast envelopes. Config updates go to separate threads, so that signing their results does
+//! not delay the batch.
 
 use std::sync::Arc;
 
@@ -18,7 +19,7 @@ use crate::audit::{Entry, EventSource, SignatureScope, Text, Update};
 use crate::channels::Channels;
 use crate::traces::{Subject, SubjectSlot};
 
-/// The state that a pool's threads need to validate envelopes.
+/// The state that the validation threads need to validate envelopes.
 #[derive(Clone)]
 pub(super) struct Validator {
     pub(super) channels: Channels,
@@ -33,7 +34,8 @@ pub(super) struct Validator {
 #[derive(Clone)]
 pub(super) struct Job {
     pub(super) bytes: Bytes,
-    /// Where to put the envelope's description for its trace, if it is traced.
+    /// Where to put the envelope's channel, transaction id and type for its OpenTelemetry trace. `None` if it is not
+    /// traced.
     pub(super) subject: Option<SubjectSlot>,
     pub(super) client: Arc<str>,
 }
@@ -52,7 +54,8 @@ impl Job {
 /// The result for one envelope of a batch.
 pub(super) enum Validation {
     Done(Verdict),
-    /// A config update, which is validated in another pool. The future gives `None` if the validation panicked.
+    /// A config update, which is validated in the separate thread pool for updates. The future gives `None` if the
+    /// validation panicked.
     Deferred(BoxFuture<'static, Option<Verdict>>),
 }
 
@@ -79,13 +82,13 @@ impl From<(ValidationResult, EnvelopeDigest)> for Verdict {
 }
 
 impl Validator {
-    /// Validates a batch. The results have the order of the jobs.
+    /// Validates a batch of envelopes. The results are in the order of `jobs`.
     pub(super) fn validate(&self, jobs: Vec<Job>) -> Vec<Validation> {
         let _entered = Stage::Admission.enter();
         let copies = Vec::from_iter(jobs.iter().map(|job| copies::admit(&self.channels, &job.begin(), &self.timing)));
         let new = jobs.iter().zip(&copies).filter(|(_, copy)| copy.is_none()).map(|(job, _)| job.bytes.clone());
-        // Pass no signer: a config update is then refused as soon as its type is known, and `finish` validates it in
-        // the signer's pool.
+        // Pass no signer, so that no config update is signed on this thread. An update is then refused as soon as its
+        // type is known, and `finish` validates it again in the thread pool for updates.
         let mut results = self.validate_with(new.collect(), None).into_iter();
         let finish = |(job, copy): (Job, Option<(ValidationResult, EnvelopeDigest)>)| match copy {
             Some((validation, digest)) => Some(Validation::Done((self.logged(validation, &job), digest).into())),
@@ -112,8 +115,8 @@ impl Validator {
         result
     }
 
-    /// Validates a config update in the signer's pool. If that pool is full, this thread does the work, which slows the
-    /// senders down.
+    /// Validates a config update in the thread pool for updates. If that pool is full, this thread does the work, which
+    /// slows the senders down.
     fn defer(&self, update: Job, signer: Signer, pool: &ValidationPool) -> Validation {
         let (permit, validator) = (pool.try_acquire(update.bytes.len()), self.clone());
         let job = move || {

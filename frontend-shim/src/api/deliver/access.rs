@@ -20,7 +20,7 @@ pub(super) struct Access {
 
 #[derive(Clone, Copy, Debug)]
 struct Grant {
-    /// The config sequence under which the permit was issued.
+    /// The config sequence under which the reader has passed the Readers policy.
     sequence: u64,
     permit: ReadPermit,
 }
@@ -45,7 +45,8 @@ impl Access {
                 let request = self.request.clone();
                 let quota = self.pool.acquire(request.bytes().len()).await.ok_or(RequestReject::Panicked)?;
                 let evaluating = self.pool.run(quota, move || {
-                    // An unreadable header is treated as an empty creator.
+                    // If the request's signature header does not parse, evaluate the Readers policy for an empty
+                    // creator.
                     let identity = request.signature_header().map_or(&[][..], |header| &header.creator);
                     ReadPermit::issue(
                         &config,

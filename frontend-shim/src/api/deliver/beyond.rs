@@ -1,5 +1,5 @@
-//! Records the heights that peers ask from, so that [`channel_life::serving`] can detect peers beyond either end of the
-//! ledger.
+//! Records from which block each peer asks for the chain. From this, [`channel_life::serving`] detects peers that are
+//! ahead of this ledger, or that need blocks which are pruned.
 
 use channel_life::serving::PeerRequest;
 use fabric_proto::Envelope;
@@ -10,9 +10,10 @@ use replica_host::log::printable::{printable, truncated};
 use crate::channels::Channel;
 use crate::channels::traffic::Counters;
 
-/// Records and returns a peer's height, if the request shows one. Call this only if the creator may read the channel.
+/// Records and returns the height of a peer's ledger, if its Deliver request reveals that height. Call this only if the
+/// creator may read the channel.
 ///
-/// A peer asks from its height to the greatest number, for blocks and for headers alike. `peer channel fetch` asks for
+/// A peer asks from its height up to block `u64::MAX`, for blocks and for headers alike. `peer channel fetch` asks for
 /// one block, and an application may wait for any block, so neither tells a height.
 pub(super) fn note(
     channel: &Channel,
@@ -28,7 +29,8 @@ pub(super) fn note(
     let config = channel.config();
     let identity = config.msps().deserialise(&header.creator).ok()?;
     let organisations = || config.bundle().application().into_iter().flat_map(|it| it.organizations.values());
-    // Only peers of application organisations count. Without node OUs, an orderer's identity may pass for a peer's too.
+    // Record only the heights of peers of application organisations. Without node OUs, an orderer's identity may pass
+    // for a peer's too.
     if !identity.may_be_peer() || !organisations().any(|it| it == identity.msp_id()) {
         return None;
     }
@@ -50,5 +52,6 @@ fn number_of(position: Option<&SeekPosition>) -> Option<u64> {
     Some(specified.number)
 }
 
-/// The longest peer name that is kept. The peer's certificate authority chooses the name.
+/// The longest peer name that is kept, in bytes. A bound is needed because the peer's certificate authority chooses the
+/// name.
 const NAME_BYTES_MAX: usize = 256;

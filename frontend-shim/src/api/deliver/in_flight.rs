@@ -2,7 +2,8 @@
 //!
 //! Each block is handed over as bytes that signal when they are dropped, which the connection does after writing them.
 //! The stream takes no further block until enough is written. So a client that does not read costs one block or a few
-//! small ones, whatever windows it granted. When all streams together hold too much, it costs one piece of a block.
+//! small ones, whatever HTTP/2 flow-control windows it has granted. When all streams together hold too much, such a
+//! client costs only one piece of a block.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -27,8 +28,8 @@ impl InFlight {
         Self { bytes: AtomicUsize::new(0), written: Notify::new(), counters }
     }
 
-    /// Counts `message` as in flight until the last copy of the result is dropped. Keeps `block` alive until then, so
-    /// that other streams find it in the cache.
+    /// Counts the bytes of `message` as not yet written to the client, until the last copy of the result is dropped.
+    /// Keeps `block` alive until then, so that other streams find it in the ledger's cache.
     pub fn track(self: &Arc<Self>, message: Bytes, block: Option<Arc<StoredBlock>>) -> Bytes {
         self.bytes.fetch_add(message.len(), Ordering::AcqRel);
         self.counters.on_deliver_bytes_queued(message.len());

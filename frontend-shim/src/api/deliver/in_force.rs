@@ -1,4 +1,5 @@
-//! Which configuration governs a block: that of the last config block before it, or its own.
+//! Finds the configuration that governs a block. For a config block that is its own, and for any other block that of
+//! the last config block before it.
 
 use block_store::ledger::StoredBlock;
 use fabric_proto::common::{Block, BlockMetadata};

@@ -25,8 +25,8 @@ use crate::limits::DELIVER_READS_MAX;
 
 /// A block that is ready to be sent.
 pub(super) enum Block {
-    /// The block's whole message, and the stored block if the message shares its memory. While the stored block is
-    /// held, other streams find it in the cache.
+    /// The whole gRPC message with the block, and the stored block if the message shares its memory. While the stored
+    /// block is held, other streams find it in the ledger's cache.
     Whole(Bytes, Option<Arc<StoredBlock>>),
     InPieces(BlockPieces),
 }
@@ -36,8 +36,8 @@ pub(super) struct BlockRange {
     channel: Arc<Channel>,
     next: u64,
     stop: u64,
-    /// Whether the ledger's newest configuration has been seen in force. A range waits for that once, before its first
-    /// block.
+    /// Whether the ledger's newest configuration has been seen in force. The request waits for that once, before its
+    /// first block, so that its reader is checked against the newest Readers policy.
     is_current: bool,
     is_done: bool,
     behavior: Behavior,
@@ -47,7 +47,8 @@ pub(super) struct BlockRange {
     state: watch::Receiver<ChannelState>,
     access: Access,
     counted: CountedRequest,
-    /// The reader's request, if the reader is a peer that follows the chain.
+    /// The start block and the identity of the reader, if the reader is a peer that follows the chain. They are
+    /// reported if that peer needs a pruned block.
     peer: Option<PeerRequest>,
 }
 
@@ -160,8 +161,8 @@ impl BlockRange {
         Ok(Block::Whole(stored.message(), Some(stored)))
     }
 
-    /// Records that a peer has asked for a pruned block. Best-effort readers are left out: a following orderer may look
-    /// like a peer, but skips pruned blocks by itself.
+    /// Records that a peer has asked for a pruned block. Requests with `BEST_EFFORT` are left out: they may come from a
+    /// follower orderer, which can look like a peer but skips pruned blocks by itself.
     fn note_pruned(&self) {
         if let (Some(peer), OutageTolerance::Strict { .. }) = (&self.peer, &self.tolerance) {
             let pruned_below = Some(self.channel.ledger().first());
@@ -169,8 +170,8 @@ impl BlockRange {
         }
     }
 
-    /// Whether this reader is still served. Marks the channel's state as seen before it looks at the outages, so that
-    /// no change is missed.
+    /// Whether the channel's state and outages still allow sending blocks to this reader. Marks the state as seen
+    /// before it looks at the outages, so that a change in between still wakes the stream.
     fn is_served(&mut self) -> bool {
         let state = *self.state.borrow_and_update();
         self.tolerance.is_served(&self.channel, state)
@@ -260,7 +261,8 @@ impl BlockRange {
             return Ok(block);
         }
         let ledger = Arc::clone(self.channel.ledger());
-        // Wait for the permit in a task of its own, so that a stream that is not polled cannot hold one.
+        // Wait for a turn to read from the disk in a separate task. Otherwise a stream whose client does not read, and
+        // which is therefore not polled, could hold a turn and delay other streams.
         let reading = AbortOnDropHandle::new(tokio::spawn(async move {
             let turn = READS.acquire().await;
             let read = tokio::task::spawn_blocking(move || (ledger.read(number), turn)).await;
@@ -277,16 +279,16 @@ impl BlockRange {
                 self.channel.read_pace(),
                 error!(channel = %self.channel.id(), number, %error, "a block cannot be read")
             ),
-            // The task fails only when the tokio runtime is shutting down, or by a panic.
+            // The task that reads the block fails only by a panic, or when the tokio runtime is shutting down.
             Err(_) => {}
         }
         Err(Status::ServiceUnavailable)
     }
 }
 
-/// Bounds how many blocks are read from the disk at a time. A block is read whole before it is known whether it may
-/// stay in memory.
+/// Bounds how many blocks are read from the disk at a time. This bounds memory too, because a block is read whole
+/// before the stream decides whether to send it in pieces.
 static READS: Semaphore = Semaphore::const_new(DELIVER_READS_MAX);
 
-/// How long a reader waits for a configuration before a warning is logged.
+/// How long a reader waits for a block's configuration to come into force before a warning is logged.
 const CONFIG_WARNING_AFTER: Duration = Duration::from_secs(30);

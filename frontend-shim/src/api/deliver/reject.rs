@@ -1,4 +1,4 @@
-//! The reasons for which a Deliver request is not served, or no longer.
+//! The reasons for which a Deliver request is refused, or ended between two blocks.
 
 use fabric_proto::EnvelopeError;
 use fabric_proto::common::Status;
@@ -35,7 +35,7 @@ pub(super) enum RequestReject {
 }
 
 impl RequestReject {
-    /// The status that ends the stream.
+    /// The status that answers the rejected request, and ends its Deliver stream.
     pub fn status(&self) -> Status {
         match self {
             Self::UnknownChannel => Status::NotFound,

@@ -22,7 +22,7 @@ use crate::limits::DELIVER_REQUEST_BYTES_MAX;
 /// What is known of the connection that a request came over.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientConnection {
-    /// Where the client is, for log lines.
+    /// The client's address, for log lines.
     pub address: String,
     /// How the client's requests are tied to its TLS certificate.
     pub binding: TlsBinding,
@@ -33,14 +33,14 @@ pub struct ClientConnection {
 }
 
 impl ClientConnection {
-    /// A connection without a client certificate. Its requests need not name one.
+    /// A connection without a client certificate. Its Deliver requests need no `tls_cert_hash`.
     #[must_use]
     pub fn unbound(address: impl Into<String>) -> Self {
         Self { address: address.into(), binding: TlsBinding::NotRequired, throttled_as: None, key: None }
     }
 
-    /// A connection with mutual TLS, whose requests must name the client's certificate. `certificate` is in DER, and
-    /// the listener has verified it.
+    /// A connection with mutual TLS, whose requests must carry the hash of the client's certificate. `certificate` is
+    /// in DER, and the listener has verified it.
     #[must_use]
     pub fn over_tls(address: impl Into<String>, certificate: &[u8]) -> Self {
         let binding = TlsBinding::Required { certificate_hash: Sha256::digest(certificate).into() };
@@ -63,7 +63,8 @@ impl ClientConnection {
     }
 }
 
-/// Whether requests must name the client's TLS certificate (only with mutual TLS, fabric-channel/CONTRACT.md#deliver).
+/// Whether Deliver requests must carry the hash of the client's TLS certificate. They must only with mutual TLS
+/// (fabric-channel/CONTRACT.md#deliver).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TlsBinding {
     /// No TLS, or the listener does not require client certificates.

@@ -17,9 +17,9 @@ use crate::channels::{Channel, ChannelState, Outage};
 pub(super) enum OutageTolerance {
     /// The reader prefers an error to the blocks of a channel that is in error or has an outage.
     Strict {
-        /// The hash of the TLS certificate that the request names; may be empty.
+        /// The request's `tls_cert_hash`, which may be empty. It tells whether the reader claims to be a consenter.
         tls_cert_hash: Vec<u8>,
-        /// The serialized identity that the request names.
+        /// The request's creator, as a serialized identity. It tells whether the reader claims to be an orderer.
         creator: Bytes,
     },
     /// The reader takes whatever blocks this process has.
@@ -36,28 +36,29 @@ impl OutageTolerance {
         Self::Strict { tls_cert_hash: request.channel_header().tls_cert_hash.to_vec(), creator }
     }
 
-    /// Is the reader sent the blocks of a channel in this state?
+    /// Whether this reader is sent blocks, given the channel's `state` and its present outages.
     pub(super) fn is_served(&self, channel: &Channel, state: ChannelState) -> bool {
         state.is_served(matches!(self, Self::Strict { .. }))
             && ![Outage::CutOff, Outage::OtherChain].into_iter().any(|outage| self.is_ended_by(channel, outage))
     }
 
-    /// May the reader wait here for a block that does not exist yet?
+    /// Whether the reader may wait at this orderer for a block that does not exist yet. If not, it gets a 503 and tries
+    /// another orderer.
     pub(super) fn may_wait(&self, channel: &Channel) -> bool {
         !self.is_ended_by(channel, Outage::RejectedIdentity) && !self.is_ended_by(channel, Outage::Stalled)
     }
 
-    /// Whether this process knows that it lacks blocks, and the reader is strict. A 403 or 404 is not final then: the
-    /// missing blocks may admit the reader, or include its first block. A best-effort reader asks only about the blocks
-    /// that are here.
+    /// Whether this process knows that it lacks blocks, and the reader has not asked for `BEST_EFFORT`. A 403 or 404 is
+    /// not final then: the missing blocks may admit the reader, or include its first block. A best-effort reader asks
+    /// only about the blocks that are here.
     pub(super) fn is_strict_and_ledger_behind(&self, channel: &Channel) -> bool {
         let reason = channel.verdict().and_then(|verdict| verdict.reason());
         matches!((self, reason), (Self::Strict { .. }, Some(Reason::Behind | Reason::Fetching | Reason::CatchingUp)))
     }
 
-    /// Whether this outage ends the request. No outage ends an orderer's request: a new consenter of the first release
-    /// pulls the chain with strict requests, and the quorum may depend on it. The claim to be an orderer needs no
-    /// proof, because anybody may ask for the best effort.
+    /// Whether this outage holds and ends the Deliver request. No outage ends another orderer's request: a new
+    /// consenter of release 0.1.0 pulls the chain without `BEST_EFFORT`, and the quorum may depend on that consenter.
+    /// The claim to be an orderer needs no proof, because anybody gets the same treatment by asking for `BEST_EFFORT`.
     fn is_ended_by(&self, channel: &Channel, outage: Outage) -> bool {
         let Self::Strict { tls_cert_hash, creator } = self else { return false };
         channel.has_outage(outage)
@@ -71,12 +72,13 @@ fn is_of_consenter(tls_cert_hash: &[u8], config: &ChannelConfig) -> bool {
     config.consenters().iter().any(|consenter| is_named(&consenter.server_tls_cert))
 }
 
-/// Whether the creator is an orderer. This covers requests that name another TLS certificate than the channel does, or
-/// none. The MSP's name is compared first, which spares the validation of most readers' certificates.
+/// Whether the creator of a Deliver request is an orderer. This recognises orderers whose `tls_cert_hash` is empty or
+/// matches no consenter of the channel. The MSP's name is compared first, which spares the validation of most readers'
+/// certificates.
 fn is_of_orderer(creator: &Bytes, config: &ChannelConfig) -> bool {
     let Ok(SerializedIdentity { mspid, .. }) = SerializedIdentity::decode(creator.clone()) else { return false };
-    // Without node OUs, a peer of the same organisation looks like an orderer. It counts as a peer then, because peers
-    // must be sent to another orderer.
+    // Without node OUs, a peer of the same organisation looks like an orderer. Treat such an identity as a peer,
+    // because during an outage peers must be sent to another orderer.
     let has_peers = config.bundle().application().is_some_and(|it| it.organizations.values().any(|id| *id == mspid));
     config.is_orderer_msp(&mspid)
         && config.msps().deserialise(creator).is_ok_and(|identity| identity.is_orderer().unwrap_or(!has_peers))

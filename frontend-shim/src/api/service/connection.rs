@@ -33,7 +33,8 @@ use crate::limits::{
 };
 
 impl Service {
-    /// Serves plain TCP (h2c) until `shutdown`. A client that cannot be accepted is logged and changes nothing.
+    /// Serves plain TCP (h2c) until `shutdown`. A client that cannot be accepted is logged, and does not affect other
+    /// clients.
     pub async fn serve_tcp(&self, listener: TcpListener, shutdown: CancellationToken) {
         self.serve(listener, shutdown).await;
     }
@@ -66,8 +67,8 @@ impl Service {
         }
     }
 
-    /// Serves one connection to its end, or until `shutdown`. `io` is the byte stream behind any TLS handshake.
-    /// Returns soon if too many connections are in use.
+    /// Serves one connection to its end, or until `shutdown`. With TLS, `io` is the decrypted stream. Closes the
+    /// connection and returns if the limit on connections is reached and none can be evicted.
     pub async fn serve_connection<IO>(&self, io: IO, client: ClientConnection, shutdown: CancellationToken)
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -103,7 +104,8 @@ impl Service {
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
             Some(Ok(Ok(first))) if first.starts_with(&TLS_HANDSHAKE) => self.counters.on_tls_hello(),
             Some(Ok(Ok(first))) if !first.is_empty() => {}
-            // Close a connection that sends nothing. It is a health probe, or not worth a slot.
+            // Close a connection that sends nothing. It is a health probe, or not worth one of the limited slots for
+            // connections.
             _ => return,
         }
         self.counters.on_connection_opened();
@@ -114,8 +116,8 @@ impl Service {
         self.counters.on_connection_closed();
     }
 
-    /// Counts and logs a failed TLS handshake. It warns only until a peer has been admitted: from then on the settings
-    /// are known to suit peers, so a failure is the client's problem.
+    /// Counts and logs a failed TLS handshake. The line is a warning only until a peer's Deliver request has been
+    /// accepted: from then on the TLS settings are known to suit peers, so a failure is the client's problem.
     pub(crate) fn on_handshake_failed(&self, client: &str, error: &rustls::Error) {
         let why = printable(&error.to_string()).into_owned();
         let failed = self.counters.on_handshake_failed(why.clone());
@@ -140,7 +142,7 @@ impl Service {
         let (service, client, mut streams) = (Arc::new(service), Arc::new(client), Streams::default());
         let streams_max = self.pools.limits.per_connection.map_or(STREAMS_PER_CONNECTION_MAX, NonZeroU32::get);
         let (ending, transport) = (served.ending.clone(), http2_with(self.transport, streams_max, streams.executor()));
-        // Boxed, because hyper and the runtime move the future several times.
+        // Box the future that answers a request, because hyper and the runtime move it several times.
         let answer = service_fn(move |request| {
             Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
         });
@@ -157,7 +159,7 @@ impl Service {
     }
 }
 
-/// A listener that also names its clients for log lines.
+/// A TCP or Unix listener that gives each client's address along with its connection, for log lines.
 pub(crate) trait Accept: Sync {
     type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
 
@@ -210,7 +212,7 @@ fn http2_with(limits: TransportLimits, streams_max: u32, executor: NewStreams) -
 const FIRST_READ_BYTES: usize = 1024;
 /// The first two bytes of a TLS connection: the record type "handshake" and the major version.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
-/// Largest frame a client may send: large envelopes need fewer of them.
+/// The largest HTTP/2 frame that a client may send. It is above the default, so that large envelopes need fewer frames.
 const FRAME_BYTES: u32 = 64 * 1024;
 /// The most bytes of one stream that the HTTP/2 library buffers for sending.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;

@@ -1,9 +1,9 @@
 //! Bounds the numbers of client connections and of streams. One host may take at most half of each.
 //!
-//! A connection without a stream is evicted when a new one finds no slot. gRPC clients are notified and reconnect when
-//! they need to, so idle connections do no harm. Anyone can open streams, so they do not protect an unauthorised
-//! connection: until a policy has accepted one of its messages, it is evicted for new connections and for the streams
-//! of others.
+//! A connection without a stream is evicted when a new one finds no slot. That does no harm, because gRPC clients are
+//! notified and reconnect when they need to. A connection is unauthorised until a channel's policy has accepted one of
+//! its messages. Anyone can open streams, so an unauthorised connection is evicted even if it has some, both for new
+//! connections and for the streams of others.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use super::message_quotas::Sender;
 use crate::api::allowance::{Host, LimitReached, Share, SharedQuota};
 use crate::limits::HEALTH_WATCHERS_PER_CONNECTION_MAX;
 
-/// All connections of a process.
+/// All client connections of a process, with the quotas that bound their number and that of their streams.
 #[derive(Debug)]
 pub(super) struct Connections {
     places: Arc<SharedQuota>,
@@ -38,7 +38,7 @@ pub(super) struct Connection {
     streams: Mutex<Streams>,
     since: Instant,
     pub sender: Sender,
-    /// The permits for the connection's health watches.
+    /// Bounds how many `Watch` calls of the gRPC health service the connection has open.
     pub watchers: Arc<Semaphore>,
     /// Cancelled when the connection is to end.
     pub ending: CancellationToken,
@@ -60,7 +60,7 @@ pub(super) struct ConnectionSlot {
     _place: Share,
 }
 
-/// An open stream of a connection.
+/// An open stream of a client connection. It counts towards the limit on streams until it is dropped.
 #[derive(Debug)]
 pub(super) struct OpenStream {
     connection: Arc<Connection>,
@@ -76,8 +76,8 @@ impl Connections {
         })
     }
 
-    /// Gives a connection a slot, if necessary by evicting the one that has been idle longest. Fails if all are in
-    /// use.
+    /// Admits a new connection, if necessary by evicting the one that has been idle longest. Fails if the limit on
+    /// connections is reached and none can be evicted.
     pub async fn enter(
         self: &Arc<Self>,
         host: Host,
@@ -95,8 +95,8 @@ impl Connections {
         Ok(ConnectionSlot { connections: Arc::clone(self), number, connection, _place: place })
     }
 
-    /// Gives a stream a slot, if necessary by evicting the unauthorised connection with most streams. `None` if all are
-    /// in use.
+    /// Admits a new stream, if necessary by evicting the connection with most streams among those that have had no
+    /// message accepted yet. `None` if the limit on streams is reached and no connection can be evicted.
     pub async fn open_stream(&self, connection: Arc<Connection>) -> Option<OpenStream> {
         let make_space = |lack| self.evict_unauthorised_for(&connection, lack);
         let place = take_slot(&self.streams, connection.sender.host, make_space).await.ok()?;
@@ -104,7 +104,8 @@ impl Connections {
         Some(OpenStream { connection, _place: place })
     }
 
-    /// The limit at which a connection is refused: its label, and its description for the operator.
+    /// Describes the limit at which a connection is refused. Returns a label for the metric, and a text for the
+    /// operator.
     pub fn limit(&self, lack: LimitReached) -> (&'static str, String) {
         let (label, whose) = match lack {
             LimitReached::OfHost(Host::At(_)) => ("address", "from one IP address, which gets half of the places"),
@@ -123,8 +124,9 @@ impl Connections {
         idlest.inspect(|(_, connection)| connection.ending.cancel()).is_some()
     }
 
-    /// Evicts the unauthorised connection with the most streams. If `asking` is unauthorised too, it may evict only for
-    /// its first stream, or such connections would evict each other for ever.
+    /// To free a stream for the connection `asking`, evicts the unauthorised connection with the most streams. A
+    /// connection is unauthorised until one of its messages is accepted. If `asking` is unauthorised too, it may evict
+    /// only for its first stream, or such connections would evict each other for ever.
     fn evict_unauthorised_for(&self, asking: &Connection, lack: LimitReached) -> bool {
         if asking.sender.authorisation.is_unauthorised() && asking.streams().open > 0 {
             return false;
@@ -143,8 +145,8 @@ impl Connections {
     }
 }
 
-/// Takes a slot for a host. If none is free, has `make_space` evict a connection, and waits up to `SLOT_TIMEOUT` for a
-/// slot.
+/// Takes a slot for one of a host's connections or streams. If none is free, has `make_space` evict a connection, and
+/// waits up to `SLOT_TIMEOUT` for a slot.
 async fn take_slot(
     places: &Arc<SharedQuota>,
     host: Host,
@@ -165,15 +167,16 @@ async fn take_slot(
 }
 
 impl Served {
-    /// The connections whose eviction would help and that are not ending already.
+    /// The connections that count towards the limit that was reached, and are not ending already. Evicting one of them
+    /// frees a slot.
     fn blocking(&self, lack: LimitReached) -> impl Iterator<Item = &Arc<Connection>> {
         self.by_number.values().filter(move |it| lack.concerns(it.sender.host) && !it.ending.is_cancelled())
     }
 }
 
 impl Connection {
-    /// Since when the connection has been idle; `None` if it is in use. An unauthorised connection counts as idle from
-    /// its start, whatever streams it has.
+    /// Since when the connection has been idle; `None` if it is in use. A connection that has had no message accepted
+    /// counts as idle from its start, whatever streams it has.
     fn idle_since(&self) -> Option<Instant> {
         if self.sender.authorisation.is_unauthorised() {
             return Some(self.since);
@@ -203,7 +206,7 @@ impl Drop for ConnectionSlot {
 
 /// How long a connection must be idle before it can be evicted. Its first or next stream may be on the way.
 const EVICTION_IDLE_MIN: Duration = Duration::from_secs(1);
-/// How long a new connection or stream waits for the slot of an evicted connection. Longer than that connection may
-/// take to end.
+/// How long a new connection or stream waits for the slot of an evicted connection. This is longer than an evicted
+/// connection may take to close.
 const SLOT_TIMEOUT: Duration = Duration::from_secs(2);
 const SLOT_RETRY_INTERVAL: Duration = Duration::from_millis(10);

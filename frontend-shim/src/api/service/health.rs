@@ -35,7 +35,7 @@ pub(super) fn list(requests: impl Requests) -> impl Stream<Item = Result<Bytes, 
 }
 
 /// Answers `Watch`. The status never changes, so after one message the stream stays silent until its client or its
-/// connection leaves. The stream holds one of the connection's watch permits, `places`, until then.
+/// connection leaves. Until then it holds a permit of `places`, which bounds the watches of one connection.
 pub(super) fn watch(
     requests: impl Requests,
     places: Arc<Semaphore>,
@@ -97,6 +97,6 @@ struct ListResponse {
 
 /// The known service names; the empty one means the whole server.
 const KNOWN: [&str; 3] = ["", "orderer.AtomicBroadcast", "grpc.health.v1.Health"];
-// Values of `ServingStatus`.
+// The values of `ServingStatus` in gRPC's health protocol.
 const SERVING: i32 = 1;
 const SERVICE_UNKNOWN: i32 = 3;

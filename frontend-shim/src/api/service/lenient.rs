@@ -1,10 +1,11 @@
-//! Lets two things pass that Fabric's gRPC server accepts and the HTTP/2 library does not.
+//! Patches a client's bytes in two cases that Fabric's gRPC server accepts and our HTTP/2 library does not.
 //!
-//! - It ends a connection at its 101st empty DATA frame. Those get a type that it does not know, so it skips them.
-//! - It refuses a percent sign in `:authority`, where gRPC's C core, and so Python, puts the encoded path of a Unix
-//!   socket. Nothing here reads the authority, so the sign becomes an underscore.
+//! - The library ends a connection at its 101st empty DATA frame. Such frames get an unknown frame type, so that the
+//!   library skips them.
+//! - The library refuses a percent sign in `:authority`, where gRPC's C core, and so Python, puts the encoded path of a
+//!   Unix socket. Nothing here reads the authority, so the sign becomes an underscore.
 //!
-//! Bytes change in place, so nothing is buffered, and flow control and the header tables stay in step.
+//! Bytes change in place, so nothing is buffered, and flow control and the HPACK tables stay in step.
 
 use std::io;
 use std::pin::Pin;
@@ -88,8 +89,8 @@ impl Frames {
 }
 
 impl Authority {
-    /// Advances by one byte, and replaces a percent sign in the value. Lengths are encoded as in RFC 7541, section 5.1;
-    /// the length of a socket's path needs three bytes at most.
+    /// Advances the search for `:authority` by one byte, and replaces a percent sign in its value by an underscore.
+    /// Lengths are encoded as in RFC 7541, section 5.1; the length of a socket's path needs three bytes at most.
     fn after(self, byte: &mut u8) -> Self {
         match (self, usize::from(*byte)) {
             (Self::Name { matched }, _) if *byte == NAME[matched] && matched + 1 == NAME.len() => Self::Length,

@@ -17,25 +17,26 @@ use crate::limits::{
     STREAM_WINDOW_BYTES,
 };
 
-/// The message quotas of one process.
+/// The memory quotas of one process for client messages that are still arriving or wait for validation.
 #[derive(Debug)]
 pub(super) struct MessageQuotas {
     short: Arc<SharedQuota>,
     long: Arc<SharedQuota>,
-    /// The quota for messages that have arrived in one piece.
+    /// The quota that is reserved for messages which arrive in one piece. Messages that are announced and never
+    /// finished cannot use it up.
     whole: Arc<SharedQuota>,
-    /// The quota for streams whose next message waits for capacity.
+    /// The quota for the unread bytes of messages that wait until the other quotas have room for them.
     waiting: Arc<SharedQuota>,
     timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
 }
 
-/// The client connection that messages come over, as the quotas see it. Clones share its state.
+/// A client connection, with what the memory quotas need to know of it. Clones share its state.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
     pub authorisation: Authorisation,
-    /// The connection's quota for messages that wait for capacity.
+    /// This connection's quota for the unread bytes of messages that wait for a buffer.
     waiting: Arc<SharedQuota>,
 }
 
@@ -45,7 +46,8 @@ impl Sender {
     }
 }
 
-/// How long a message may stall before it is dropped: usually, and when others need its quota.
+/// How long a partly received message may make no progress before it is dropped. A shorter time applies when other
+/// messages need its memory.
 #[derive(Clone, Copy, Debug)]
 struct StallTimeouts {
     usual: Duration,
@@ -55,7 +57,7 @@ struct StallTimeouts {
 #[derive(Debug)]
 struct UnfinishedMessages {
     all: Vec<Weak<Unfinished>>,
-    /// The length of `all` at which the entries of ended messages are removed.
+    /// When the list of unfinished messages reaches this length, the entries of ended messages are removed from it.
     swept_at: usize,
     /// The time of the last search for stalled messages.
     searched: Instant,
@@ -65,7 +67,7 @@ struct UnfinishedMessages {
 #[derive(Debug)]
 pub(super) struct Unfinished {
     length: usize,
-    /// The bytes so far. `None` once the message is complete or was given up.
+    /// The bytes that have arrived so far. `None` once the message is complete, or was dropped because it stalled.
     part: Mutex<Option<Part>>,
 }
 
@@ -73,7 +75,7 @@ pub(super) struct Unfinished {
 struct Part {
     bytes: BytesMut,
     share: Share,
-    /// When the message last made enough progress, and its length then.
+    /// When the message last grew by enough bytes to count as progress, and its length at that time.
     step: (Instant, usize),
 }
 
@@ -123,8 +125,8 @@ impl MessageQuotas {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Takes quota for a message that must wait unread. An unauthorised connection gets none: unread bytes stay in the
-    /// connection's buffers, which are not accounted.
+    /// Takes quota for a message that must wait unread until there is memory for it. A connection that has had no
+    /// message accepted gets none, because unread bytes stay in the connection's buffers, whose memory is not counted.
     pub fn take_waiting_quota(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
             return None;
@@ -146,13 +148,13 @@ impl MessageQuotas {
         message
     }
 
-    /// The time until a message is dropped unless it makes progress. `None` if that time is over.
+    /// The time until a partly received message is dropped, unless more of it arrives. `None` if that time is over.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
         let still = message.stalled_for()?;
         self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Drops the stalled messages that hold quota of the exhausted limit.
+    /// Frees memory by dropping the stalled messages that count towards the limit that was reached.
     fn make_space(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < STALL_SEARCH_INTERVAL.min(self.timeouts.under_pressure) {
@@ -173,7 +175,8 @@ impl MessageQuotas {
 }
 
 impl Unfinished {
-    /// Moves the message's next bytes out of `arrived`. Returns the message with its quota once it is complete.
+    /// Moves the message's next bytes out of `arrived`. Returns the message with its share of the memory quota once it
+    /// is complete.
     pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
         let mut guard = self.part();
         let part = guard.as_mut().ok_or(GivenUp)?;
@@ -187,7 +190,7 @@ impl Unfinished {
         Ok(whole.map(|part| (part.bytes.freeze(), part.share)))
     }
 
-    /// The time since the message last made progress; `None` if it was given up.
+    /// The time since the message last made progress. `None` if it is complete or was dropped.
     fn stalled_for(&self) -> Option<Duration> {
         self.part().as_ref().map(|part| part.step.0.elapsed())
     }
@@ -197,9 +200,10 @@ impl Unfinished {
     }
 }
 
-/// The memory that a message is charged besides its bytes.
+/// The bytes of quota that each message is charged on top of its length.
 const OVERHEAD_BYTES: usize = 512;
-/// A message must advance by at least this fraction of its length (1 in `STEPS_MAX`) within each stall timeout.
+/// A partly received message counts as stalled unless it grows by at least its length divided by this number within
+/// each timeout.
 const STEPS_MAX: usize = 16;
 /// The least interval between searches for stalled messages.
 const STALL_SEARCH_INTERVAL: Duration = Duration::from_millis(100);

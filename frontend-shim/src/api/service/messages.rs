@@ -1,8 +1,8 @@
 //! Takes the messages out of the body of a gRPC request.
 //!
-//! Each message announces its length. It is kept only if that length can be of use and there is [quota](MessageQuotas)
-//! for it. It is then copied once into its own buffer, because the connection yields slices of larger buffers. A
-//! message that is too long is discarded, and its sender still gets the answer of its service.
+//! Each message announces its length. It is kept only if its service could accept that length and there is
+//! [quota](MessageQuotas) for it. It is then copied once into its own buffer, because the connection yields slices of
+//! larger buffers. A message that is too long is discarded, and its sender still gets the answer of its service.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::api::received::Received;
 use crate::channels::Channels;
 use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
 
-/// The messages of one request.
+/// The stream of gRPC messages in the body of one request.
 pub(super) struct Messages<B = Incoming> {
     /// The request's body. `None` once nothing more is read.
     body: Option<B>,
@@ -50,7 +50,7 @@ pub(super) enum UsefulLength {
 }
 
 impl UsefulLength {
-    /// The limit, if a message of `bytes` exceeds it.
+    /// If a message of `bytes` is longer than its service could accept, returns the limit to name in the refusal.
     fn exceeded_by(&self, bytes: usize) -> Option<usize> {
         let (counted, beside) = match self {
             Self::UpTo(bytes_max) => (*bytes_max, 0),
@@ -69,7 +69,8 @@ impl UsefulLength {
 enum Next {
     /// The message's flag and length are being read: the buffer, and how many of its bytes have arrived.
     Head([u8; HEAD_BYTES], usize),
-    /// The message waits for capacity, and meanwhile holds a share of the quota for waiting.
+    /// The message's length is known, but there is no memory for it yet. Meanwhile its unread bytes count against the
+    /// quotas for waiting messages.
     Waiting {
         length: usize,
         _place: Option<[Share; 2]>,
@@ -181,7 +182,8 @@ where
         message
     }
 
-    /// Releases the connection's buffer once `arrived` is consumed. Even an empty slice would keep that buffer alive.
+    /// Releases the connection's read buffer once all bytes that have arrived are consumed. Even an empty slice would
+    /// keep that buffer alive.
     fn release_read_buffer(&mut self) {
         if self.arrived.is_empty() {
             self.arrived = Bytes::new();
@@ -210,7 +212,7 @@ where
         }
     }
 
-    /// Ready when `after` has passed since the first call.
+    /// Ready when `after` has passed since the call that started the timer. The next call then starts it anew.
     fn poll_timer(&mut self, cx: &mut Context<'_>, after: Duration) -> Poll<()> {
         let timer = self.timer.get_or_insert_with(|| Box::pin(sleep_until(Instant::now() + after)));
         ready!(timer.as_mut().poll(cx));
@@ -263,7 +265,7 @@ fn given_up() -> Status {
 
 /// The prefix of a gRPC message: a flag for compression, and four bytes of length.
 const HEAD_BYTES: usize = 5;
-/// How often a waiting message tries again to get quota.
+/// How often a message that waits for memory tries again to reserve its buffer.
 const QUOTA_RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 #[cfg(test)]

@@ -27,8 +27,8 @@ pub(super) struct Streams {
 
 impl<F: Future<Output: Send> + Send + 'static> Executor<F> for NewStreams {
     fn execute(&self, stream: F) {
-        // A panic ends only its own stream. Streams run outside tokio's cooperative budget, which is left to the
-        // socket: flow control bounds the work of a poll.
+        // Catch panics, so that a panic ends only its own stream. Exempt the stream from tokio's cooperative budget,
+        // which leaves that budget to the socket. HTTP/2's flow control already bounds the work of one poll.
         let stream = tokio::task::unconstrained(AssertUnwindSafe(stream).catch_unwind()).map(drop);
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push(stream.boxed());
     }

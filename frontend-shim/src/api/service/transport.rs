@@ -12,7 +12,7 @@ use futures::stream::{Stream, StreamExt};
 use crate::channels::traffic::CallCounts;
 use crate::limits::{KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT, MESSAGE_BYTES_MAX, PREFACE_TIMEOUT};
 
-/// Bounds of the connections of clients. The default is Fabric's.
+/// The limits on message sizes and the timeouts of client connections. The defaults are Fabric's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransportLimits {
     /// The most bytes of one message from a client. A value above [`MESSAGE_BYTES_MAX`] has no effect.
@@ -20,7 +20,7 @@ pub struct TransportLimits {
     /// The most bytes of one message to a client; a longer message ends its stream. No message is much longer than
     /// [`MESSAGE_BYTES_MAX`].
     pub send_bytes_max: usize,
-    /// How long a new connection may stay silent.
+    /// How long a new connection may stay silent before it is closed.
     pub preface_timeout: Duration,
     /// How long a connection may be idle before the client is pinged.
     pub keepalive_interval: Duration,
@@ -51,7 +51,7 @@ impl TransportLimits {
     where
         S: Stream<Item = Result<Bytes, tonic::Status>> + Send,
     {
-        // The bytes of the current message that later pieces will bring.
+        // How many bytes of the current gRPC message are still to come in later pieces.
         let mut left = 0;
         pieces.map(move |piece| {
             let piece = piece?;

@@ -15,7 +15,7 @@ pub(crate) struct CallCounts {
     begun: AtomicU64,
     messages_received: AtomicU64,
     messages_sent: AtomicU64,
-    /// Durations by status code.
+    /// The durations of the ended calls, by gRPC status code.
     ended: [Histogram; CODES.len()],
 }
 

@@ -83,7 +83,8 @@ impl Counters {
         add_one(&self.connections_closed);
     }
 
-    /// A connection was refused at a limit. Returns how many connections this limit has refused.
+    /// Counts a client connection that was refused because `limit` was reached. Returns how many connections this limit
+    /// has refused.
     pub(crate) fn on_connection_refused(&self, limit: &'static str, whose_and_why: String) -> u64 {
         let mut refused = self.refused_connections.lock().unwrap_or_else(PoisonError::into_inner);
         refused.last = Some((Instant::now(), whose_and_why));
@@ -116,8 +117,8 @@ impl Counters {
         failed.0
     }
 
-    /// A Deliver request was accepted. This resets the count of TLS attempts, because other nodes try TLS first and
-    /// then connect without it.
+    /// Records that a Deliver request was accepted, and resets the count of TLS handshakes at a plaintext port. Other
+    /// nodes try TLS first and then connect without it, so those attempts show no misconfiguration.
     pub(crate) fn on_reader_admitted(&self) {
         self.tls_hellos.store(0, Ordering::Relaxed);
     }
@@ -127,7 +128,7 @@ impl Counters {
         self.has_admitted_peer.store(true, Ordering::Relaxed);
     }
 
-    /// Connections that began with a TLS handshake at a plaintext port, since a reader was last admitted.
+    /// How many connections have begun a TLS handshake at a plaintext port since a Deliver request was last accepted.
     #[must_use]
     pub fn tls_hellos(&self) -> u64 {
         load(&self.tls_hellos)
@@ -139,7 +140,7 @@ impl Counters {
         self.failed_handshakes.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// Has a peer asked for blocks that it may read?
+    /// Whether any Deliver request of a peer has been accepted since the process started.
     #[must_use]
     pub fn has_admitted_peer(&self) -> bool {
         self.has_admitted_peer.load(Ordering::Relaxed)
@@ -165,7 +166,7 @@ impl Counters {
         &self.pools[pool as usize]
     }
 
-    /// The counts of every pool of streams.
+    /// For each kind of stream that an operator can limit, how many streams are open and how many were refused.
     #[must_use]
     pub fn pools(&self) -> Vec<PoolSnapshot> {
         Pool::ALL.into_iter().map(|pool| self.pool(pool).snapshot(pool)).collect()
@@ -176,8 +177,8 @@ impl Counters {
     pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
         let channels = channels.list();
         let known = channels.iter().map(|channel| channel.traffic().snapshot(channel.id().as_str()));
-        // Rename the label for unknown channels if a channel is called "unknown". No two series may have the same
-        // labels, and no channel has capitals in its name.
+        // Rename the label for unknown channels if a channel is called "unknown". No two Prometheus series may have the
+        // same labels. `UNKNOWN` is safe, because no channel has capitals in its name.
         let is_taken = channels.iter().any(|channel| channel.id().as_str() == UNKNOWN);
         known.chain([self.unknown.snapshot(if is_taken { "UNKNOWN" } else { UNKNOWN })]).collect()
     }

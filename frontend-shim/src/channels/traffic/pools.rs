@@ -1,4 +1,5 @@
-//! Counts the streams in each pool that an operator can limit with `General.Limits.Concurrency`.
+//! Counts the streams of each kind that an operator can limit with `General.Limits.Concurrency`. Each kind is called a
+//! pool.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -27,9 +28,9 @@ pub enum Pool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct PoolSnapshot {
     pub pool: Pool,
-    /// The streams in the pool. They are counted only if the pool has a limit.
+    /// How many streams of this kind are open. They are counted only if the operator has set a limit for the kind.
     pub held: u64,
-    /// Streams that were refused for lack of a slot.
+    /// How many streams of this kind were refused because a limit was reached.
     pub rejected: u64,
 }
 

@@ -1,7 +1,7 @@
 //! Counts the blocks that a node of this process cuts for one channel.
 //!
-//! The block cutter has no clock, so the node reports its outputs here. The counts belong to the channel, and go on
-//! when it moves to another ordering group.
+//! The block cutter has no clock, so the node reports each cut here with its time. The counts belong to the channel,
+//! and go on when it moves to another ordering group.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -39,9 +39,9 @@ pub struct ProductionSnapshot {
     pub bytes: u64,
     /// Envelopes in the last block.
     pub envelopes_last: u64,
-    /// The epoch that decided the last block.
+    /// The consensus epoch, that is the leader's term, in which the last block was decided.
     pub epoch: Epoch,
-    /// Blocks that this epoch has decided.
+    /// How many blocks were decided in the same consensus epoch as the last block.
     pub blocks_in_epoch: u64,
     /// The number of the newest block that a checkpoint covers.
     pub checkpointed: u64,
@@ -55,13 +55,13 @@ impl Production {
         self.state().filling = Some((number, now));
     }
 
-    /// A new block was cut by a decision of this epoch.
+    /// Counts a newly cut block. `epoch` is the consensus epoch of the decision that completed it.
     pub fn on_block(&self, block: &CutBlock, epoch: Epoch, now: Instant) {
         let State { counts, filling } = &mut *self.state();
         if block.is_config {
             counts.config_blocks += 1;
         } else {
-            // A block that was never reported as open was filled by a single request, so its fill time is zero.
+            // If no start was recorded for this block, a single request has filled it, so its fill time is zero.
             let since = filling.take_if(|(number, _)| *number == block.header.number);
             self.fill_time.observe(since.map_or(Duration::ZERO, |(_, since)| now.saturating_duration_since(since)));
         }

@@ -1,4 +1,4 @@
-//! What a token must be able to do with one private key.
+//! The operations that a PKCS#11 token must offer for one private key.
 
 use super::error::Cause;
 
@@ -15,10 +15,11 @@ pub trait Device: Send + Sync + 'static {
     /// Signs a message as Fabric does.
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Cause>;
 
-    /// The secret that belongs to the key under `label`: read from the token, derived, or newly made. Stores nothing.
+    /// The secret that is tied to the key and to `label`. It is read from the token if it is stored there, or else
+    /// derived from the key, or else made at random. Stores nothing.
     fn secret(&self, label: &[u8]) -> Result<Secret, Cause>;
 
-    /// Stores the secret of a label.
+    /// Stores `value` in the token as the key's secret for `label`.
     ///
     /// # Errors
     /// The token fails, or holds another secret under this label.
@@ -33,7 +34,7 @@ pub trait Device: Send + Sync + 'static {
     }
 }
 
-/// A secret that belongs to a private key.
+/// A secret that is tied to a private key, and from which other keys, such as a consenter's vote key, are derived.
 #[derive(Clone)]
 pub struct Secret {
     pub value: [u8; 32],

@@ -31,7 +31,7 @@ pub enum Cause {
     /// The token's signature does not verify under the certificate. Holds the key's `CKA_ID` in hexadecimal.
     #[error("the private key with the CKA_ID {0} does not belong to the certificate")]
     WrongKey(String),
-    /// The data objects of this label do not hold one secret.
+    /// The token's data objects with this label disagree, or one of them does not hold 32 bytes.
     #[error("the data objects labelled {0:?} do not hold one secret of 32 bytes; keep only the one that was in use")]
     Secrets(String),
     /// A secret cannot be stored.

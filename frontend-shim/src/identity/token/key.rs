@@ -1,8 +1,8 @@
 //! Shields the process from a token that fails or hangs.
 //!
 //! Calls run on the token's own threads, and a caller waits for a bounded time. After a failed signature all callers
-//! get that failure at once, and only a probe asks the token, until it signs again. The probe also asks an idle token,
-//! so that readiness is true before the next block needs a signature.
+//! get that failure at once, and only a background thread probes the token, until it signs again. That thread also
+//! probes an idle token, so that the readiness check shows a failure before the next block needs a signature.
 //!
 //! A vendor's library cleans up when the process exits, and may crash if another thread calls it then, or ends after
 //! having called it. The exit status would be lost, and with it the signal that a PIN must not be tried again.
@@ -36,9 +36,9 @@ struct Shared {
     /// The threads that call the token. They never end, because the vendor's library may crash when one does.
     threads: ManuallyDrop<WorkThreads>,
     times: Times,
-    /// Calls that have not returned, including those that nobody waits for any more.
+    /// How many calls to the token are queued or running, including those whose callers have timed out.
     calls: Arc<AtomicUsize>,
-    /// The calls that have reached the device and have not returned.
+    /// The calls that have reached the token and have not returned, with their start times, to detect a hang.
     ongoing: Arc<Ongoing<()>>,
     is_closed: AtomicBool,
     health: Mutex<Health>,
@@ -70,7 +70,7 @@ impl TokenKey {
         Self::over(&settings.label, device)
     }
 
-    /// Wraps the key of any [`Device`].
+    /// Makes a `TokenKey` from any [`Device`], such as a simulated token.
     ///
     /// # Errors
     /// The system cannot start threads.
@@ -140,8 +140,8 @@ impl TokenKey {
         self.shared.call(move |device| device.secret(&label)).map_err(|cause| self.shared.named(cause))
     }
 
-    /// Stores a secret in the token unless it is there. A derived secret is stored too if possible, because the token
-    /// may stop deriving.
+    /// Stores a secret in the token unless it is stored already. A derived secret is stored too if possible, because
+    /// the token may stop deriving.
     pub(in crate::identity) fn keep_secret(&self, label: &[u8], secret: &Secret) -> Result<(), TokenError> {
         if secret.origin == SecretSource::Kept {
             return Ok(());
@@ -287,8 +287,8 @@ const OPEN_TIME_MAX: Duration = Duration::from_secs(60);
 
 const CLOSE_TIME_MAX: Duration = Duration::from_secs(1);
 
-/// The most calls to the token that may be pending. This is more than there are threads that could wait for the token,
-/// so the excess consists of abandoned probes, which are short.
+/// The most calls to the token that may be pending, which bounds their queue while the token hangs. Fewer threads than
+/// this can wait for the token, so the other pending calls are abandoned probes, whose messages are short.
 const CALLS_MAX: usize = 1024;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! A private key behind a vendor's PKCS#11 library, through `cryptoki`, which has the unsafe calls.
+//! A private key behind a vendor's PKCS#11 library, through `cryptoki`, which makes the unsafe foreign calls for us.
 //!
 //! The key is found as Fabric finds it: by a `CKA_ID` that is the SHA-256 of its uncompressed point, unless the
 //! settings name another. Every signature is verified before it is used, because a wrong one would stay in a ledger.
@@ -30,7 +30,7 @@ pub(super) struct Pkcs11Key {
     ski: [u8; 32],
     /// The `CKA_ID` of the private key.
     id: Vec<u8>,
-    /// The random seed of the secrets that the token cannot derive.
+    /// A random seed, new at each start. Secrets are made from it if the token has none stored and cannot derive one.
     random: [u8; 32],
 }
 
@@ -103,8 +103,8 @@ impl Device for Pkcs11Key {
     }
 
     fn probe_storage(&self) -> Result<(), Cause> {
-        // Wrap the probe's result in `Ok`: its failure says nothing against the sessions, so it is no reason to
-        // initialise the library again.
+        // Wrap the result of the storage test in `Ok`. A refusal to store does not mean that the sessions are broken,
+        // so it must not make the PKCS#11 library initialise again.
         self.with_key(|session, _| Ok(secret::probe(self.sessions.open_writable().as_ref().unwrap_or(session))))?
     }
 

@@ -17,7 +17,7 @@ pub struct TokenSettings {
     pub pin: Pin,
     /// `AltID`: the `CKA_ID` of the key, as text, if that is not its SKI.
     pub alt_id: Option<String>,
-    /// `KeyIDs`: the `CKA_ID` of single keys. An entry takes precedence over `alt_id`.
+    /// `KeyIDs`: the `CKA_ID` of individual keys, by SKI. An entry takes precedence over `alt_id`.
     pub key_ids: Vec<KeyId>,
 }
 

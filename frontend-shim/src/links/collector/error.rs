@@ -4,7 +4,8 @@ use block_store::certificate::VerifierError;
 use block_store::consenter_history::HistoryError;
 use block_store::ledger::LedgerError;
 
-/// A local failure, or the end of the channel in this group.
+/// Why a block cannot be collected: a local failure, a wrong body, or the channel's move to another group of
+/// consenters.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum CollectorError {
     #[error(transparent)]

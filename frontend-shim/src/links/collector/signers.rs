@@ -13,8 +13,8 @@ use prost::Message as _;
 
 use crate::channels::Channel;
 
-/// Learns the members' identities from the pushes of block `number`. Only a signature by a new identity is verified for
-/// this.
+/// Learns with which identities the consenters of an etcdraft channel sign, from their signatures on block `number`. A
+/// signature is verified for this purpose only if its identity is new.
 pub(super) fn learn(
     channel: &Channel,
     group: &OrderingGroup,

@@ -1,4 +1,4 @@
-//! The wire format of `ordering-frontend/1`.
+//! The wire format of the messages between a frontend and a node, `ordering-frontend/1`.
 
 use bytes::Bytes;
 use frontend_client::finality::Finality;
@@ -13,7 +13,7 @@ use replica_host::settings::handshake::HandshakeParameters;
 use super::{CHANNELS_MAX, EnrolmentProof, Hello, Opened, Read, ToFrontend, ToNode, Welcome};
 
 impl ToNode {
-    /// What precedes a sealed request of this length in the frame of [`Self::Submit`].
+    /// The header of a [`Self::Submit`] frame that carries a signed request of this length.
     pub(crate) fn submit_head(request_bytes: usize) -> [u8; 5] {
         frame_head(kind::SUBMIT, request_bytes)
     }
@@ -172,7 +172,8 @@ impl ToFrontend {
     }
 }
 
-/// Encodes a push. The block's body is written last, so that it is copied only once, straight into the frame.
+/// Encodes the frame in which a node pushes a signed block. The block's body is written last, so that it is copied only
+/// once, straight into the frame.
 fn encode_push(push: &Push) -> Bytes {
     let mut writer = Writer::with_capacity(200 + push.metadata_value.len() + push.signature.len());
     encode_channel(&mut writer, &push.channel);

@@ -8,7 +8,8 @@ use sha2::{Digest as _, Sha256};
 use crate::identity::signing::SigningIdentity;
 use crate::identity::token::TokenError;
 
-/// An enrolment identity's signature over the [`Statement`] of one connection.
+/// The signature with which a frontend proves its MSP identity to a node. It covers a [`Statement`] that is unique to
+/// one TLS connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EnrolmentProof {
     /// A marshalled `SerializedIdentity`.
@@ -17,8 +18,8 @@ pub struct EnrolmentProof {
     pub signature: Bytes,
 }
 
-/// The bytes that an enrolment proof signs. Each end computes them from its own view of the connection, so a proof is
-/// worthless on any other connection.
+/// The bytes that a frontend signs to prove its MSP identity to a node. Each end computes them from its own view of the
+/// TLS connection, so a proof is worthless on any other connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Statement(Vec<u8>);
 
@@ -31,7 +32,8 @@ impl Statement {
 }
 
 impl EnrolmentProof {
-    /// Signs with the identity's newest certificate. A token blocks the thread.
+    /// Signs the statement, and names the identity's newest certificate in the proof. Blocks the thread if the key is
+    /// in a PKCS#11 token.
     pub fn sign(enrolment: &SigningIdentity, statement: &Statement) -> Result<Self, TokenError> {
         let signature = enrolment.key().try_sign(&statement.0)?.into();
         Ok(Self { identity: enrolment.current().serialised().clone(), signature })
@@ -44,6 +46,6 @@ impl EnrolmentProof {
     }
 }
 
-/// The prefix of a statement. No protobuf message begins with its first byte, so a node cannot pass a proof off as an
-/// envelope of the frontend.
+/// The prefix of the bytes that a frontend signs to prove its identity. No protobuf message begins with its first byte,
+/// so a node cannot pass a proof off as an envelope of the frontend.
 const LABEL: &[u8] = b"ordering frontend reader 1";

@@ -1,7 +1,8 @@
-//! The two ways in which a token reproduces a secret for a key that never leaves it.
+//! Gets a reproducible secret for a private key that never leaves its PKCS#11 token.
 //!
-//! ECDSA signatures are random, so signing gives none. A key that may derive gives one by ECDH with a fixed point.
-//! Keys that Fabric generates may not derive, so their secret is a private data object beside them.
+//! ECDSA signatures are random, so a signature cannot be the secret. A key with `CKA_DERIVE` gives one by ECDH with a
+//! fixed point. Keys that Fabric generates lack that attribute, so their secret is stored in the token as a private
+//! data object.
 
 use cryptoki::error::{Error, RvError};
 use cryptoki::mechanism::Mechanism;
@@ -13,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 
 use crate::identity::token::error::Cause;
 
-/// The `CKA_LABEL` of the data object with a secret of the key with this SKI.
+/// The `CKA_LABEL` of the data object that stores the secret `label` for the key with this SKI.
 pub(super) fn object_label(label: &[u8], ski: &[u8; 32]) -> String {
     format!("{} {}", String::from_utf8_lossy(label), hex::encode(ski))
 }
@@ -43,7 +44,8 @@ pub(super) fn write(session: &Session, object: &str, value: [u8; 32]) -> Result<
     })
 }
 
-/// Tests storage with an object that ends with its session, so that not even a crash leaves it in the token.
+/// Tests whether the token stores private data objects. Uses an object that ends with its session, so that not even a
+/// crash leaves it in the token.
 pub(super) fn probe(session: &Session) -> Result<(), Cause> {
     let object = create(session, "orderer-node probe", [0; 32], Attribute::Token(false))?;
     drop(session.destroy_object(object));
@@ -69,7 +71,8 @@ fn create(session: &Session, object: &str, value: [u8; 32], lifetime: Attribute)
     }
 }
 
-/// The ECDH secret of the key with the fixed point. `None` if the token does not permit that.
+/// The result of ECDH between the token's key and the constant point of `fixed_point`. `None` if the token does not
+/// permit the derivation.
 pub(super) fn derive(session: &Session, key: ObjectHandle, curve: Curve) -> Result<Option<Vec<u8>>, Cause> {
     if !session.get_attributes(key, &[AttributeType::Derive])?.contains(&Attribute::Derive(true)) {
         return Ok(None);
@@ -81,7 +84,8 @@ pub(super) fn derive(session: &Session, key: ObjectHandle, curve: Curve) -> Resu
         Attribute::Token(false),
         Attribute::Sensitive(false),
         Attribute::Extractable(true),
-        // Ask for the whole x coordinate, because tokens differ in the end at which they truncate it.
+        // Ask ECDH for the whole x coordinate of the shared point, because tokens differ in the end at which they
+        // truncate it.
         Attribute::ValueLen((point.len() / 2).try_into()?),
     ];
     let mechanism = Mechanism::Ecdh1Derive(Ecdh1DeriveParams::new(EcKdf::null(), &point));
@@ -101,8 +105,8 @@ fn value_of(session: &Session, object: ObjectHandle) -> Result<Option<Vec<u8>>, 
     })
 }
 
-/// Whether the token forbids or does not support the call. Any other failure may be temporary, and must not lead to a
-/// different secret.
+/// Whether the token forbids or does not support the call. Any other failure may be temporary, so the caller must not
+/// fall back to another source of the secret, which would give a different one.
 const fn is_refusal(error: &Error) -> bool {
     matches!(
         error,
@@ -123,8 +127,9 @@ const fn is_refusal(error: &Error) -> bool {
     )
 }
 
-/// An uncompressed point whose discrete logarithm nobody knows, because its `x` is a hash. The hashed text ends in the
-/// first number for which that `x` is on all three curves; `y` is the smaller root.
+/// The public point with which a token's key derives its secret by ECDH, uncompressed. Nobody knows its discrete
+/// logarithm, because its `x` is a hash. The hashed text ends in the first number for which that `x` is on all three
+/// curves; `y` is the smaller root.
 fn fixed_point(curve: Curve) -> Option<Vec<u8>> {
     let y = match curve {
         Curve::P224 => return None,

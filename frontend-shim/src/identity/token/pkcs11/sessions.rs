@@ -2,7 +2,7 @@
 //!
 //! Sessions are opened as they are needed. A call that fails is repeated once in a new session, which covers a token
 //! that has restarted or logged the user out. If that fails too, the library is initialised again, because many
-//! libraries find a token that has returned in no other way.
+//! libraries notice in no other way that a token is back.
 
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
@@ -21,7 +21,8 @@ use crate::identity::token::settings::TokenSettings;
 pub(super) struct Sessions {
     library: Pkcs11,
     settings: TokenSettings,
-    /// False if another part of the process has initialised the library, and so may be using it.
+    /// Whether this pool has initialised the PKCS#11 library. If another part of the process did, that part may be
+    /// using the library, so the pool must not finalise it.
     owns_library: bool,
     count_max: usize,
     idle: Mutex<Vec<Connection>>,
@@ -37,8 +38,8 @@ struct Connection {
     generation: u64,
 }
 
-/// Counts how often a library was initialised again. It is read-locked during every call, because a library must not be
-/// finalised while a thread is in it.
+/// Counts how often a PKCS#11 library was initialised again, which invalidates its sessions. It is read-locked during
+/// every call, because a library must not be finalised while a thread is in it.
 static GENERATION: RwLock<u64> = RwLock::new(0);
 
 impl Sessions {
@@ -49,7 +50,7 @@ impl Sessions {
             Error::LibraryLoading(error) => Cause::Library(error.to_string()),
             error => Cause::Library(format!("{}: {}", settings.library.display(), Cause::from(error))),
         })?;
-        // Never unload the library: it may have threads of its own.
+        // Leak a handle, so that the vendor's library is never unloaded: it may have threads of its own.
         std::mem::forget(library.clone());
         let owns_library = match initialise(&library) {
             Err(Error::Pkcs11(RvError::CryptokiAlreadyInitialized, _)) => false,
@@ -68,7 +69,8 @@ impl Sessions {
         self.count_max
     }
 
-    /// Runs `work` in a session, with the key that `find` has found in it.
+    /// Runs `work` in a logged-in session. `find` looks the private key up when a new session is opened. After a
+    /// transient failure, `work` is tried once more.
     pub(super) fn run<T>(
         &self,
         find: impl Fn(&Session) -> Result<ObjectHandle, Cause>,
@@ -79,7 +81,8 @@ impl Sessions {
             let connection = self.take(*generation, &find)?;
             let result = work(&connection.session, connection.key);
             if matches!(result, Err(Cause::Failed(_) | Cause::WrongKey(_))) {
-                // Close the idle sessions too, because they have probably ended with the failed one.
+                // The call has failed, so its session is closed. Close the idle sessions too, because the token has
+                // probably ended them as well.
                 let ended = std::mem::take(&mut *self.idle());
                 drop(ended);
             } else {
@@ -94,7 +97,8 @@ impl Sessions {
         }
     }
 
-    /// A session that may create objects. For use within [`Self::run`], whose login it shares.
+    /// Opens a read-write session, which may create objects. Call this only inside [`Self::run`], because the new
+    /// session relies on that session's login.
     pub(super) fn open_writable(&self) -> Result<Session, Cause> {
         Ok(self.library.open_rw_session(find_slot(&self.library, &self.settings.label)?)?)
     }
@@ -113,7 +117,8 @@ impl Sessions {
         }
         drop(idle);
         let session = match self.open_session(find_slot(&self.library, &self.settings.label)?) {
-            // The token has no session left, because other processes use it too. Wait for one of ours.
+            // The token has no session left, because other processes use it too. Wait until one of this pool's sessions
+            // becomes idle.
             Err(error @ Error::Pkcs11(RvError::SessionCount, _)) => {
                 let waited = self.returned.wait_timeout_while(self.idle(), SESSION_WAIT_MAX, |idle| idle.is_empty());
                 return waited.unwrap_or_else(PoisonError::into_inner).0.pop().ok_or_else(|| error.into());
@@ -166,8 +171,8 @@ fn initialise(library: &Pkcs11) -> Result<(), Error> {
     library.initialize(CInitializeArgs::new(CInitializeFlags::OS_LOCKING_OK))
 }
 
-/// Finds the token's slot by its label, because a token may return in another slot. A slot that does not answer is
-/// skipped, as in Fabric.
+/// Finds the token's slot by its label, because a token may be in another slot after it was disconnected. A slot that
+/// does not answer is skipped, as in Fabric.
 fn find_slot(library: &Pkcs11, label: &str) -> Result<Slot, Cause> {
     let mut others = Vec::new();
     for slot in library.get_slots_with_token()? {
