@@ -21,7 +21,9 @@ pub mod config_update;
 pub(crate) mod copies;
 pub(crate) mod idemix;
 pub mod order;
+mod outcome;
 pub(crate) mod pool;
+pub(crate) mod refusal;
 mod repeated_update;
 mod update_refusal;
 pub(crate) mod update_tracker;
@@ -31,83 +33,26 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use blockcutter::limits::BLOCK_DATA_BYTES_MAX;
 use bytes::Bytes;
-use channel_life::serving::Verdict;
 use fabric_channel::ChannelConfig;
 use fabric_channel::config_transaction::EnvelopeSigner;
 use fabric_channel::filters::{self, FilterReject, Unverified};
 use fabric_proto::common::{HeaderType, Status};
-use fabric_proto::{Envelope, EnvelopeError, canonical};
-use replica_host::log::printable::printable;
+use fabric_proto::{Envelope, canonical};
 use replica_host::stages::Stage;
 
 use crate::admission::authentication::Moment;
-use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
-use crate::admission::order::{Order, SubmitError};
-use crate::channels::{Channel, ChannelState, Channels, Outage};
+use crate::admission::config_update::wrap_update_at;
+use crate::admission::order::Order;
+pub use crate::admission::outcome::{Admissible, Admitted, ValidationResult};
+pub use crate::admission::refusal::Refusal;
+use crate::admission::refusal::{
+    check_ready, reject_paused, reject_try_another_orderer, reject_type, reject_unreadable, reject_without_signer,
+    retryable_unless_served,
+};
+use crate::channels::{Channel, Channels};
 
 /// An identity that signs for this process, shared by its tasks.
 pub type Signer = Arc<dyn EnvelopeSigner + Send + Sync>;
-
-/// An envelope that may be ordered.
-#[derive(Clone, Debug)]
-pub struct Admitted {
-    pub channel: Arc<Channel>,
-    /// What to submit to the cluster.
-    pub what: Admissible,
-}
-
-#[derive(Clone, Debug)]
-pub enum Admissible {
-    /// An ordinary envelope, in its canonical form: the received bytes, unless those were encoded differently.
-    Ordinary(Order),
-    /// A configuration update, with the CONFIG envelope that is ordered in its place.
-    Update(Box<WrappedUpdate>),
-    /// A copy of a configuration update that is already in force. The client gets SUCCESS, and nothing is ordered.
-    UpdateInForce,
-}
-
-impl Admissible {
-    pub(crate) const fn is_update(&self) -> bool {
-        !matches!(self, Self::Ordinary(_))
-    }
-}
-
-/// The answer to an envelope that is not admitted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Refusal {
-    /// The status of the answer, never SUCCESS.
-    pub status: Status,
-    /// The text for the `info` field of the answer.
-    pub info: String,
-}
-
-impl Refusal {
-    /// Makes a refusal whose text is one printable line of bounded length. The text may quote the envelope, and no
-    /// quota covers it while the answer waits to be sent.
-    pub fn new(status: Status, info: impl Into<String>) -> Self {
-        let info: String = info.into();
-        Self { status, info: printable(&info).into_owned() }
-    }
-
-    fn unavailable(info: String) -> Self {
-        Self::new(Status::ServiceUnavailable, info)
-    }
-
-    /// The refusal for a filter's rejection, with `prefix` before its text.
-    pub(crate) fn filtered(prefix: &str, reject: &FilterReject) -> Self {
-        if let FilterReject::NotAWriter(unsatisfied) = reject {
-            idemix::warn_of(unsatisfied);
-        }
-        let status = if reject.is_forbidden() { Status::Forbidden } else { Status::BadRequest };
-        Self::new(status, format!("{prefix}{reject}"))
-    }
-}
-
-impl From<SubmitError> for Refusal {
-    fn from(error: SubmitError) -> Self {
-        Self::new(error.status(), error.to_string())
-    }
-}
 
 /// The signing identity and the time with which envelopes are validated.
 #[derive(Clone, Copy)]
@@ -116,17 +61,6 @@ pub struct Rules<'a> {
     pub signer: Option<&'a dyn EnvelopeSigner>,
     /// The time against which the expiry of creators' certificates is checked.
     pub moment: Moment,
-}
-
-/// The result of validating an envelope.
-#[derive(Debug)]
-pub struct ValidationResult {
-    /// The channel that the envelope names, if this process has it.
-    pub channel: Option<Arc<Channel>>,
-    /// The envelope's header type; `None` if the envelope does not parse.
-    pub header_type: Option<i32>,
-    /// Whether the envelope may be ordered.
-    pub verdict: Result<Admitted, Refusal>,
 }
 
 /// Validates these envelopes in order, and verifies their signatures as one batch. Blocks the thread during the
@@ -228,19 +162,6 @@ impl Validation {
     }
 }
 
-/// Turns a 400 or 403 into a 503 if this process does not serve the channel, because its configuration may be outdated.
-/// Anybody may get this answer, so it does not say why the channel is not served.
-fn retryable_unless_served(channel: &Channel, refusal: Refusal) -> Refusal {
-    let is_final = matches!(refusal.status, Status::BadRequest | Status::Forbidden);
-    // Keep a 400 or 403 if this node still takes config updates. Such a node at worst lacks disk space, and has the
-    // newest configuration.
-    if !is_final || channel.verdict().is_none_or(|verdict| verdict.takes_updates()) {
-        return refusal;
-    }
-    let why = format!("its configuration here may be outdated, and refuses the envelope: {}", refusal.info);
-    reject_try_another_orderer(channel.id().as_str(), &why)
-}
-
 fn examine(channel: &Channel, envelope: &Envelope, rules: Rules<'_>) -> Result<Contents, Refusal> {
     match HeaderType::try_from(envelope.header_type()) {
         Ok(HeaderType::Config) => Err(reject_type("message is of type that cannot be processed directly")),
@@ -300,80 +221,6 @@ impl Ordinary {
 /// The one header type that is accepted when the disk is nearly full: an update may be what frees space.
 const CONFIG_UPDATE: Option<i32> = Some(HeaderType::ConfigUpdate as i32);
 
-fn reject_unreadable(error: EnvelopeError) -> Refusal {
-    Refusal::new(Status::BadRequest, format!("could not determine channel ID: {error}"))
-}
-
-fn reject_type(info: &str) -> Refusal {
-    Refusal::new(Status::BadRequest, info)
-}
-
-pub(crate) fn reject_without_signer() -> Refusal {
-    let info = "this orderer takes no config updates: it has no MSP identity to sign their results with";
-    Refusal::new(Status::ServiceUnavailable, info)
-}
-
-fn reject_try_another_orderer(channel: &str, why: &str) -> Refusal {
-    Refusal::unavailable(format!("this orderer cannot serve channel {channel} now, try another one: {why}"))
-}
-
-/// The 503 for a channel that this process does not serve. Its text includes a machine-readable code for the reason,
-/// which the command `orderer restore` reads.
-fn reject_unserved(channel: &Channel, verdict: &Verdict) -> Refusal {
-    let refusal = reject_try_another_orderer(channel.id().as_str(), &verdict.to_string());
-    match verdict.reason() {
-        Some(reason) => Refusal::new(refusal.status, reason.coded(&refusal.info)),
-        None => refusal,
-    }
-}
-
-/// The refusal while all ordinary envelopes are paused, for maintenance or lack of space. If the channel is not served,
-/// the text carries a machine-readable code for the reason, which the command `orderer restore` reads. The reason's
-/// details are left out, because anybody may get this answer.
-fn reject_paused(channel: &Channel, info: &str) -> Refusal {
-    let reason = channel.refusal(false).and_then(|verdict| verdict.reason());
-    Refusal::unavailable(reason.map_or_else(|| info.to_owned(), |reason| reason.coded(info)))
-}
-
-/// The answer to a client whose envelope could not be submitted to the nodes. The submitter does not know why the nodes
-/// take no requests for a channel, so the cause and its remedy come from the channel's serving [`Verdict`].
-pub(crate) fn reject_submitted(channel: &Channel, error: SubmitError) -> Refusal {
-    match channel.verdict() {
-        Some(verdict) if error == SubmitError::NotOpen && verdict.takes_probes() => reject_unserved(channel, &verdict),
-        _ => error.into(),
-    }
-}
-
-/// Checks that this process can take an envelope for the channel now. The channel's [`Verdict`] on whether it is served
-/// decides first. A channel may have no verdict, so its outages and its state are checked too.
-pub(crate) fn check_ready(channel: &Channel, is_update: bool) -> Result<(), Refusal> {
-    if let Some(verdict) = channel.refusal(is_update) {
-        return Err(reject_unserved(channel, &verdict));
-    }
-    if channel.has_outage(Outage::Unserved) {
-        let why = channel.with_missing_nodes(Outage::Unserved, "too few of its nodes serve it");
-        return Err(reject_try_another_orderer(
-            channel.id().as_str(),
-            &format!("{why}; /readyz of those that run says why"),
-        ));
-    }
-    if channel.has_outage(Outage::RejectedIdentity) {
-        return Err(reject_try_another_orderer(
-            channel.id().as_str(),
-            "the channel does not accept the identity of this node",
-        ));
-    }
-    if channel.has_outage(Outage::NoQuorum) {
-        let why = channel.with_missing_nodes(Outage::NoQuorum, "no quorum of the consenters is in reach");
-        return Err(reject_try_another_orderer(channel.id().as_str(), &why));
-    }
-    if channel.state() == ChannelState::Open {
-        return Ok(());
-    }
-    let info = format!("channel {} does not take envelopes now: not connected to enough nodes", channel.id());
-    Err(Refusal::new(Status::ServiceUnavailable, info))
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
@@ -381,7 +228,7 @@ mod tests {
 
     use block_store::ledger::Ledger;
     use channel_life::recovery::Testimony;
-    use channel_life::serving::Reason;
+    use channel_life::serving::{Reason, Verdict};
     use fabric_channel::Bundle;
     use fabric_proto::common::{self, Block, ChannelHeader, Header, Payload};
     use fabric_proto::orderer::{ConsensusType, consensus_type};
@@ -389,6 +236,9 @@ mod tests {
 
     use super::*;
     use crate::admission::authentication::{Authentication, Timing};
+    use crate::admission::order::SubmitError;
+    use crate::admission::refusal::reject_submitted;
+    use crate::channels::Outage;
     use crate::channels::room::DiskShortage;
 
     const PERMITTED: &[u8] = include_bytes!("../../integration/tests/data/bft/endorser_tx_envelope.pb");
@@ -512,7 +362,7 @@ mod tests {
         Timing { authentication, ..Timing::default() }
     }
 
-    fn judge(channels: &Channels, envelope: &[u8]) -> ValidationResult {
+    fn validate(channels: &Channels, envelope: &[u8]) -> ValidationResult {
         let rules = Rules { signer: None, moment: without_expiry().moment() };
         validate_envelopes(channels, vec![Bytes::copy_from_slice(envelope)], rules).remove(0)
     }
@@ -527,7 +377,7 @@ mod tests {
         // Corrupt the signature, which is the envelope's last field.
         *forged.last_mut().unwrap() ^= 1;
         let digest_after_refusal = |envelope: &[u8]| {
-            assert_eq!(judge(&channels, envelope).verdict.unwrap_err().status, Status::ServiceUnavailable);
+            assert_eq!(validate(&channels, envelope).verdict.unwrap_err().status, Status::ServiceUnavailable);
             channel.known().find(envelope).and_then(|known| known.under(&channel.config()))
         };
         assert_eq!(digest_after_refusal(&forged), None);
@@ -539,12 +389,12 @@ mod tests {
         let (_folder, channels, channel) = joined();
         channel.known().enable();
         channel.set_verdict(&Verdict::Serving);
-        assert!(copies::remember(&judge(&channels, PERMITTED)).is_some());
+        assert!(copies::remember(&validate(&channels, PERMITTED)).is_some());
         let short_way = || copies::admit(&channels, &Bytes::from_static(PERMITTED), &without_expiry());
         assert!(short_way().unwrap().0.verdict.is_ok());
 
         channel.set_verdict(&Verdict::Waiting(Reason::Behind.into()));
         let (copy, _) = short_way().expect("a verdict without verifying");
-        assert_eq!(copy.verdict.unwrap_err(), judge(&channels, PERMITTED).verdict.unwrap_err());
+        assert_eq!(copy.verdict.unwrap_err(), validate(&channels, PERMITTED).verdict.unwrap_err());
     }
 }

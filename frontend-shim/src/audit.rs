@@ -20,6 +20,7 @@
 mod entry;
 mod files;
 pub mod http;
+mod peer_user;
 mod replays;
 #[cfg(test)]
 mod tests;
@@ -35,14 +36,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use replica_host::disk::private::AUDIT_FOLDER_MODE;
-use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
 pub use self::entry::{Answer, Caller, Entry, EventSource};
 use self::files::Files;
+pub use self::peer_user::PeerUser;
 use self::replays::Replays;
 pub use self::text::Text;
 pub use self::update::{SignatureScope, Update};
+pub use self::writer::AuditReport;
 use self::writer::Writer;
 
 /// Where the audit log is kept.
@@ -95,24 +97,6 @@ pub struct AuditGuard {
     _lock: Option<File>,
 }
 
-/// The state of one of the two logs. The section `audit` of the status lists both.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct AuditReport {
-    /// The log's name: `administrators` or `others`.
-    pub log: String,
-    /// Entries written since the start.
-    pub written: u64,
-    /// Entries lost since the start.
-    pub lost: u64,
-    /// Why the log cannot be written now. `None` if the last write succeeded.
-    pub failure: Option<String>,
-}
-
-impl AuditReport {
-    /// The name of the section in the status.
-    pub const SECTION: &str = "audit";
-}
-
 impl AuditLog {
     /// Opens the log and records the start of the process. A full disk is no error: entries wait until there is space.
     ///
@@ -141,8 +125,8 @@ impl AuditLog {
     }
 
     /// Records an entry with the present time.
-    pub fn record(&self, standing: AuditLogKind, entry: &Entry) {
-        match standing {
+    pub fn record(&self, kind: AuditLogKind, entry: &Entry) {
+        match kind {
             AuditLogKind::Administrator => self.0.administrators.push(entry.line()),
             AuditLogKind::Other => self.0.others.push(entry.line()),
         }
@@ -150,8 +134,8 @@ impl AuditLog {
 
     /// Begins the audit entry of a call that is not answered yet. The entry is recorded when the result is dropped.
     #[must_use]
-    pub fn begin(&self, standing: AuditLogKind, entry: Entry) -> Call {
-        Call { log: self.clone(), standing, is_caller_known: false, entry }
+    pub fn begin(&self, kind: AuditLogKind, entry: Entry) -> Call {
+        Call { log: self.clone(), kind, is_caller_known: false, entry }
     }
 
     /// Begins the audit entry of a config update that came by Broadcast. Anybody who has seen an update can send it
@@ -179,7 +163,7 @@ impl AuditLog {
 pub struct Call {
     log: AuditLog,
     /// Whether the entry goes into `administrators.log` or `others.log`.
-    pub standing: AuditLogKind,
+    pub kind: AuditLogKind,
     /// Whether the operating system has identified the caller's user, as it does on the status socket. If so, the user
     /// alone decides which log gets the entry, whatever the answer is.
     is_caller_known: bool,
@@ -193,7 +177,7 @@ impl Call {
     pub(crate) fn answered(&mut self, answer: Answer, has_changed: bool) {
         self.entry.answer = Some(answer);
         if has_changed && !self.is_caller_known {
-            self.standing = AuditLogKind::Administrator;
+            self.kind = AuditLogKind::Administrator;
         }
     }
 }
@@ -201,7 +185,7 @@ impl Call {
 impl Drop for Call {
     fn drop(&mut self) {
         self.entry.answer.get_or_insert_with(|| Answer::new("NONE", "the call ended before its answer"));
-        self.log.record(self.standing, &self.entry);
+        self.log.record(self.kind, &self.entry);
     }
 }
 

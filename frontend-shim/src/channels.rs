@@ -5,8 +5,9 @@
 //! the consensus decisions that the nodes have stored.
 
 mod audit_trail;
+mod channel;
 mod config_difference;
-mod governed;
+mod configs_in_force;
 pub mod known;
 mod level;
 mod outage;
@@ -16,42 +17,32 @@ mod service;
 pub mod settings;
 mod trace_trail;
 pub mod traffic;
+mod traffic_report;
 mod trust;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::{fmt, io, thread};
 
-use arc_swap::{ArcSwap, ArcSwapOption};
-use block_store::group::OrderingGroup;
+use arc_swap::ArcSwap;
 use block_store::ledger::{Ledger, LedgerError};
 use block_store::limits::LEDGER_SYNC_INTERVAL;
-use block_store::tentative_blocks::TentativeBlocks;
-use blockcutter::update_rule::Signers;
-use bytes::Bytes;
-use fabric_channel::{ChannelConfig, Consenter};
+use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
-use replica_host::log::pace::LogPace;
 use replica_host::stages::Stage;
 use tokio::sync::watch;
-use tracing::{error, info};
+use tracing::error;
 
 use self::audit_trail::AuditTrail;
-use self::governed::ConfigsInForce;
+use self::channel::raise;
+pub use self::channel::{Channel, ChannelState};
 use self::known::KnownEnvelopes;
 pub use self::level::ChannelLevel;
 pub use self::outage::Outage;
-use self::outage::Outages;
-use self::recent_updates::RecentUpdates;
-use self::service::Service;
-use self::settings::{ChannelSettings, FileSettings};
+use self::room::AdmissionSwitch;
 use crate::audit::AuditLog;
-use crate::channels::config_difference::difference;
-use crate::channels::room::AdmissionSwitch;
-use crate::channels::traffic::ChannelTraffic;
-use crate::limits::{CHANNELS_MAX, SIGNER_BYTES_MAX};
+use crate::limits::CHANNELS_MAX;
 use crate::recorders::Recorders;
-use crate::traces::{self, Tracer};
 
 /// All channels of this process. Clones share them.
 #[derive(Clone, Debug)]
@@ -92,75 +83,6 @@ impl fmt::Debug for Expected {
 pub struct UnsyncedLedger {
     pub channel: ChannelId,
     pub error: Arc<LedgerError>,
-}
-
-/// A served channel with its configuration, ledger and state.
-pub struct Channel {
-    id: ChannelId,
-    config: ArcSwap<ChannelConfig>,
-    /// The config sequence in force, for tasks that wait for the next one.
-    sequence: watch::Sender<u64>,
-    ledger: Arc<Ledger>,
-    state: watch::Sender<ChannelState>,
-    outages: Outages,
-    service: Service,
-    signers: ArcSwap<Signers>,
-    governed: ConfigsInForce,
-    recent_updates: RecentUpdates,
-    level: ChannelLevel,
-    settings: ArcSwapOption<ChannelSettings>,
-    tentative: TentativeBlocks,
-    traffic: ChannelTraffic,
-    /// The counter of changes that all channels of the process share. A new configuration raises it.
-    revision: watch::Sender<u64>,
-    room: AdmissionSwitch,
-    known: KnownEnvelopes,
-    tracer: Option<Tracer>,
-    /// Rate-limits the warnings about config updates.
-    pub(crate) update_pace: LogPace,
-    /// Rate-limits Deliver's errors about blocks without a configuration.
-    pub(crate) no_config_pace: LogPace,
-    /// Rate-limits Deliver's errors about certified blocks that the ledger lacks.
-    pub(crate) missing_pace: LogPace,
-    read_pace: LogPace,
-    push_pace: LogPace,
-}
-
-/// Whether a channel serves blocks and takes envelopes now.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ChannelState {
-    /// Blocks are served; envelopes are not taken yet.
-    Opening,
-    /// Blocks are served and envelopes are taken.
-    Open,
-    /// The channel's ordering or storage has failed, so its newest blocks may be missing here. Only readers that ask
-    /// for the best effort are served (fabric-channel/CONTRACT.md#deliver).
-    Errored,
-    /// The channel was removed: every stream ends.
-    Closed,
-}
-
-impl ChannelState {
-    /// True if blocks are served now; `is_strict` says that the reader wants none from a channel in error.
-    #[must_use]
-    pub const fn is_served(self, is_strict: bool) -> bool {
-        match self {
-            Self::Opening | Self::Open => true,
-            Self::Errored => !is_strict,
-            Self::Closed => false,
-        }
-    }
-
-    /// The state's name in status reports.
-    #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Opening => "opening",
-            Self::Open => "open",
-            Self::Errored => "errored",
-            Self::Closed => "closed",
-        }
-    }
 }
 
 /// Why a channel cannot be added.
@@ -230,31 +152,8 @@ impl Channels {
     /// Creates a channel without registering it, so that no client finds it. The caller must close it.
     #[must_use]
     pub fn unlisted(&self, config: ChannelConfig, ledger: Arc<Ledger>) -> Arc<Channel> {
-        Arc::new(Channel {
-            id: config.channel_id().clone(),
-            sequence: watch::Sender::new(config.sequence()),
-            config: ArcSwap::from_pointee(config),
-            ledger,
-            state: watch::Sender::new(ChannelState::Opening),
-            outages: Outages::default(),
-            service: Service::default(),
-            signers: ArcSwap::default(),
-            governed: ConfigsInForce::default(),
-            recent_updates: RecentUpdates::default(),
-            level: ChannelLevel::default(),
-            settings: ArcSwapOption::empty(),
-            tentative: TentativeBlocks::default(),
-            traffic: ChannelTraffic::default(),
-            revision: self.registry.revision.clone(),
-            room: self.registry.room.clone(),
-            known: self.registry.known.clone(),
-            tracer: self.recorders().tracer.clone(),
-            update_pace: LogPace::default(),
-            no_config_pace: LogPace::default(),
-            missing_pace: LogPace::default(),
-            read_pace: LogPace::default(),
-            push_pace: LogPace::default(),
-        })
+        let Registry { revision, room, known, recorders, .. } = &*self.registry;
+        Arc::new(Channel::new(config, ledger, revision.clone(), room.clone(), known.clone(), recorders.tracer.clone()))
     }
 
     /// Removes a channel from the registry and ends its streams. Its ledger stays on the disk.
@@ -338,193 +237,6 @@ impl Channels {
     pub fn list(&self) -> Vec<Arc<Channel>> {
         self.registry.by_id.load().values().cloned().collect()
     }
-}
-
-impl Channel {
-    /// The consensus settings under which the channel is ordered, which all its consenters share. `None` until the
-    /// channel belongs to an ordering group.
-    #[must_use]
-    pub fn settings(&self) -> Option<Arc<ChannelSettings>> {
-        self.settings.load_full()
-    }
-
-    /// Records the shared settings of the ordering group that the channel has just joined. `named_in` is the number of
-    /// the config block that set them, or `None` if they come from the local settings file.
-    pub fn note_settings(&self, group: &OrderingGroup, named_in: Option<u64>, file: FileSettings<'_>) {
-        let settings = Arc::new(ChannelSettings::new(self.id.to_string(), group, named_in, file));
-        let before = self.settings.swap(Some(Arc::clone(&settings)));
-        if named_in.is_some() && before.as_ref() != Some(&settings) {
-            let advice = settings.advice().map(|advice| format!("; {advice}")).unwrap_or_default();
-            info!("channel {}: {settings}{advice}", self.id);
-        }
-    }
-
-    /// The identities with which the consenters are known to sign blocks.
-    #[must_use]
-    pub fn signers(&self) -> Arc<Signers> {
-        self.signers.load_full()
-    }
-
-    /// Records the serialized identity with which a consenter signs its blocks.
-    pub fn note_signer(&self, consenter: &Consenter, identity: &Bytes) {
-        if self.signers.load().learnt(consenter) == Some(identity) {
-            return;
-        }
-        // Copy the identity, so that it does not keep its message in memory. An identity that is truncated to
-        // `SIGNER_BYTES_MAX` is invalid, and so counts for nothing.
-        let identity = Bytes::copy_from_slice(&identity[..identity.len().min(SIGNER_BYTES_MAX)]);
-        self.change_signers(|signers| signers.learn(consenter, identity.clone()));
-    }
-
-    pub(crate) fn change_signers(&self, change: impl Fn(&mut Signers)) {
-        self.signers.rcu(|known| {
-            let mut next = Signers::clone(known);
-            change(&mut next);
-            next
-        });
-    }
-
-    /// The switch that pauses admission in this process while the disk is nearly full.
-    #[must_use]
-    pub const fn room(&self) -> &AdmissionSwitch {
-        &self.room
-    }
-
-    /// The level, that is the version of the ordering rules, at which the channel is ordered.
-    #[must_use]
-    pub const fn level(&self) -> &ChannelLevel {
-        &self.level
-    }
-
-    #[must_use]
-    pub fn id(&self) -> &ChannelId {
-        &self.id
-    }
-
-    /// The configuration in force.
-    #[must_use]
-    pub fn config(&self) -> Arc<ChannelConfig> {
-        self.config.load_full()
-    }
-
-    /// Puts the configuration of a newer config block in force, for every envelope that is validated from now on. A
-    /// configuration older than the present one is ignored.
-    pub fn install_config(&self, config: impl Into<Arc<ChannelConfig>>) {
-        let next = config.into();
-        let current = self.config.rcu(|current| {
-            let is_news = next.sequence() >= current.sequence();
-            if is_news { Arc::clone(&next) } else { Arc::clone(current) }
-        });
-        if next.sequence() > current.sequence() {
-            let changes = difference(current.bundle(), next.bundle());
-            info!("channel {}: config sequence {} is in force: {changes}", self.id, next.sequence());
-            raise(&self.revision);
-        }
-        self.sequence.send_if_modified(|sequence| {
-            let is_news = next.sequence() > *sequence;
-            if is_news {
-                *sequence = next.sequence();
-            }
-            is_news
-        });
-    }
-
-    /// Subscribes to the config sequence in force.
-    #[must_use]
-    pub fn watch_sequence(&self) -> watch::Receiver<u64> {
-        self.sequence.subscribe()
-    }
-
-    /// Blocks that a node of this process has signed ahead of the consensus decision, and that are not decided yet.
-    #[must_use]
-    pub const fn tentative(&self) -> &TentativeBlocks {
-        &self.tentative
-    }
-
-    /// Rate-limits Deliver's errors about blocks that cannot be read.
-    #[must_use]
-    pub const fn read_pace(&self) -> &LogPace {
-        &self.read_pace
-    }
-
-    /// Rate-limits the errors about blocks that cannot be read for a frontend.
-    #[must_use]
-    pub const fn push_pace(&self) -> &LogPace {
-        &self.push_pace
-    }
-
-    /// The cache of validated envelopes, which all channels of the process share.
-    #[must_use]
-    pub const fn known(&self) -> &KnownEnvelopes {
-        &self.known
-    }
-
-    /// Which config blocks of the ledger are known to be in force. Deliver sends a block only once its configuration
-    /// is.
-    pub(crate) const fn governed(&self) -> &ConfigsInForce {
-        &self.governed
-    }
-
-    /// The metrics of the requests of this channel's clients.
-    #[must_use]
-    pub const fn traffic(&self) -> &ChannelTraffic {
-        &self.traffic
-    }
-
-    /// Records, in the traces of the envelopes of block `number`, that this process has learnt of the consensus
-    /// decision which completes that block.
-    pub fn trace_decided(&self, number: u64) {
-        self.trace_block(number, traces::Stage::Decided);
-    }
-
-    pub(crate) fn trace_delivered(&self, number: u64) {
-        self.trace_block(number, traces::Stage::Delivered);
-    }
-
-    fn trace_block(&self, number: u64, stage: traces::Stage) {
-        if let Some(tracer) = &self.tracer {
-            tracer.on_block(&self.id, number, stage);
-        }
-    }
-
-    #[must_use]
-    pub fn ledger(&self) -> &Arc<Ledger> {
-        &self.ledger
-    }
-
-    /// Whether the channel serves blocks and takes envelopes now.
-    #[must_use]
-    pub fn state(&self) -> ChannelState {
-        *self.state.borrow()
-    }
-
-    /// Subscribes to changes of the channel's state, of its outages, and of the verdict on whether this process serves
-    /// it.
-    #[must_use]
-    pub fn watch_state(&self) -> watch::Receiver<ChannelState> {
-        self.state.subscribe()
-    }
-
-    /// Changes the state. A closed channel stays closed.
-    pub fn enter_state(&self, next: ChannelState) {
-        self.state.send_if_modified(|state| {
-            let is_news = *state != next && *state != ChannelState::Closed;
-            if is_news {
-                *state = next;
-            }
-            is_news
-        });
-    }
-}
-
-impl fmt::Debug for Channel {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Channel").field("id", &self.id).field("state", &self.state()).finish_non_exhaustive()
-    }
-}
-
-fn raise(revision: &watch::Sender<u64>) {
-    revision.send_modify(|revision| *revision += 1);
 }
 
 fn sync_ledgers(registry: &Registry) {

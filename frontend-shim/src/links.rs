@@ -1,6 +1,5 @@
 //! The frontend as a client of the ordering nodes: envelopes go out, signed blocks come back.
 
-mod chains;
 mod collector;
 pub mod counters;
 pub mod digests;
@@ -17,5 +16,6 @@ mod reach;
 mod relay;
 pub mod router;
 mod sealing;
+mod sequence_bases;
 mod subscriptions;
 pub mod trial;

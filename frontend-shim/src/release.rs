@@ -2,6 +2,7 @@
 
 mod notice;
 mod stamp;
+mod version;
 
 use std::error::Error;
 use std::io;
@@ -10,9 +11,7 @@ use block_store::ledger::LedgerError;
 pub use notice::{Notice, RELEASE_NOTICE};
 use replica_host::disk::UnknownFormat;
 pub use stamp::Stamp;
-
-/// The version of the workspace.
-pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+pub use version::VERSION;
 
 /// True if this error, or one of its causes, is about a format of a later release.
 #[must_use]

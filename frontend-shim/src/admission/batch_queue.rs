@@ -49,7 +49,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
         let item = Item { input, _permit: permit, done };
         if self.pool.threads() == 0 {
             run_batch(vec![item], work);
-        } else if self.wait(item) {
+        } else if self.enqueue(item) {
             self.clone().start_job(work);
         }
         Box::pin(async move { result.await.ok() })
@@ -57,7 +57,7 @@ impl<I: Clone + Send + 'static, O: Send + 'static> BatchQueue<I, O> {
 
     /// Queues an item. Returns true if the caller must start another job to drain the queue, because the pool has more
     /// threads than such jobs.
-    fn wait(&self, item: Item<I, O>) -> bool {
+    fn enqueue(&self, item: Item<I, O>) -> bool {
         let mut waiting = self.lock();
         waiting.items.push_back(item);
         let needs_job = waiting.jobs < self.pool.threads();

@@ -26,9 +26,9 @@ use fabric_proto::common::Status;
 use mod_smart::settings::GroupSettings;
 use replica_host::log::pace::LogPace;
 
-use crate::admission::Refusal;
 use crate::admission::authentication::Moment;
 use crate::admission::order::Order;
+use crate::admission::refusal::Refusal;
 use crate::admission::update_refusal::reject_change;
 use crate::channels::{Channel, ChannelLevel};
 

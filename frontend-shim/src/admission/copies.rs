@@ -6,7 +6,8 @@ use frontend_client::dispatch::EnvelopeDigest;
 
 use super::authentication::Timing;
 use super::order::Order;
-use super::{Admissible, Admitted, ValidationResult, check_ready};
+use super::outcome::{Admissible, Admitted, ValidationResult};
+use super::refusal::check_ready;
 use crate::channels::known::Known;
 use crate::channels::{Channel, Channels};
 

@@ -10,8 +10,8 @@ use fabric_channel::config_tree::Group;
 use fabric_channel::{ChannelConfig, bounds, filters};
 use fabric_proto::Envelope;
 
-use crate::admission::Refusal;
 use crate::admission::authentication::Moment;
+use crate::admission::refusal::Refusal;
 use crate::channels::Channel;
 use crate::channels::recent_updates::UpdateDigests;
 

@@ -5,7 +5,7 @@ use fabric_channel::config_change::ChangeError;
 use fabric_channel::{BundleError, ChannelConfig, MaintenanceError, RaftMetadataError};
 use fabric_proto::common::Status;
 
-use crate::admission::Refusal;
+use crate::admission::refusal::Refusal;
 
 /// The refusal of an invalid update. As in Fabric, the beginning of the text shows at which stage the update failed.
 pub(super) fn reject_change(config: &ChannelConfig, error: &ChangeError) -> Refusal {

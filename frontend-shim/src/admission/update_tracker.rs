@@ -16,10 +16,11 @@ use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::admission::Signer;
 use crate::admission::authentication::Timing;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Submission, Submit, SubmitError};
-use crate::admission::{Refusal, Signer, reject_submitted, reject_try_another_orderer, retryable_unless_served};
+use crate::admission::refusal::{Refusal, reject_submitted, reject_try_another_orderer, retryable_unless_served};
 use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};
@@ -34,7 +35,7 @@ pub(crate) struct UpdateTracker {
 
 /// A submitted update whose client waits for the outcome, with all that is needed to wrap the update again.
 #[derive(Clone)]
-struct Tracked {
+struct TrackedUpdate {
     channel: Arc<Channel>,
     submit: Arc<dyn Submit>,
     signer: Signer,
@@ -76,7 +77,7 @@ impl UpdateTracker {
             let info = "too many config updates are in progress, try again later";
             return Box::pin(std::future::ready(Err(Refusal::new(Status::ServiceUnavailable, info))));
         };
-        let mut tracked = Tracked { channel, submit: self.submit.clone(), signer, timing, update };
+        let mut tracked = TrackedUpdate { channel, submit: self.submit.clone(), signer, timing, update };
         let tracking = tokio::spawn(async move {
             let _permit = permit;
             let block = timeout_at(deadline, tracked.put_in_force()).await.map_err(|_| unknown_outcome())??;
@@ -87,7 +88,7 @@ impl UpdateTracker {
     }
 }
 
-impl Tracked {
+impl TrackedUpdate {
     /// Submits the update, and again whenever another update overtakes it. Returns the number of the config block that
     /// holds the update.
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {

@@ -43,16 +43,15 @@ use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::batch_queue::BatchQueue;
 use crate::admission::order::{Submission, Submit, SubmitError};
 use crate::admission::pool::ValidationPool;
+use crate::admission::refusal::{check_ready, reject_submitted, reject_without_signer};
 use crate::admission::update_tracker::UpdateTracker;
-use crate::admission::{
-    Admissible, Admitted, Refusal, Signer, ValidationResult, check_ready, copies, reject_submitted,
-    reject_without_signer,
-};
+use crate::admission::{Admissible, Admitted, Refusal, Signer, ValidationResult, copies};
+use crate::api::counted_request::TrafficTarget;
 use crate::api::received::{Authorisation, InFlightShare, Received};
 use crate::api::refusals::RefusalLog;
 use crate::audit::{Answer, AuditLog, Call, Caller, Entry};
 use crate::channels::Channels;
-use crate::channels::traffic::{BroadcastTimes, Counters, TrafficTarget};
+use crate::channels::traffic::{BroadcastTimes, Counters};
 use crate::limits::{BROADCAST_OUTSTANDING_MAX, UPDATE_DECISION_WAIT, VALIDATION_LONG_BYTES_MIN};
 use crate::links::trial;
 use crate::traces::{CallTracer, OpenTrace};
@@ -67,8 +66,8 @@ pub struct BroadcastHandler {
     counters: Arc<Counters>,
     /// The identity that signs the results of config updates, and the pool in which it signs.
     signer: Option<(Signer, ValidationPool)>,
-    ordinary: Lane,
-    long: Lane,
+    ordinary: ValidationQueue,
+    long: ValidationQueue,
     updates: UpdateTracker,
     timing: Timing,
     refusals: Arc<RefusalLog>,
@@ -79,12 +78,12 @@ pub struct BroadcastHandler {
 /// A pool of validation threads, with the queue through which one handler feeds it. All envelopes in a queue are
 /// validated with the same signer and clock.
 #[derive(Clone)]
-struct Lane {
+struct ValidationQueue {
     pool: ValidationPool,
     validating: BatchQueue<Job, Validation>,
 }
 
-impl From<ValidationPool> for Lane {
+impl From<ValidationPool> for ValidationQueue {
     fn from(pool: ValidationPool) -> Self {
         Self { validating: BatchQueue::new(pool.clone()), pool }
     }
@@ -163,7 +162,7 @@ impl BroadcastHandler {
         }
     }
 
-    fn lane(&self, bytes: usize) -> &Lane {
+    fn queue_for(&self, bytes: usize) -> &ValidationQueue {
         if bytes < VALIDATION_LONG_BYTES_MIN { &self.ordinary } else { &self.long }
     }
 
@@ -176,8 +175,8 @@ impl BroadcastHandler {
 
     fn refuse_unread(&self, refusal: Refusal, trace: Traced) -> BoxFuture<'static, Validated> {
         self.refusals.note(&self.channels, refused(&self.client, &refusal, Bytes::new()));
-        let with = TrafficTarget::Unknown(self.counters.clone());
-        let telemetry = Telemetry { with, header_type: None, times: BroadcastTimes::default(), trace };
+        let target = TrafficTarget::Unknown(self.counters.clone());
+        let telemetry = Telemetry { target, header_type: None, times: BroadcastTimes::default(), trace };
         Box::pin(std::future::ready(Validated { verdict: Err(refusal), telemetry, entry: None, digest: None }))
     }
 
@@ -193,7 +192,7 @@ impl BroadcastHandler {
     ) -> AwaitingCapacity {
         let handler = self.clone();
         AbortOnDropHandle::new(tokio::spawn(async move {
-            let permit = timeout_at(deadline, handler.lane(bytes.len()).pool.acquire(bytes.len())).await;
+            let permit = timeout_at(deadline, handler.queue_for(bytes.len()).pool.acquire(bytes.len())).await;
             drop(in_flight);
             Some(match permit {
                 Ok(permit) => handler.validate(permit?, bytes, deadline, trace),
@@ -219,7 +218,9 @@ impl BroadcastHandler {
         // Use the cached result only if it admits the envelope. Leave refusals to the validation threads, because
         // logging one may need a signature verification.
         let validating = match copy.filter(|(validation, _)| validation.verdict.is_ok()) {
-            Some(copy) => std::future::ready(Some(Validation::Done(copy.into()))).boxed(),
+            Some((validation, digest)) => {
+                std::future::ready(Some(Validation::Done(Verdict::cached(validation, digest)))).boxed()
+            }
             None => self.validate_in_pool(permit, Job { bytes, subject, client: Arc::clone(&self.client) }),
         };
         let counters = self.counters.clone();
@@ -238,7 +239,7 @@ impl BroadcastHandler {
                 Err(_) => refused(SubmitError::Overloaded.into()),
             };
             let ValidationResult { channel, header_type, verdict } = validation;
-            let with = channel.map_or(TrafficTarget::Unknown(counters), TrafficTarget::Channel);
+            let target = channel.map_or(TrafficTarget::Unknown(counters), TrafficTarget::Channel);
             let times = BroadcastTimes { validate: began.elapsed(), enqueue: None };
             if let (Some(trace), Ok(Admitted { channel, what })) = (&mut trace, &verdict) {
                 match what {
@@ -248,7 +249,7 @@ impl BroadcastHandler {
                 }
             }
             let verdict = verdict.map(|admitted| (admitted, deadline));
-            Validated { verdict, telemetry: Telemetry { with, header_type, times, trace }, entry, digest }
+            Validated { verdict, telemetry: Telemetry { target, header_type, times, trace }, entry, digest }
         })
     }
 
@@ -260,7 +261,7 @@ impl BroadcastHandler {
             signer: self.signer.clone(),
             refusals: Arc::clone(&self.refusals),
         };
-        self.lane(job.bytes.len()).validating.run(permit, job, move |batch| validator.validate(batch))
+        self.queue_for(job.bytes.len()).validating.run(permit, job, move |batch| validator.validate(batch))
     }
 
     fn submit(
@@ -292,7 +293,7 @@ impl BroadcastHandler {
 
 /// The labels and times for an envelope's metrics, and its trace.
 struct Telemetry {
-    with: TrafficTarget,
+    target: TrafficTarget,
     header_type: Option<i32>,
     times: BroadcastTimes,
     trace: Traced,
@@ -380,7 +381,7 @@ where
                 }
             };
             let deadline = Instant::now() + submit_timeout(bytes.len());
-            match self.handler.lane(bytes.len()).pool.try_acquire(bytes.len()) {
+            match self.handler.queue_for(bytes.len()).pool.try_acquire(bytes.len()) {
                 Some(permit) => self.validated.push_back(self.handler.validate(permit, bytes, deadline, trace)),
                 None => {
                     self.awaiting_capacity =
@@ -482,7 +483,7 @@ where
             trace.on_answered(status);
         }
         self.handler.counters.on_broadcast_answered(status);
-        telemetry.with.on_broadcast_answered(telemetry.header_type, status, telemetry.times);
+        telemetry.target.on_broadcast_answered(telemetry.header_type, status, telemetry.times);
         if status == Status::Success {
             return Bytes::from_static(SUCCESS);
         }

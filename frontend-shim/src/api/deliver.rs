@@ -15,9 +15,9 @@
 //! served, so a client may close its side at once and is still served to the stop block.
 
 mod access;
-mod beyond;
 mod in_flight;
 mod in_force;
+mod peer_heights;
 mod range;
 mod reject;
 mod request;
@@ -35,17 +35,19 @@ use prost::Message;
 
 use self::access::Access;
 use self::in_flight::InFlight;
+pub(crate) use self::range::BlockChunking;
 use self::range::{Block, BlockRange};
 use self::reject::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
+use crate::api::counted_request::{CountedRequest, TrafficTarget};
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Authorisation, Received};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::api::stream_limits::{PoolSlot, Pools};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, Counters, Pool, TrafficTarget};
+use crate::channels::traffic::{Counters, Pool};
 
 /// Serves Deliver streams: checks their requests and sends the blocks. Clones share the channels, counters and limits.
 #[derive(Clone, Debug)]
@@ -119,18 +121,18 @@ impl DeliverHandler {
         E: Send,
     {
         self.counters.on_deliver_opened();
-        let session = Session {
+        let state = DeliverStream {
             handler: self.clone(),
             client,
             authorisation,
             chunking,
             requests: Some(requests),
-            place: None,
+            slot: None,
             range: None,
             block: None,
             in_flight: Arc::new(InFlight::new(Arc::clone(&self.counters))),
         };
-        stream::unfold(session, async |mut session| session.next().await.map(|item| (item, session)))
+        stream::unfold(state, async |mut state| state.next().await.map(|item| (item, state)))
     }
 
     async fn begin(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, PoolSlot), Status> {
@@ -170,14 +172,14 @@ impl DeliverHandler {
         };
         access.check(&channel).await.map_err(unless_outdated)?;
         self.counters.on_reader_admitted();
-        let peer = beyond::note(&channel, &seek, access.request(), &client.address, &self.counters);
-        let place = self.pools.enter(match seek.content_type() {
+        let peer = peer_heights::note(&channel, &seek, access.request(), &client.address, &self.counters);
+        let slot = self.pools.enter(match seek.content_type() {
             _ if client.is_consenter_of(&channel) => Pool::Replication,
             SeekContentType::HeaderWithSig => Pool::DeliverHeaders,
             SeekContentType::Block => Pool::DeliverBlocks,
         })?;
         let range = BlockRange::resolve(channel, &seek, tolerance, access, counted, peer);
-        Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, place))
+        Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, slot))
     }
 
     fn enter_waiting(&self, client: &ClientConnection) -> Option<PoolSlot> {
@@ -186,17 +188,8 @@ impl DeliverHandler {
     }
 }
 
-/// Whether a Deliver stream may yield a block's message in several pieces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BlockChunking {
-    /// Every item of the stream is a whole gRPC message.
-    Whole,
-    /// A large block is read and yielded in pieces whenever the blocks that all streams hold take too much memory.
-    PiecesUnderPressure,
-}
-
 /// The state of one Deliver stream.
-struct Session<R> {
+struct DeliverStream<R> {
     handler: DeliverHandler,
     client: ClientConnection,
     authorisation: Authorisation,
@@ -205,14 +198,14 @@ struct Session<R> {
     requests: Option<R>,
     /// The stream's slot under the operator's limits on concurrent streams. Streams that wait for a request, that send
     /// blocks, that send headers and that serve consenters each have their own limit.
-    place: Option<PoolSlot>,
+    slot: Option<PoolSlot>,
     range: Option<BlockRange>,
     /// The unsent part of a block that is being sent in pieces.
     block: Option<BlockPieces>,
     in_flight: Arc<InFlight>,
 }
 
-impl<R> Session<R> {
+impl<R> DeliverStream<R> {
     async fn next<M, E>(&mut self) -> Option<Result<Bytes, E>>
     where
         R: Stream<Item = Result<M, E>> + Unpin,
@@ -220,7 +213,7 @@ impl<R> Session<R> {
     {
         loop {
             if self.block.is_some() {
-                self.in_flight.settle().await;
+                self.in_flight.wait_for_capacity().await;
                 match self.next_piece().await {
                     Ok(Some(piece)) => return Some(Ok(self.in_flight.track(piece, None))),
                     Ok(None) => {}
@@ -235,7 +228,7 @@ impl<R> Session<R> {
                 }
             }
             if let Some(range) = &mut self.range {
-                self.in_flight.settle().await;
+                self.in_flight.wait_for_capacity().await;
                 match range.next(self.chunking, self.handler.send_bytes_max).await {
                     Ok(block) => {
                         self.handler.counters.on_block_sent();
@@ -249,15 +242,15 @@ impl<R> Session<R> {
                 continue;
             }
             let requests = self.requests.as_mut()?;
-            self.place = self.place.take().or_else(|| self.handler.enter_waiting(&self.client));
-            if self.place.is_none() {
+            self.slot = self.slot.take().or_else(|| self.handler.enter_waiting(&self.client));
+            if self.slot.is_none() {
                 return Some(Ok(self.send_status(Status::ServiceUnavailable)));
             }
             match requests.next().await {
                 Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
-                    Ok((range, place)) => {
+                    Ok((range, slot)) => {
                         self.authorisation.on_accepted();
-                        (self.range, self.place) = (Some(range), Some(place));
+                        (self.range, self.slot) = (Some(range), Some(slot));
                     }
                     Err(status) => return Some(Ok(self.send_status(status))),
                 },
@@ -284,7 +277,7 @@ impl<R> Session<R> {
     /// Ends the present range of blocks, and returns the gRPC message with this status. Any status but SUCCESS ends the
     /// stream too.
     fn send_status(&mut self, status: Status) -> Bytes {
-        (self.range, self.place) = (None, None);
+        (self.range, self.slot) = (None, None);
         if status != Status::Success {
             self.requests = None;
         }
@@ -292,7 +285,7 @@ impl<R> Session<R> {
     }
 }
 
-impl<R> Drop for Session<R> {
+impl<R> Drop for DeliverStream<R> {
     fn drop(&mut self) {
         self.handler.counters.on_deliver_closed();
     }

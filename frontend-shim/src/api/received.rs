@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use crate::api::allowance::Share;
+use crate::api::shared_quota::Share;
 
 /// One gRPC message that a client has sent on a stream.
 #[derive(Debug)]

@@ -34,16 +34,15 @@ use hyper::StatusCode;
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use prost::Message as _;
-use replica_host::net::descriptors;
 use replica_host::stages::Stage;
 use tokio::time::timeout;
 use tonic::body::Body;
 
-pub(crate) use self::connection::Accept;
+pub use self::connections::ServiceLimits;
 use self::connections::{Connection, Connections, OpenStream};
 use self::deadline::Deadline;
 use self::message_quotas::MessageQuotas;
-use self::messages::{Bounds, Messages, UsefulLength};
+use self::messages::{AcceptedLength, Bounds, Messages};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
@@ -58,9 +57,7 @@ pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::audit::Caller;
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedCall, Counters, Method, Pool};
-use crate::limits::{
-    CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
-};
+use crate::limits::{DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::recorders::Recorders;
 
 /// The Broadcast, Deliver and health services of a process. Clones share all state and limits.
@@ -79,33 +76,6 @@ pub struct Service {
     throttle: Option<Arc<Throttle>>,
     /// The client of the connection that this clone serves, as the audit log names it. `None` without an audit log.
     caller: Option<Arc<Caller>>,
-}
-
-/// How many connections and streams a process serves at a time. The clients of one host get half of each.
-#[derive(Clone, Copy, Debug)]
-pub struct ServiceLimits {
-    /// The most connections of clients.
-    pub connections_max: usize,
-    /// The most streams and calls on all connections together.
-    pub streams_max: usize,
-}
-
-impl Default for ServiceLimits {
-    fn default() -> Self {
-        Self::for_connections(CONNECTIONS_MAX)
-    }
-}
-
-impl ServiceLimits {
-    /// The limits of a process that keeps at most `connections_max` client connections open, and at most half of its
-    /// limit of open files.
-    #[must_use]
-    pub fn for_connections(connections_max: usize) -> Self {
-        let open_max = descriptors::connections(connections_max);
-        // Keep a sixteenth of the allowed connections in reserve. New clients use them while they wait for an idle
-        // connection to be evicted.
-        Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
-    }
 }
 
 impl Service {
@@ -238,14 +208,14 @@ impl Service {
             }
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
-        let useful = match method {
-            Method::Broadcast => UsefulLength::Envelope(self.channels.clone()),
-            Method::Deliver => UsefulLength::UpTo(DELIVER_REQUEST_BYTES_MAX),
+        let accepted = match method {
+            Method::Broadcast => AcceptedLength::Envelope(self.channels.clone()),
+            Method::Deliver => AcceptedLength::UpTo(DELIVER_REQUEST_BYTES_MAX),
             Method::HealthCheck | Method::HealthList | Method::HealthWatch => {
-                UsefulLength::UpTo(HEALTH_REQUEST_BYTES_MAX)
+                AcceptedLength::UpTo(HEALTH_REQUEST_BYTES_MAX)
             }
         };
-        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
+        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), accepted };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
         let tracer = self.recorders.tracer.as_ref().map(|tracer| tracer.of_call(request.headers()));
         let messages =
@@ -255,7 +225,7 @@ impl Service {
         let authorisation = connection.sender.authorisation.clone();
         Ok(match method {
             Method::Broadcast => {
-                let (messages, place) = match self.pools.enter_broadcast(messages) {
+                let (messages, slot) = match self.pools.enter_broadcast(messages) {
                     Ok(entered) => entered,
                     Err(full) => {
                         let status = tonic::Status::from(full);
@@ -264,7 +234,7 @@ impl Service {
                     }
                 };
                 let messages = match self.throttle.clone().zip(client.throttled_as) {
-                    Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
+                    Some((throttle, sender)) => Box::pin(throttle.delay(messages, sender)).left_stream(),
                     None => messages.right_stream(),
                 };
                 let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
@@ -277,7 +247,7 @@ impl Service {
                 });
                 let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
                 let answers = futures::stream::iter(first).chain(answers).inspect_ok(move |answer| {
-                    let _held = &place;
+                    let _held = &slot;
                     count_sent(answer);
                 });
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call, deadline)

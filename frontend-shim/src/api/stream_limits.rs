@@ -92,17 +92,17 @@ impl Pools {
         if self.limits.broadcast_waiting.or(self.limits.broadcast_active).is_none() {
             return Ok((envelopes.left_stream(), None));
         }
-        let place = Arc::new(Mutex::new(self.enter(Pool::BroadcastWaiting)?));
-        let mut before_first = Some((self.clone(), Arc::clone(&place)));
+        let slot = Arc::new(Mutex::new(self.enter(Pool::BroadcastWaiting)?));
+        let mut before_first = Some((self.clone(), Arc::clone(&slot)));
         let idle = |time: Duration| Status::deadline_exceeded(format!("no broadcast message received within {time:?}"));
         let envelopes = end_when_idle(envelopes, Some(BROADCAST_IDLE_TIMEOUT), idle).map(move |envelope| {
-            if let Some((pools, place)) = before_first.take().filter(|_| envelope.is_ok()) {
+            if let Some((pools, slot)) = before_first.take().filter(|_| envelope.is_ok()) {
                 let active = pools.enter(Pool::BroadcastActive)?;
-                *place.lock().unwrap_or_else(PoisonError::into_inner) = active;
+                *slot.lock().unwrap_or_else(PoisonError::into_inner) = active;
             }
             envelope
         });
-        Ok((envelopes.right_stream(), Some(place)))
+        Ok((envelopes.right_stream(), Some(slot)))
     }
 
     /// Ends a stream of Deliver requests with an error if the client sends no request within

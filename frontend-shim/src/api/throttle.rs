@@ -70,7 +70,7 @@ impl Throttle {
     }
 
     /// Delays the envelopes of a stream so that their sender and its organisation keep within their shares of the rate.
-    pub(crate) fn slow<S, M, E>(
+    pub(crate) fn delay<S, M, E>(
         self: Arc<Self>,
         envelopes: S,
         sender: ThrottledAs,
@@ -84,8 +84,8 @@ impl Throttle {
             let throttle = Arc::clone(&self);
             async move {
                 if envelope.is_ok() {
-                    throttle.clients.pass(sender.client).await;
-                    throttle.organisations.pass(sender.organisation).await;
+                    throttle.clients.wait_for_share(sender.client).await;
+                    throttle.organisations.wait_for_share(sender.organisation).await;
                 }
                 envelope
             }
@@ -99,11 +99,11 @@ struct Shares {
     throttling: Throttling,
     /// The time after which each client's count of envelopes starts again: a second, except in tests.
     period: Duration,
-    known: Mutex<Known>,
+    active: Mutex<ActiveSenders>,
 }
 
 #[derive(Debug)]
-struct Known {
+struct ActiveSenders {
     budgets: BTreeMap<Key, Arc<Budget>>,
     swept: Instant,
 }
@@ -113,35 +113,35 @@ struct Known {
 struct Budget {
     /// The count of envelopes in this period. The stream that waits for the next period holds the lock, and the others
     /// queue behind it. A dropped stream leaves the queue.
-    turn: tokio::sync::Mutex<Turn>,
-    seen: Mutex<Instant>,
+    count: tokio::sync::Mutex<PeriodCount>,
+    last_active: Mutex<Instant>,
 }
 
 #[derive(Debug)]
-struct Turn {
+struct PeriodCount {
     began: Instant,
     used: u32,
 }
 
 impl Shares {
     fn new(throttling: Throttling, period: Duration) -> Self {
-        let known = Mutex::new(Known { budgets: BTreeMap::new(), swept: Instant::now() });
-        Self { throttling, period, known }
+        let active = Mutex::new(ActiveSenders { budgets: BTreeMap::new(), swept: Instant::now() });
+        Self { throttling, period, active }
     }
 
     /// Waits until the client or organisation with this `key` may send another envelope.
-    async fn pass(self: &Arc<Self>, key: Key) {
+    async fn wait_for_share(self: &Arc<Self>, key: Key) {
         let budget = self.budget_of(key);
-        if budget.turn.try_lock().is_ok_and(|mut turn| self.take(&budget, &mut turn)) {
+        if budget.count.try_lock().is_ok_and(|mut count| self.take(&budget, &mut count)) {
             return;
         }
         // Wait for the next period in a separate task. A stream whose client reads no answers is not polled, and would
         // hold the lock on the sender's count for ever.
         let shares = Arc::clone(self);
         let waiting = tokio::spawn(async move {
-            let mut turn = budget.turn.lock().await;
-            while !shares.take(&budget, &mut turn) {
-                sleep_until(turn.began + shares.period).await;
+            let mut count = budget.count.lock().await;
+            while !shares.take(&budget, &mut count) {
+                sleep_until(count.began + shares.period).await;
             }
         });
         drop(AbortOnDropHandle::new(waiting).await);
@@ -149,61 +149,61 @@ impl Shares {
 
     /// Counts an envelope against its sender's share of the rate. Returns false, and counts nothing, if the share of
     /// this period is used up.
-    fn take(&self, budget: &Budget, turn: &mut Turn) -> bool {
+    fn take(&self, budget: &Budget, count: &mut PeriodCount) -> bool {
         let now = Instant::now();
-        if now >= turn.began + self.period {
-            *turn = Turn { began: now, used: 0 };
+        if now >= count.began + self.period {
+            *count = PeriodCount { began: now, used: 0 };
         }
         // Compute the sender's share of the rate anew, because other clients may have become active or inactive
         // meanwhile.
-        let has_room = turn.used < self.share();
+        let has_room = count.used < self.share();
         if has_room {
-            turn.used += 1;
-            budget.see(now);
+            count.used += 1;
+            budget.mark_active(now);
         }
         has_room
     }
 
     /// The envelopes that each client may send in a period. At least one, so that every client makes progress.
     fn share(&self) -> u32 {
-        let sharing = u32::try_from(self.known().budgets.len()).unwrap_or(u32::MAX).max(1);
+        let sharing = u32::try_from(self.active().budgets.len()).unwrap_or(u32::MAX).max(1);
         (self.throttling.rate.get() / sharing).max(1)
     }
 
     fn budget_of(&self, key: Key) -> Arc<Budget> {
         let now = Instant::now();
-        let mut known = self.known();
-        if now >= known.swept + self.period {
-            known.swept = now;
+        let mut active = self.active();
+        if now >= active.swept + self.period {
+            active.swept = now;
             // Forget inactive clients. A client that waits for its share stays active, however long it waits.
-            known.budgets.retain(|_, budget| {
-                Arc::strong_count(budget) > 1 || now < budget.seen() + self.throttling.inactivity_timeout
+            active.budgets.retain(|_, budget| {
+                Arc::strong_count(budget) > 1 || now < budget.last_active() + self.throttling.inactivity_timeout
             });
         }
-        let is_full = known.budgets.len() >= THROTTLED_CLIENTS_MAX && !known.budgets.contains_key(&key);
+        let is_full = active.budgets.len() >= THROTTLED_CLIENTS_MAX && !active.budgets.contains_key(&key);
         // When `THROTTLED_CLIENTS_MAX` clients are tracked already, all further ones are throttled together as one
         // client.
         let key = if is_full { Key::default() } else { key };
-        let budget = known.budgets.entry(key).or_insert_with(|| {
-            let turn = tokio::sync::Mutex::new(Turn { began: now, used: 0 });
-            Arc::new(Budget { turn, seen: Mutex::new(now) })
+        let budget = active.budgets.entry(key).or_insert_with(|| {
+            let count = tokio::sync::Mutex::new(PeriodCount { began: now, used: 0 });
+            Arc::new(Budget { count, last_active: Mutex::new(now) })
         });
-        budget.see(now);
+        budget.mark_active(now);
         Arc::clone(budget)
     }
 
-    fn known(&self) -> std::sync::MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn active(&self) -> std::sync::MutexGuard<'_, ActiveSenders> {
+        self.active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Budget {
-    fn see(&self, now: Instant) {
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner) = now;
+    fn mark_active(&self, now: Instant) {
+        *self.last_active.lock().unwrap_or_else(PoisonError::into_inner) = now;
     }
 
-    fn seen(&self) -> Instant {
-        *self.seen.lock().unwrap_or_else(PoisonError::into_inner)
+    fn last_active(&self) -> Instant {
+        *self.last_active.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -223,10 +223,10 @@ mod tests {
         Arc::new(Shares::new(Throttling { rate, inactivity_timeout }, PERIOD))
     }
 
-    async fn pass(shares: &Arc<Shares>, key: Key, times: usize) -> Duration {
+    async fn wait_for_share(shares: &Arc<Shares>, key: Key, times: usize) -> Duration {
         let since = Instant::now();
         for _ in 0..times {
-            shares.pass(key).await;
+            shares.wait_for_share(key).await;
         }
         since.elapsed()
     }
@@ -234,22 +234,22 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn one_who_is_alone_has_the_whole_rate_and_then_waits_for_the_next_period() {
         let shares = shares(10, Duration::from_secs(60));
-        assert!(pass(&shares, ALICE, 10).await < PERIOD);
+        assert!(wait_for_share(&shares, ALICE, 10).await < PERIOD);
         // Of the 25 that follow, ten pass in each of the next two periods.
-        assert!(pass(&shares, ALICE, 25).await > PERIOD * 2);
+        assert!(wait_for_share(&shares, ALICE, 25).await > PERIOD * 2);
     }
 
     #[tokio::test(start_paused = true)]
     async fn two_have_half_each_and_the_one_who_asks_for_little_waits_for_nobody() {
         let shares = shares(10, Duration::from_secs(60));
-        pass(&shares, BOB, 1).await;
+        wait_for_share(&shares, BOB, 1).await;
         let greedy = Arc::clone(&shares);
-        let greedy = tokio::spawn(async move { pass(&greedy, ALICE, 20).await });
+        let greedy = tokio::spawn(async move { wait_for_share(&greedy, ALICE, 20).await });
         let mut longest = Duration::ZERO;
         let began = tokio::time::Instant::now();
         while !greedy.is_finished() {
             assert!(began.elapsed() < PERIOD * 100, "the greedy one never passes");
-            longest = longest.max(pass(&shares, BOB, 1).await);
+            longest = longest.max(wait_for_share(&shares, BOB, 1).await);
             tokio::time::sleep(PERIOD / 2).await;
         }
         assert!(greedy.await.unwrap() > PERIOD * 2, "five in each period");
@@ -259,21 +259,21 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn who_is_silent_for_long_leaves_its_share_to_the_others() {
         let shares = shares(10, PERIOD);
-        pass(&shares, BOB, 1).await;
-        pass(&shares, ALICE, 1).await;
+        wait_for_share(&shares, BOB, 1).await;
+        wait_for_share(&shares, ALICE, 1).await;
         assert_eq!(shares.share(), 5);
         tokio::time::sleep(PERIOD * 2).await;
-        pass(&shares, ALICE, 1).await;
+        wait_for_share(&shares, ALICE, 1).await;
         assert_eq!(shares.share(), 10);
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_who_gives_up_waiting_leaves_its_turn_to_the_next() {
         let shares = shares(1, Duration::from_secs(60));
-        pass(&shares, ALICE, 1).await;
-        let gone = tokio::time::timeout(PERIOD / 10, shares.pass(ALICE)).await;
+        wait_for_share(&shares, ALICE, 1).await;
+        let gone = tokio::time::timeout(PERIOD / 10, shares.wait_for_share(ALICE)).await;
         assert!(gone.is_err());
-        assert!(pass(&shares, ALICE, 1).await < PERIOD * 2);
+        assert!(wait_for_share(&shares, ALICE, 1).await < PERIOD * 2);
     }
 
     #[tokio::test(start_paused = true)]
@@ -282,17 +282,17 @@ mod tests {
         for number in 0..THROTTLED_CLIENTS_MAX + 50 {
             shares.budget_of(Sha256::digest(number.to_be_bytes()).into());
         }
-        assert!(shares.known().budgets.len() <= THROTTLED_CLIENTS_MAX + 1);
+        assert!(shares.active().budgets.len() <= THROTTLED_CLIENTS_MAX + 1);
         assert_eq!(shares.share(), 1);
-        assert!(pass(&shares, ALICE, 1).await < PERIOD * 2);
+        assert!(wait_for_share(&shares, ALICE, 1).await < PERIOD * 2);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_stream_that_is_no_longer_polled_keeps_the_turn_from_nobody() {
         let shares = shares(1, Duration::from_secs(60));
-        pass(&shares, ALICE, 1).await;
-        let mut stalled = std::pin::pin!(shares.pass(ALICE));
+        wait_for_share(&shares, ALICE, 1).await;
+        let mut stalled = std::pin::pin!(shares.wait_for_share(ALICE));
         assert!(futures::poll!(&mut stalled).is_pending());
-        tokio::time::timeout(PERIOD * 3, shares.pass(ALICE)).await.unwrap();
+        tokio::time::timeout(PERIOD * 3, shares.wait_for_share(ALICE)).await.unwrap();
     }
 }

@@ -12,9 +12,10 @@ use rustls_pki_types::CertificateDer;
 use tokio::net::{TcpListener, UnixListener};
 use tokio_util::sync::CancellationToken;
 
+use crate::api::accept::Accept;
 use crate::api::deliver::ClientConnection;
 use crate::api::handshakes::Handshakes;
-use crate::api::service::{Accept, Service};
+use crate::api::service::Service;
 use crate::audit::Caller;
 
 /// Whether the Deliver requests on a connection must carry the hash of the client's TLS certificate.

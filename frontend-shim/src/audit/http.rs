@@ -12,8 +12,8 @@ use axum::response::Response;
 use axum::serve::IncomingStream;
 use tokio::net::UnixListener;
 
+use super::peer_user::PeerUser;
 use super::{Answer, AuditLog, AuditLogKind, Call, Caller, Entry, EventSource, Text};
-use crate::status::PeerUser;
 
 /// The audit entry of an HTTP request in progress. A handler finds it among the request's extensions, and adds what
 /// only it knows.

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tokio::net::UnixListener;
 
 use super::*;
-use crate::status::{PeerUser, order, serve_with};
+use crate::status::{order, serve_with};
 
 fn open(dir: &Path) -> (AuditLog, AuditGuard) {
     AuditLog::open(&AuditSettings { dir: dir.to_owned(), bytes_max: BYTES_MIN }).unwrap()
@@ -159,17 +159,17 @@ fn update(content: &'static str, tx_id: &str) -> Entry {
 fn replays_of_a_valid_update_stay_out_of_the_administrators_log_unless_they_are_taken() {
     let dir = tempfile::tempdir().unwrap();
     let (log, _guard) = open(dir.path());
-    let standing = |is_valid, entry, is_taken| {
+    let kind = |is_valid, entry, is_taken| {
         let mut call = log.begin_update(is_valid, entry);
         call.answered(Answer::new("any", ""), is_taken);
-        call.standing
+        call.kind
     };
-    assert_eq!(standing(false, update("a", "1"), false), AuditLogKind::Other);
-    assert_eq!(standing(true, update("a", "1"), false), AuditLogKind::Administrator);
-    assert_eq!(standing(true, update("a", "1"), false), AuditLogKind::Other);
-    assert_eq!(standing(true, update("a", "2"), false), AuditLogKind::Other);
-    assert_eq!(standing(true, update("a", "2"), true), AuditLogKind::Administrator);
-    assert_eq!(standing(true, update("b", "1"), false), AuditLogKind::Administrator);
+    assert_eq!(kind(false, update("a", "1"), false), AuditLogKind::Other);
+    assert_eq!(kind(true, update("a", "1"), false), AuditLogKind::Administrator);
+    assert_eq!(kind(true, update("a", "1"), false), AuditLogKind::Other);
+    assert_eq!(kind(true, update("a", "2"), false), AuditLogKind::Other);
+    assert_eq!(kind(true, update("a", "2"), true), AuditLogKind::Administrator);
+    assert_eq!(kind(true, update("b", "1"), false), AuditLogKind::Administrator);
 }
 
 #[test]

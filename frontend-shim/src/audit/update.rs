@@ -51,12 +51,12 @@ impl Update {
     /// Verifies the signatures of a CONFIG_UPDATE envelope under the configuration that it is to change. Without a
     /// configuration, no signature counts. Blocks the thread.
     #[must_use]
-    pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scrutiny: SignatureScope) -> Self {
+    pub fn examine(config: Option<&ChannelConfig>, envelope: &Envelope, scope: SignatureScope) -> Self {
         let creator = envelope.signature_header().map(|header| &header.creator[..]).unwrap_or_default();
         let msps = config.map(ChannelConfig::msps).ok_or("the channel is not served here");
         let signed = SignedData { data: envelope.payload(), identity: creator, signature: envelope.signature() };
         let submitter = Party::new(creator, flaw(&mut msps.map(SignatureVerdicts::new), &signed));
-        let (msps, examined_max) = match scrutiny {
+        let (msps, examined_max) = match scope {
             SignatureScope::Full => {
                 (msps, msps.map_or(SIGNERS_MAX, |msps| bounds::update_signatures_max(msps, envelope.data())))
             }

@@ -8,9 +8,28 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{io, mem, thread};
 
-use super::AuditReport;
+use serde::{Deserialize, Serialize};
+
 use super::entry::{Entry, EventSource};
 use super::files::Files;
+
+/// The state of one of the two logs. The section `audit` of the status lists both.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AuditReport {
+    /// The log's name: `administrators` or `others`.
+    pub log: String,
+    /// Entries written since the start.
+    pub written: u64,
+    /// Entries lost since the start.
+    pub lost: u64,
+    /// Why the log cannot be written now. `None` if the last write succeeded.
+    pub failure: Option<String>,
+}
+
+impl AuditReport {
+    /// The name of the section in the status.
+    pub const SECTION: &str = "audit";
+}
 
 /// Queues the lines of one log for a thread that writes them, so that no caller waits for the disk. The thread ends
 /// when the writer is closed or dropped.

@@ -13,8 +13,8 @@ use fabric_proto::common::Block;
 use fabric_proto::{Envelope, canonical};
 use prost::Message as _;
 
+use super::channel::{Channel, ChannelState};
 use super::config_difference::difference;
-use super::{Channel, ChannelState};
 use crate::audit::{AuditLog, AuditLogKind, Entry, EventSource, SignatureScope, Text, Update};
 
 /// Tracks which configurations of one channel the audit log has recorded.

@@ -4,8 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::sync::{Mutex, PoisonError};
 
-use super::Channel;
-
 /// A reason why a channel answers SERVICE_UNAVAILABLE, so that clients try another orderer. Several may hold at once.
 /// Readers that ask for the best effort are served during all of them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,31 +41,24 @@ impl Outage {
     }
 }
 
-impl Channel {
-    /// Does this outage hold now?
-    #[must_use]
-    pub fn has_outage(&self, outage: Outage) -> bool {
-        self.outages.set.load(Ordering::Acquire) & outage.bit() != 0
+impl Outages {
+    pub(super) fn holds(&self, outage: Outage) -> bool {
+        self.set.load(Ordering::Acquire) & outage.bit() != 0
     }
 
-    /// Records whether an outage holds, and returns whether that is a change. A change wakes the subscribers of
-    /// [`Channel::watch_state`].
-    pub fn set_outage(&self, outage: Outage, holds: bool) -> bool {
-        let (set, bit) = (&self.outages.set, outage.bit());
+    /// Records whether an outage holds, and returns whether that is a change.
+    pub(super) fn set(&self, outage: Outage, holds: bool) -> bool {
+        let (set, bit) = (&self.set, outage.bit());
         let before = if holds { set.fetch_or(bit, Ordering::AcqRel) } else { set.fetch_and(!bit, Ordering::AcqRel) };
-        let is_change = (before & bit != 0) != holds;
-        self.state.send_if_modified(|_| is_change);
-        is_change
+        (before & bit != 0) != holds
     }
 
-    /// Records the names of the nodes whose absence causes an outage.
-    pub(crate) fn note_absent(&self, outage: Outage, names: String) {
-        self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner).insert(outage.bit(), names);
+    pub(super) fn note_absent(&self, outage: Outage, names: String) {
+        self.absent.lock().unwrap_or_else(PoisonError::into_inner).insert(outage.bit(), names);
     }
 
-    /// The cause of an outage, followed by the names of the missing nodes if they are known.
-    pub(crate) fn with_missing_nodes(&self, outage: Outage, cause: &str) -> String {
-        let absent = self.outages.absent.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn with_missing_nodes(&self, outage: Outage, cause: &str) -> String {
+        let absent = self.absent.lock().unwrap_or_else(PoisonError::into_inner);
         absent.get(&outage.bit()).map_or_else(|| cause.to_owned(), |names| format!("{cause} (missing: {names})"))
     }
 }

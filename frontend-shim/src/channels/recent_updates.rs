@@ -11,7 +11,6 @@ use fabric_proto::common::Block;
 use fabric_proto::metadata::last_config_index;
 use prost::Message as _;
 
-use super::Channel;
 use crate::limits::UPDATES_REMEMBERED;
 
 /// A cache of the updates in the ledger's newest config blocks, newest first. Any client can trigger a lookup, so the
@@ -57,18 +56,18 @@ impl AppliedUpdate {
     }
 }
 
-impl Channel {
+impl RecentUpdates {
     /// The updates of the newest config blocks, the newest first. None if the ledger does not reach this config
     /// sequence yet, or cannot be read. May read files.
-    pub(crate) fn recent_updates(&self, sequence: u64) -> Option<Arc<Vec<AppliedUpdate>>> {
+    pub(super) fn reaching(&self, ledger: &Ledger, sequence: u64) -> Option<Arc<Vec<AppliedUpdate>>> {
         let reaches = |updates: &[AppliedUpdate]| updates.first().is_some_and(|newest| newest.sequence >= sequence);
-        let known = self.recent_updates.0.load_full();
+        let known = self.0.load_full();
         if reaches(&known) {
             return Some(known);
         }
-        let updates = Arc::new(read_back(&self.ledger, &known));
+        let updates = Arc::new(read_back(ledger, &known));
         if !updates.is_empty() {
-            self.recent_updates.0.store(Arc::clone(&updates));
+            self.0.store(Arc::clone(&updates));
         }
         reaches(&updates).then_some(updates)
     }

@@ -1,47 +1,30 @@
 //! Keeps the verdict on whether this process serves a channel, and some of the facts from which
 //! [`channel_life::serving`] computes that verdict.
 
-use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
-use arc_swap::ArcSwapOption;
 use block_store::ledger::LedgerError;
 use bytes::Bytes;
 use channel_life::serving::{Heights, PeerRequest, Verdict};
 use fabric_channel::{ConsensusType, Consenter, go_duration};
 
-use super::{Channel, ChannelState};
-
-/// The verdict on whether this process serves a channel, and facts from which it is computed. Every envelope reads the
-/// verdict, so reading it takes no lock.
-#[derive(Debug, Default)]
-pub(super) struct Service {
-    /// Whether this process serves the channel, and if not, why. `None` until the first verdict is set.
-    verdict: ArcSwapOption<Verdict>,
-    is_reported_open: AtomicBool,
-    taken_up: AtomicU64,
-    cut: AtomicU64,
-    genesis_hash: OnceLock<[u8; 32]>,
-    /// The Deliver requests of peers that start at the highest block, keyed by MSP ID and by whether that block was
-    /// pruned. So the map has at most two entries for each organisation of the channel.
-    peer_requests: Mutex<BTreeMap<(String, bool), PeerRequest>>,
-}
+use super::channel::{Channel, ChannelState};
 
 impl Channel {
     /// The verdict on whether this process serves the channel.
     #[must_use]
     pub fn verdict(&self) -> Option<Arc<Verdict>> {
-        self.service.verdict.load_full()
+        self.serving.verdict.load_full()
     }
 
     /// Sets the verdict on whether this process serves the channel. From the first call on, only a verdict opens the
     /// channel for envelopes, and the nodes' reports that it is open do not. A change wakes the subscribers of
     /// [`Channel::watch_state`].
     pub fn set_verdict(&self, verdict: &Verdict) {
-        if self.service.verdict.load().as_deref() != Some(verdict) {
-            self.service.verdict.store(Some(Arc::new(verdict.clone())));
+        if self.serving.verdict.load().as_deref() != Some(verdict) {
+            self.serving.verdict.store(Some(Arc::new(verdict.clone())));
             self.state.send_modify(|_| {});
         }
         if verdict.takes_updates() {
@@ -52,25 +35,25 @@ impl Channel {
     /// Whether enough nodes have ever told this frontend that the channel is open.
     #[must_use]
     pub fn is_reported_open(&self) -> bool {
-        self.service.is_reported_open.load(Ordering::Relaxed)
+        self.serving.is_reported_open.load(Ordering::Relaxed)
     }
 
     /// Records the height from which this node's replica goes on cutting the channel's blocks, as after it has restored
     /// a checkpoint. The ledger can get the blocks below that height only from other nodes.
     pub fn note_taken_up(&self, height: u64) {
-        self.service.taken_up.fetch_max(height, Ordering::Relaxed);
+        self.serving.taken_up.fetch_max(height, Ordering::Relaxed);
         self.note_cut(height);
     }
 
     /// Records that the ordering group has cut the channel's blocks up to this height.
     pub fn note_cut(&self, height: u64) {
-        self.service.cut.fetch_max(height, Ordering::Relaxed);
+        self.serving.cut.fetch_max(height, Ordering::Relaxed);
     }
 
     /// The header hash of block 0, if that is stored. The hash is cached, so it stays available if the disk fails
     /// later.
     pub fn genesis_hash(&self) -> Result<Option<[u8; 32]>, LedgerError> {
-        let known = &self.service.genesis_hash;
+        let known = &self.serving.genesis_hash;
         if let Some(hash) = known.get() {
             return Ok(Some(*hash));
         }
@@ -81,7 +64,7 @@ impl Channel {
     #[must_use]
     pub fn heights(&self) -> Heights {
         let heights = *self.ledger.watch().borrow();
-        let (taken_up, cut) = (self.service.taken_up.load(Ordering::Relaxed), self.service.cut.load(Ordering::Relaxed));
+        let (taken_up, cut) = (self.serving.taken_up.load(Ordering::Relaxed), self.serving.cut.load(Ordering::Relaxed));
         Heights { taken_up, cut, stored: heights.height, certified: heights.certified }
     }
 
@@ -112,29 +95,29 @@ impl Channel {
     /// that starts at the highest block, and the highest one that was refused as pruned.
     #[must_use]
     pub fn take_peer_requests(&self) -> Vec<PeerRequest> {
-        let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut requests = self.serving.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
         std::mem::take(&mut *requests).into_values().collect()
     }
 
     pub(crate) fn on_peer_request(&self, request: PeerRequest) {
-        let mut requests = self.service.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
-        let place = (request.organisation.clone(), request.pruned_below.is_some());
-        if requests.get(&place).is_none_or(|known| known.block < request.block) {
-            requests.insert(place, request);
+        let mut requests = self.serving.peer_requests.lock().unwrap_or_else(PoisonError::into_inner);
+        let key = (request.organisation.clone(), request.pruned_below.is_some());
+        if requests.get(&key).is_none_or(|known| known.block < request.block) {
+            requests.insert(key, request);
         }
     }
 
     /// The verdict that this process does not serve the channel, if that verdict refuses a config update (with
     /// `is_update`) or an ordinary envelope (without).
     pub(crate) fn refusal(&self, is_update: bool) -> Option<Verdict> {
-        let verdict = self.service.verdict.load();
+        let verdict = self.serving.verdict.load();
         let takes = |verdict: &Verdict| if is_update { verdict.takes_updates() } else { verdict.takes_envelopes() };
         verdict.as_deref().filter(|verdict| !takes(verdict) && !verdict.takes_probes()).cloned()
     }
 
     pub(crate) fn on_reported_open(&self) {
-        self.service.is_reported_open.store(true, Ordering::Relaxed);
-        if self.service.verdict.load().is_none() {
+        self.serving.is_reported_open.store(true, Ordering::Relaxed);
+        if self.serving.verdict.load().is_none() {
             self.open();
         }
     }

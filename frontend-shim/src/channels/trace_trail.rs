@@ -12,7 +12,7 @@ use fabric_proto::Envelope;
 use fabric_proto::common::BlockData;
 use prost::Message as _;
 
-use super::{Channel, ChannelState};
+use super::channel::{Channel, ChannelState};
 use crate::traces::Tracer;
 
 /// Starts the task that reports a newly added channel's blocks to the tracer, until the channel is removed or the

@@ -9,7 +9,8 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use replica_host::tls::trusted_clients::{Trust, TrustSource};
 
-use super::{Channels, raise};
+use super::Channels;
+use super::channel::raise;
 
 impl Channels {
     /// Sets the configuration whose TLS clients are trusted while this channel is not served. The channel's consenters

@@ -161,11 +161,11 @@ impl Collector {
             let outcome = match self.next_ready() {
                 Ok(Some(ready)) => {
                     let stop = stop.clone();
-                    let trip = move || {
+                    let store_blocks = move || {
                         let stored = Stage::Collect.within(|| self.store_while_ready(ready, &stop));
                         (self, stored)
                     };
-                    let (collector, stored) = spawn_blocking(trip).await.map_err(|_| CollectorError::Ended)?;
+                    let (collector, stored) = spawn_blocking(store_blocks).await.map_err(|_| CollectorError::Ended)?;
                     self = collector;
                     self.inbox.extend_credit();
                     stored
@@ -300,11 +300,11 @@ impl Collector {
     /// thread. Clients see each block as soon as it is stored. After an error, the collector resumes at the block that
     /// has failed.
     fn store_while_ready(&mut self, mut ready: Ready, stop: &CancellationToken) -> Result<(), CollectorError> {
-        let (until, mut bytes) = (self.number + TRIP_BLOCKS_MAX, 0);
+        let (until, mut bytes) = (self.number + STORED_AT_ONCE_BLOCKS_MAX, 0);
         while self.store(&ready)? {
             let Some(stored) = self.advance(&ready.certified)? else { break };
             bytes += stored.encoded_len();
-            if stored.config || self.number >= until || bytes >= TRIP_BYTES || stop.is_cancelled() {
+            if stored.config || self.number >= until || bytes >= STORED_AT_ONCE_BYTES || stop.is_cancelled() {
                 break;
             }
             let Some(next) = self.next_ready()? else { break };
@@ -450,10 +450,10 @@ fn busy_nodes(inbox: &Inbox, received_bytes: &mut [u64]) -> Voters {
 /// awaited. The slowest usable link carries this much within the shortest timeout for a body.
 const BUSY_BYTES_MIN: u64 = 16 << 10;
 
-/// The collector leaves the blocking thread after storing `TRIP_BLOCKS_MAX` blocks, or the block that reaches
-/// `TRIP_BYTES`. Only then does it allow the nodes to push further blocks, so both limits are a small part of what the
-/// nodes may push ahead.
-const TRIP_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
-const TRIP_BYTES: usize = WINDOW_BYTES / 8;
+/// The collector leaves the blocking thread after storing `STORED_AT_ONCE_BLOCKS_MAX` blocks, or the block that reaches
+/// `STORED_AT_ONCE_BYTES`. Only then does it allow the nodes to push further blocks, so both limits are a small part of
+/// what the nodes may push ahead.
+const STORED_AT_ONCE_BLOCKS_MAX: u64 = WINDOW_BLOCKS_MAX / 4;
+const STORED_AT_ONCE_BYTES: usize = WINDOW_BYTES / 8;
 
 const CREDIT_INTERVAL: Duration = Duration::from_secs(1);

@@ -138,7 +138,8 @@ impl Dispatch {
     /// [`Dispatcher::on_decision`] for the arguments.
     pub fn on_decision(
         &self,
-        (requests, ordered): (impl IntoIterator<Item = Digest>, &[EnvelopeDigest]),
+        requests: impl IntoIterator<Item = Digest>,
+        ordered: &[EnvelopeDigest],
         changed: impl IntoIterator<Item = (ChannelId, Option<OpenBlock>)>,
     ) {
         self.with(|dispatcher, now, outlet| dispatcher.on_decision((requests, ordered), changed, now, outlet));
@@ -192,10 +193,10 @@ impl Dispatch {
     /// Completes a request in which `member` has replaced some envelopes by their digests. The envelopes come from this
     /// frontend's clients.
     pub fn restore(&self, member: ReplicaId, abridged: &Abridged) -> Result<Arrived, Incomplete> {
-        abridged.restore(|digest, named| {
+        abridged.restore(|digest, named_channel, named_sequence| {
             self.with_referenced_envelope(member, digest, |waiting| {
                 let (channel, order) = (frontend_client::dispatch::Envelope::channel(waiting), waiting.order());
-                (order.envelope().clone(), (channel, order.sequence()) == named)
+                (order.envelope().clone(), channel == named_channel && order.sequence() == named_sequence)
             })
         })
     }
@@ -237,7 +238,7 @@ impl Dispatch {
     /// state has it. The offset tells the channel from earlier ones of the same name.
     pub fn on_base(&self, channel: &ChannelId, base: u64) {
         self.with(|dispatcher, _, _| dispatcher.on_base(channel, base));
-        self.queue.chains().raise_base(channel, base);
+        self.queue.sequence_bases().raise_base(channel, base);
     }
 
     /// Submits this channel's envelopes now, instead of waiting for the leader's frontend to order them.
@@ -363,7 +364,7 @@ mod tests {
     #[test]
     fn the_forwarded_envelopes_of_each_member_are_bounded_until_they_are_acknowledged() {
         let nodes = (0..3).map(|replica| Arc::new(NodeHandle::new(ReplicaId(replica), String::new()))).collect();
-        let (queue, mut submitted) = Queue::apart();
+        let (queue, mut submitted) = Queue::without_relay();
         let leader = Dispatch::new(ReplicaId(0), nodes, queue.clone());
         leader.begin(Box::new(|| Some(ReplicaId(0))));
         let mut fillings = 0..u8::MAX;

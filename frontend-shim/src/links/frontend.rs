@@ -226,14 +226,14 @@ impl Prepared {
                 |credential| Hello { version: VERSION, group: group.id(), credential, bodies, terms, proof: None };
             Credential::issue(group.id(), key.id(), identity).map(hello)
         };
-        let (hello, delegates_hello) =
+        let (hello, delegated_key_hello) =
             (hello_of(&setup.identity)?, setup.identity.delegated().map(hello_of).transpose()?);
 
         let (id, session_window) = (key.id(), setup.session_window);
         let origin = RequestSender { view: view.clone(), frontend: id, key, session: session_of_now(), session_window };
         let (relay, link_events, relay_task) = relay(origin, nodes.clone());
-        let chains = (bodies != Bodies::SharedLedger).then(|| Arc::clone(relay.queue().chains()));
-        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group), chains));
+        let sequence_bases = (bodies != Bodies::SharedLedger).then(|| Arc::clone(relay.queue().sequence_bases()));
+        let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&group), sequence_bases));
         let (tasks, stop) = (TaskTracker::new(), CancellationToken::new());
         let mut work = vec![Stage::Relay.follow(relay_task.run(stop.clone())).boxed()];
         let (linked, is_quiescent) = (Arc::<OnceLock<Linked>>::default(), Arc::<AtomicBool>::default());
@@ -245,7 +245,7 @@ impl Prepared {
             let link = NodeLink {
                 node: nodes[replica.index()].clone(),
                 hello: hello.clone(),
-                delegates_hello: delegates_hello.clone(),
+                delegated_key_hello: delegated_key_hello.clone(),
                 enrolment: setup.enrolment.clone(),
                 relay: link_events.clone(),
                 subscriptions: subscriptions.clone(),
@@ -350,7 +350,7 @@ impl FrontendHandle {
     /// Waits until a channel of this frontend takes envelopes: enough nodes are reachable and report it as open.
     pub async fn wait_until_taking(&self, id: &ChannelId) {
         while !(self.0.relay.is_in_reach() && self.0.subscriptions.is_open(id)) {
-            tokio::time::sleep(LOOK_AGAIN_AFTER).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -469,7 +469,7 @@ impl FrontendHandle {
 impl Submit for FrontendHandle {
     fn submit(&self, submission: Submission<'_>) -> BoxFuture<'static, Result<(), SubmitError>> {
         let (Submission { channel, order, deadline, connection, digest }, relay) = (submission, &self.0.relay);
-        let order = relay.queue().chains().name(channel, order);
+        let order = relay.queue().sequence_bases().add_base(channel, order);
         match (&order, self.0.dispatch.get(), connection) {
             (Order::Envelope { .. }, Some(dispatch), Some(connection)) => {
                 let source = Source(self.0.sources.hash_one((connection, channel)));
@@ -542,7 +542,7 @@ impl Running {
 }
 
 /// The interval at which a frontend polls whether enough nodes have opened a channel.
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Chooses for each node how to reach it: by TLS, or inside this process. Fails if a node is named twice, or is no
 /// member of the group.

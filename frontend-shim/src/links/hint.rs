@@ -154,14 +154,14 @@ impl Abridged {
     /// Replaces the references by the envelopes that `find` gives for their digests. Returns the bytes of the sealed
     /// request, which must then be verified like any other.
     pub fn complete(&self, find: impl Fn(&EnvelopeDigest) -> Option<Bytes>) -> Result<Bytes, Incomplete> {
-        self.restore(|digest, _| Some((find(digest)?, false))).map(|arrived| arrived.bytes)
+        self.restore(|digest, _, _| Some((find(digest)?, false))).map(|arrived| arrived.bytes)
     }
 
     /// Completes the request like [`Self::complete`]. `find` also says whether this process has admitted the envelope
     /// for the given channel and config sequence.
     pub fn restore(
         &self,
-        find: impl Fn(&EnvelopeDigest, (&ChannelId, u64)) -> Option<(Bytes, bool)>,
+        find: impl Fn(&EnvelopeDigest, &ChannelId, u64) -> Option<(Bytes, bool)>,
     ) -> Result<Arrived, Incomplete> {
         // Refuse an oversized body. A request exceeds `BATCH_BYTES_MAX` only if it holds a single envelope, and
         // shortening it replaces that envelope by a digest. So no correct frontend sends a shortened body of this
@@ -178,7 +178,7 @@ impl Abridged {
                     admitted.push(None);
                     continue;
                 };
-                let (found, is_admitted) = find(&digest, (channel, *sequence)).ok_or(Incomplete::Missing)?;
+                let (found, is_admitted) = find(&digest, channel, *sequence).ok_or(Incomplete::Missing)?;
                 admitted.push(is_admitted.then_some(digest));
                 (references, bytes) = (references + 1, bytes + found.len());
                 *envelope = found;
@@ -279,7 +279,7 @@ mod tests {
         let (known, other) = (Bytes::from_static(b"\x0aknown"), Bytes::from_static(b"\x0aother"));
         let request = sealed(vec![other.clone(), known.clone()]);
         let abridged = Abridged::new(&request, body(vec![other.clone(), reference(&[7; 32])]));
-        let admitted_under = |wanted| abridged.restore(|_, (_, sequence)| Some((known.clone(), sequence == wanted)));
+        let admitted_under = |wanted| abridged.restore(|_, _, sequence| Some((known.clone(), sequence == wanted)));
         assert_eq!(admitted_under(3).unwrap().admitted(request.value()), [None, Some([7; 32])]);
         assert_eq!(admitted_under(2).unwrap().admitted(request.value()), [None, None]);
         let shifted = sealed(vec![other.clone(), other, known.clone()]);

@@ -27,11 +27,11 @@ pub(crate) struct NodeHandle {
     up_signal: Notify,
     /// Rate-limits the log lines about a session that begins.
     pub(crate) session_pace: LogPace,
-    is_heard: AtomicBool,
+    has_sent_bytes: AtomicBool,
     /// The bytes received from the node in all sessions.
     received_bytes: AtomicU64,
     /// Whether heartbeats have been requested in this session. `has_heartbeat` says whether the first has come.
-    is_asked: AtomicBool,
+    are_heartbeats_requested: AtomicBool,
     has_heartbeat: AtomicBool,
     /// Whether the node is connected, but has sent neither a heartbeat nor anything else for some seconds.
     pub(crate) are_heartbeats_missing: AtomicBool,
@@ -58,9 +58,9 @@ impl NodeHandle {
             outbox: ArcSwapOption::empty(),
             up_signal: Notify::new(),
             session_pace: LogPace::default(),
-            is_heard: AtomicBool::new(false),
+            has_sent_bytes: AtomicBool::new(false),
             received_bytes: AtomicU64::new(0),
-            is_asked: AtomicBool::new(false),
+            are_heartbeats_requested: AtomicBool::new(false),
             has_heartbeat: AtomicBool::new(false),
             are_heartbeats_missing: AtomicBool::new(false),
             cooperates: AtomicBool::new(false),
@@ -87,7 +87,7 @@ impl NodeHandle {
 
     /// Records that bytes have arrived from the node, which is a sign of life.
     pub(crate) fn on_bytes_received(&self, bytes: usize) {
-        self.is_heard.store(true, Ordering::Relaxed);
+        self.has_sent_bytes.store(true, Ordering::Relaxed);
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
@@ -126,16 +126,17 @@ impl NodeHandle {
 
     /// Asks the node to send heartbeats, unless it has been asked in this session already.
     pub(crate) fn ask_for_heartbeats(&self) {
-        if !self.is_asked.swap(true, Ordering::Relaxed) && self.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).is_err()
+        if !self.are_heartbeats_requested.swap(true, Ordering::Relaxed)
+            && self.send(ToNode::Ping(HEARTBEATS_WANTED).encode()).is_err()
         {
-            self.is_asked.store(false, Ordering::Relaxed);
+            self.are_heartbeats_requested.store(false, Ordering::Relaxed);
         }
     }
 
     /// Whether a node that sends heartbeats has been silent since the last call. False for any other node, whose
     /// silence may be due to load.
-    pub(crate) fn take_silence(&self) -> bool {
-        !self.is_heard.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
+    pub(crate) fn take_missed_heartbeat(&self) -> bool {
+        !self.has_sent_bytes.swap(false, Ordering::Relaxed) && self.has_heartbeat.load(Ordering::Relaxed)
     }
 
     /// Signals that the node is up, so that its link reconnects at once. One signal is stored until the link waits, so
@@ -153,7 +154,7 @@ impl NodeHandle {
     pub(crate) fn open(&self) -> Arc<Outbox> {
         let outbox = Arc::new(Outbox::new(OUTBOX_BYTES_MAX, OUTBOX_FRAMES_MAX));
         self.outbox.store(Some(outbox.clone()));
-        self.is_asked.store(false, Ordering::Relaxed);
+        self.are_heartbeats_requested.store(false, Ordering::Relaxed);
         self.record.connected.store(true, Ordering::Relaxed);
         self.record.sessions.fetch_add(1, Ordering::Relaxed);
         outbox

@@ -66,7 +66,7 @@ pub(crate) struct NodeLink {
     pub(crate) hello: Hello,
     /// The first frame for a connection on which the frontend shows a delegated TLS key, one that its enrolment key
     /// vouches for. The credential in a hello must match the connection's certificate.
-    pub(crate) delegates_hello: Option<Hello>,
+    pub(crate) delegated_key_hello: Option<Hello>,
     /// The MSP identity that the node checks against each channel's `Readers` policy.
     pub(crate) enrolment: SigningIdentity,
     pub(crate) relay: mpsc::Sender<LinkEvent>,
@@ -161,7 +161,7 @@ impl NodeLink {
 
     async fn dial_once(&self, directory: &Directory, identity: &TlsIdentity) -> Result<(), LinkError> {
         let shown = directory.shown(identity);
-        let hello = self.delegates_hello.as_ref().filter(|_| shown.certificate() != identity.certificate());
+        let hello = self.delegated_key_hello.as_ref().filter(|_| shown.certificate() != identity.certificate());
         let mut hello = hello.unwrap_or(&self.hello).clone();
         let stream = directory.dial(self.node.replica, shown, ALPN_FRONTEND_3).await?;
         let (protocol, renewed) = (stream.get_ref().1.alpn_protocol(), self.next_renewal());

@@ -42,7 +42,7 @@ impl QuorumWatch {
     pub(crate) async fn run(self) {
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut silences = vec![Duration::ZERO; self.nodes.len()];
+        let mut unreachable_times = vec![Duration::ZERO; self.nodes.len()];
         loop {
             ticks.tick().await;
             let channels = self.subscriptions.channels();
@@ -51,26 +51,27 @@ impl QuorumWatch {
             // It therefore needs the nodes' heartbeats for channels of any consensus type.
             let has_verdict = self.linked.get().is_none() && channels.iter().any(|channel| channel.verdict().is_some());
             if has_verdict || timeouts.iter().any(Option::is_some) {
-                self.listen(&mut silences);
+                self.update_unreachable_times(&mut unreachable_times);
             } else {
-                silences.fill(Duration::ZERO);
+                unreachable_times.fill(Duration::ZERO);
             }
             for (channel, timeout) in channels.iter().zip(timeouts) {
-                self.report(channel, &silences, timeout.unwrap_or(Duration::MAX));
+                self.report(channel, &unreachable_times, timeout.unwrap_or(Duration::MAX));
             }
         }
     }
 
     /// Updates for how long each node has been unreachable: adds one tick for each node that is, and resets the time of
     /// the others.
-    fn listen(&self, silences: &mut [Duration]) {
+    fn update_unreachable_times(&self, unreachable_times: &mut [Duration]) {
         let linked = self.linked.get().map(|linked| linked());
-        for (node, silence) in self.nodes.iter().zip(silences) {
+        for (node, unreachable_for) in self.nodes.iter().zip(unreachable_times) {
             node.ask_for_heartbeats();
             let is_connected = linked.map_or_else(|| node.is_connected(), |linked| linked.contains(node.replica));
-            let is_in_reach = !node.take_silence() && is_connected;
-            *silence = if is_in_reach { Duration::ZERO } else { silence.saturating_add(TICK) };
-            node.are_heartbeats_missing.store(is_connected && *silence >= HEARTBEATS_MISSING_AFTER, Ordering::Relaxed);
+            let is_in_reach = !node.take_missed_heartbeat() && is_connected;
+            *unreachable_for = if is_in_reach { Duration::ZERO } else { unreachable_for.saturating_add(TICK) };
+            node.are_heartbeats_missing
+                .store(is_connected && *unreachable_for >= HEARTBEATS_MISSING_AFTER, Ordering::Relaxed);
         }
     }
 
@@ -81,8 +82,8 @@ impl QuorumWatch {
         if self.linked.get().is_some() { self.view.is_quorum(in_reach) } else { self.view.can_acknowledge(in_reach) }
     }
 
-    fn report(&self, channel: &Channel, silences: &[Duration], timeout: Duration) {
-        let heard = || self.view.replicas().filter(|replica| silences[replica.index()] < timeout);
+    fn report(&self, channel: &Channel, unreachable_times: &[Duration], timeout: Duration) {
+        let heard = || self.view.replicas().filter(|replica| unreachable_times[replica.index()] < timeout);
         let (count, n) = (heard().count(), self.view.n());
         let is_lost = !self.is_enough(heard().collect());
         if is_lost {

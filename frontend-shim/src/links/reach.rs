@@ -33,11 +33,11 @@ pub(crate) struct ConsenterProber<'a> {
 impl ConsenterProber<'_> {
     /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
-        let coming = self.coming(next)?;
-        let sightings = self.probe_all_consenters(next).await;
+        let next_group = self.next_group(next)?;
+        let probes = self.probe_all_consenters(next).await;
         match self.group.is_of(next) {
-            true => reach::check_relink(coming.view(), &sightings),
-            false => reach::check_move(coming.view(), Voters::NONE, &sightings),
+            true => reach::check_relink(next_group.view(), &probes),
+            false => reach::check_move(next_group.view(), Voters::NONE, &probes),
         }
     }
 
@@ -46,11 +46,11 @@ impl ConsenterProber<'_> {
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
-        let coming = self.coming(next)?;
-        let (view, sightings) = (coming.view(), self.probe_all_consenters(next).await);
-        reach::check_move(view, founders(current, next), &sightings)?;
-        let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
-        let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
+        let next_group = self.next_group(next)?;
+        let (view, probes) = (next_group.view(), self.probe_all_consenters(next).await);
+        reach::check_move(view, founders(current, next), &probes)?;
+        let asking = probes.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &next_group, next));
+        let (replies, connections): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
         let census = Census { view, replies: &replies };
         if census.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
             let channel = next.channel_id();
@@ -64,11 +64,11 @@ impl ConsenterProber<'_> {
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
-        let outcomes = sightings.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
-        trial::propose(lines, outcomes.collect(), &coming, next, known, &proposal).await
+        let outcomes = probes.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
+        trial::propose(connections, outcomes.collect(), &next_group, next, known, &proposal).await
     }
 
-    fn coming(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
+    fn next_group(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
         self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
@@ -83,7 +83,7 @@ impl ConsenterProber<'_> {
         &self,
         consenter: &Consenter,
         seen: ConsenterProbe,
-        coming: &OrderingGroup,
+        next_group: &OrderingGroup,
         next: &ChannelConfig,
     ) -> (Reply, Option<TrialConnection>) {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
@@ -95,7 +95,7 @@ impl ConsenterProber<'_> {
             }
             _ => return (Reply::None, None),
         };
-        trial::inquire(route, coming, next.channel_id()).await
+        trial::inquire(route, next_group, next.channel_id()).await
     }
 
     async fn probe_all_consenters<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, ConsenterProbe)> {
@@ -141,7 +141,7 @@ impl ConsenterProber<'_> {
         let settled = async {
             while is_pending() {
                 node.signal_up();
-                sleep(LOOK_AGAIN_AFTER).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         drop(timeout(ANSWER_TIMEOUT, settled).await);
@@ -168,4 +168,4 @@ impl ConsenterProber<'_> {
     }
 }
 
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

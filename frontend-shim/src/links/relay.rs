@@ -37,11 +37,11 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::order::{Order, SubmitError};
-use crate::links::chains::SequenceBases;
 use crate::links::digests::RequestDigests;
 use crate::links::hand_off::HandOff;
 use crate::links::node_handle::NodeHandle;
 use crate::links::sealing::{Entry, Ready, Sealer};
+use crate::links::sequence_bases::SequenceBases;
 
 /// The entry to the relay, the task that sends envelopes to the nodes. It charges each envelope to the byte quota for
 /// unacknowledged envelopes, and queues it.
@@ -60,7 +60,7 @@ pub(crate) struct Relay {
 pub(crate) struct Queue {
     waiting: mpsc::UnboundedSender<Vec<Waiting>>,
     counters: Arc<RelayCounters>,
-    chains: Arc<SequenceBases>,
+    sequence_bases: Arc<SequenceBases>,
     digests: RequestDigests,
     hand_off: HandOff,
 }
@@ -151,7 +151,7 @@ pub(crate) fn relay(
         queue: Queue {
             waiting: waiting_sender,
             counters: counters.clone(),
-            chains: Arc::default(),
+            sequence_bases: Arc::default(),
             digests: digests.clone(),
             hand_off: hand_off.clone(),
         },
@@ -227,7 +227,7 @@ impl Waiter {
         true
     }
 
-    fn turn_away(self, error: SubmitError) {
+    fn refuse(self, error: SubmitError) {
         if let Some(done) = self.done {
             drop(done.send(Err(error)));
         }
@@ -245,8 +245,8 @@ impl Queue {
         &self.counters
     }
 
-    pub(crate) const fn chains(&self) -> &Arc<SequenceBases> {
-        &self.chains
+    pub(crate) const fn sequence_bases(&self) -> &Arc<SequenceBases> {
+        &self.sequence_bases
     }
 
     pub(crate) const fn digests(&self) -> &RequestDigests {
@@ -259,13 +259,13 @@ impl Queue {
 
     /// A queue that no task drains, and its receiving end, for tests.
     #[cfg(test)]
-    pub(crate) fn apart() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
+    pub(crate) fn without_relay() -> (Self, mpsc::UnboundedReceiver<Vec<Waiting>>) {
         let (waiting, receiver) = mpsc::unbounded_channel();
         (
             Self {
                 waiting,
                 counters: Arc::default(),
-                chains: Arc::default(),
+                sequence_bases: Arc::default(),
                 digests: RequestDigests::default(),
                 hand_off: HandOff::default(),
             },
@@ -368,7 +368,7 @@ impl RelayTask {
         let mut arrived = Vec::new();
         let mut events = Vec::new();
         loop {
-            let timers = [self.table.deadline(), self.lanes.deadline(), self.renumbering(Instant::now())];
+            let timers = [self.table.deadline(), self.lanes.deadline(), self.next_session_at(Instant::now())];
             let deadline = timers.into_iter().flatten().min();
             tokio::select! {
                 () = stop.cancelled() => return,
@@ -391,7 +391,7 @@ impl RelayTask {
                 () = sleep_until(deadline), if deadline.is_some() => self.table.on_wake(Instant::now()),
             }
             let now = Instant::now();
-            if self.renumbering(now).is_some_and(|due| due <= now) {
+            if self.next_session_at(now).is_some_and(|due| due <= now) {
                 while let Some(sealed) = self.sealing.next().await {
                     let Ok(ready) = sealed else { return };
                     self.send(ready);
@@ -407,7 +407,7 @@ impl RelayTask {
 
     /// The earliest time at which the frontend may begin a new request session. That gives new sequence numbers to the
     /// requests that are still unacknowledged.
-    fn renumbering(&self, now: Instant) -> Option<Instant> {
+    fn next_session_at(&self, now: Instant) -> Option<Instant> {
         self.sessions.due().into_iter().chain(self.table.gives_up_at(Waiter::deadline, now)).min()
     }
 
@@ -502,10 +502,10 @@ impl RelayTask {
     fn turn_away(&mut self) {
         for Waiting { entry, waiter, .. } in self.lanes.turn_away() {
             if self.blocked.load().contains(&entry.channel) {
-                waiter.turn_away(SubmitError::NotOpen);
+                waiter.refuse(SubmitError::NotOpen);
             } else {
                 self.counters.overloaded.fetch_add(1, Ordering::Relaxed);
-                waiter.turn_away(SubmitError::Overloaded);
+                waiter.refuse(SubmitError::Overloaded);
             }
         }
     }

@@ -20,10 +20,10 @@ use frontend_client::misbehaviour::Misbehaviour;
 use mod_smart::{ReplicaId, Voters};
 
 use crate::channels::{Channel, Outage};
-use crate::links::chains::SequenceBases;
 use crate::links::frame::{CHANNELS_MAX, Opened};
 use crate::links::inbox::Inbox;
 use crate::links::node_handle::NodeHandle;
+use crate::links::sequence_bases::SequenceBases;
 
 /// The channels that a frontend is subscribed to, and what each node has reported about them.
 #[derive(Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Subscriptions {
     group: Arc<OrderingGroup>,
     /// The offsets that tell each channel's requests from those of an earlier channel of the same name. They are
     /// updated from the nodes' reports. `None` inside a node, whose own replica supplies them.
-    chains: Option<Arc<SequenceBases>>,
+    sequence_bases: Option<Arc<SequenceBases>>,
     state: Mutex<State>,
 }
 
@@ -62,7 +62,7 @@ impl State {
 }
 
 impl Subscriptions {
-    pub(crate) fn new(group: Arc<OrderingGroup>, chains: Option<Arc<SequenceBases>>) -> Self {
+    pub(crate) fn new(group: Arc<OrderingGroup>, sequence_bases: Option<Arc<SequenceBases>>) -> Self {
         let n = group.view().n();
         let (opened, levels, reports) = (vec![BTreeMap::new(); n], vec![Level::FIRST; n], vec![None; n]);
         let state = State {
@@ -74,7 +74,7 @@ impl Subscriptions {
             reports,
             tips: vec![BTreeMap::new(); n],
         };
-        Self { group, chains, state: Mutex::new(state) }
+        Self { group, sequence_bases, state: Mutex::new(state) }
     }
 
     /// Subscribes to a channel at every connected node; the other nodes follow when their sessions begin. Returns false
@@ -200,12 +200,12 @@ impl Subscriptions {
                 channel.note_reported_signer(consenter, &report.signer);
             }
         }
-        if let Some(chains) = &self.chains {
+        if let Some(sequence_bases) = &self.sequence_bases {
             let has_it = |node: ReplicaId| state.has_opened(node, inbox);
             let bases = reports().filter_map(|(node, report)| Some((node, *report.bases.get(id)?)));
             let bases =
                 bases.filter(|(_, (genesis, _))| *genesis == inbox.genesis()).map(|(node, (_, base))| (node, base));
-            chains.raise_base(id, view.highest_believable(bases).unwrap_or(0));
+            sequence_bases.raise_base(id, view.highest_believable(bases).unwrap_or(0));
             // Until the channel has been open, ignore the nodes that lack it: they count as neither serving nor
             // refusing it.
             let counted = reports().filter(|(node, _)| has_it(*node) || state.were_open.contains(id));

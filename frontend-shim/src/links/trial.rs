@@ -41,14 +41,14 @@ pub struct TrialConnection {
 pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelId) -> (Reply, Option<TrialConnection>) {
     let inquiry = Inquiry { group: group.id(), members: group.plain_id(), channel: channel.clone() };
     let asking = async {
-        let mut line = match route {
+        let mut connection = match route {
             Route::Dial(contact, key, identity) => {
                 TrialConnection::over(contact.dial_member(key.as_ref(), identity, ALPN_FRONTEND).await.ok()?)
             }
             Route::Own(connect) => TrialConnection::over(connect()),
         };
-        let standing = Standing::decode(line.exchange(&inquiry.encode()).await?).ok()?;
-        Some((Reply::Standing(standing), Some(line)))
+        let standing = Standing::decode(connection.exchange(&inquiry.encode()).await?).ok()?;
+        Some((Reply::Standing(standing), Some(connection)))
     };
     timeout(ANSWER_TIMEOUT, asking).await.ok().flatten().unwrap_or_default()
 }
@@ -59,7 +59,7 @@ pub async fn inquire(route: Route<'_>, group: &OrderingGroup, channel: &ChannelI
 /// # Errors
 /// Too few members have seen the group decide.
 pub(crate) async fn propose(
-    lines: Vec<Option<TrialConnection>>,
+    connections: Vec<Option<TrialConnection>>,
     mut outcomes: Vec<Option<Outcome>>,
     group: &OrderingGroup,
     next: &ChannelConfig,
@@ -67,11 +67,11 @@ pub(crate) async fn propose(
     proposal: &Proposal,
 ) -> Result<(), Refusal> {
     let payload = &proposal.encode();
-    let try_at = |(at, line): (usize, Option<TrialConnection>)| async move {
-        let answer = timeout(TRIAL_TIME + ANSWER_TIMEOUT, line?.exchange(payload)).await.ok()??;
+    let try_at = |(at, connection): (usize, Option<TrialConnection>)| async move {
+        let answer = timeout(TRIAL_TIME + ANSWER_TIMEOUT, connection?.exchange(payload)).await.ok()??;
         Some((at, Outcome::decode(answer).ok()?))
     };
-    let mut trying: FuturesUnordered<_> = lines.into_iter().enumerate().map(try_at).collect();
+    let mut trying: FuturesUnordered<_> = connections.into_iter().enumerate().map(try_at).collect();
     loop {
         let verdict = check_outcomes(group.view(), next, known, &outcomes, SystemTime::now());
         if verdict.is_ok() {

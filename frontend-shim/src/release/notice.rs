@@ -14,7 +14,7 @@ use mod_smart::Limits;
 use mod_smart::codec::{CodecError, Reader, Writer};
 use replica_host::net::framing::{encode_frame, small_bytes};
 
-use super::VERSION;
+use super::version::VERSION;
 
 /// The frame kind of a [`Notice`].
 pub const RELEASE_NOTICE: u8 = 129;

@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use replica_host::disk::{DirDisk, Disk as _};
 use serde::{Deserialize, Serialize};
 
-use super::VERSION;
+use super::version::VERSION;
 
 /// The record, in `release.toml`, of the newest release that has used a data folder.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
 use hyperlocal::{UnixConnector, Uri};
 
-use crate::status::StatusReport;
+use crate::status::report::StatusReport;
 
 /// Asks the process that listens on the Unix socket `path` for its report.
 pub async fn fetch(path: &Path) -> Result<StatusReport, FetchError> {

@@ -16,33 +16,14 @@ use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use futures::future::BoxFuture;
-use nix::unistd::geteuid;
-use tokio::net::{UnixListener, UnixStream};
+use tokio::net::UnixListener;
 
-use crate::audit::Caller;
-use crate::status::{NoReport, Reporter, StatusReport};
+use crate::audit::{Caller, PeerUser};
+use crate::status::report::StatusReport;
+use crate::status::reporter::{NoReport, Reporter};
 
 /// A function that builds a fresh status report. The server calls it for every request.
 pub type MakeReport = Arc<dyn Fn() -> StatusReport + Send + Sync>;
-
-/// The user at the other end of a connection to the status socket. Handlers find it among the extensions of a request.
-#[derive(Clone, Copy, Debug)]
-pub struct PeerUser(
-    /// The user's id, if the operating system reports it.
-    pub Option<u32>,
-);
-
-impl PeerUser {
-    fn of(stream: &UnixStream) -> Self {
-        Self(stream.peer_cred().ok().map(|credentials| credentials.uid()))
-    }
-
-    /// Whether the user at the other end of the socket is root, or the user that runs this process.
-    #[must_use]
-    pub fn is_owner_or_root(self) -> bool {
-        self.0.is_some_and(|user| user == 0 || user == geteuid().as_raw())
-    }
-}
 
 /// Answers status requests on `listener` until it fails. Ends when its task is dropped.
 pub async fn serve(listener: UnixListener, report: MakeReport) -> io::Result<()> {

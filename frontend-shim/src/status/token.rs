@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::identity::token::TokenKey;
-use crate::status::StatusReport;
+use crate::status::report::StatusReport;
 
 /// The section `token` of the status report. It is absent if the signing key is in a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

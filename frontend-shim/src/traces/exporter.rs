@@ -12,7 +12,8 @@ use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::collector::Client;
-use super::{Tracer, spans};
+use super::spans;
+use super::tracer::Tracer;
 
 /// Ends the exporter when it is dropped, and waits a moment for the last traces to leave.
 #[derive(Debug)]

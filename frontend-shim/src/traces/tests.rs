@@ -1,11 +1,18 @@
 //! Headers, settings, the table and its bounds. `integration/tests/processes/traces/` has the whole path.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use fabric_proto::ChannelId;
+use fabric_proto::common::Status;
+use hyper::HeaderMap;
 use hyper::header::HeaderValue;
+use opentelemetry_sdk::trace::Sampler;
 use proptest::prelude::*;
 
+use super::context::Parent;
 use super::table::{BLOCK_WAIT_MAX, BLOCKS_MAX, ENVELOPES_MAX, READER_WAIT_MAX};
+use super::trace::SPANS_MAX;
+use super::tracer::TRACES_MAX;
 use super::*;
 
 const VALID: &str = "00-0123456789abcdef00000000000000ff-00000000000000aa-01";

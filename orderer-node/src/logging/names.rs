@@ -58,6 +58,7 @@ pub const LOGGERS: &[(&str, &str)] = &[
     ("frontend_shim::api::service", "comm.grpc.server"),
     ("frontend_shim::api::tls_clients", "comm.tls"),
     ("frontend_shim::channels", "orderer.common.multichannel"),
+    ("frontend_shim::channels::channel", "orderer.common.multichannel"),
     ("frontend_shim::identity::local_msp", "msp"),
     ("frontend_shim::links", "orderer.consensus.bft"),
     ("mod_smart", "orderer.consensus.bft"),

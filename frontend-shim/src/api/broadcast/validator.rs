@@ -69,15 +69,16 @@ pub(super) struct Verdict {
     pub(super) digest: Option<EnvelopeDigest>,
 }
 
-impl From<ValidationResult> for Verdict {
-    fn from(validation: ValidationResult) -> Self {
-        Self { validation, entry: None, digest: None }
+impl Verdict {
+    /// The result for an envelope that was found in the cache of validated envelopes.
+    pub(super) fn cached(validation: ValidationResult, digest: EnvelopeDigest) -> Self {
+        Self { validation, entry: None, digest: Some(digest) }
     }
 }
 
-impl From<(ValidationResult, EnvelopeDigest)> for Verdict {
-    fn from((validation, digest): (ValidationResult, EnvelopeDigest)) -> Self {
-        Self { validation, entry: None, digest: Some(digest) }
+impl From<ValidationResult> for Verdict {
+    fn from(validation: ValidationResult) -> Self {
+        Self { validation, entry: None, digest: None }
     }
 }
 
@@ -91,7 +92,9 @@ impl Validator {
         // type is known, and `finish` validates it again in the thread pool for updates.
         let mut results = self.validate_with(new.collect(), None).into_iter();
         let finish = |(job, copy): (Job, Option<(ValidationResult, EnvelopeDigest)>)| match copy {
-            Some((validation, digest)) => Some(Validation::Done((self.logged(validation, &job), digest).into())),
+            Some((validation, digest)) => {
+                Some(Validation::Done(Verdict::cached(self.logged(validation, &job), digest)))
+            }
             None => results.next().map(|result| self.finish(result, job)),
         };
         jobs.into_iter().zip(copies).filter_map(finish).collect()
@@ -135,17 +138,17 @@ impl Validator {
         };
         let mut entry = Entry::new(EventSource::Broadcast, "update");
         entry.channel = Some(Text::name(envelope.channel_id()));
-        let mut scrutiny = SignatureScope::Brief;
+        let mut scope = SignatureScope::Brief;
         match result.verdict.as_ref().map(|admitted| &admitted.what) {
             Ok(Admissible::Update(wrapped)) => {
                 entry.changes = Some(Text::prose(&wrapped.changes));
-                scrutiny = SignatureScope::Full;
+                scope = SignatureScope::Full;
             }
             Ok(Admissible::UpdateInForce) => entry.changes = Some(Text::prose("nothing: it is in force already")),
             Ok(Admissible::Ordinary(_)) | Err(_) => {}
         }
         let config = result.channel.as_ref().map(|channel| channel.config());
-        entry.update = Some(Update::examine(config.as_deref(), &envelope, scrutiny));
+        entry.update = Some(Update::examine(config.as_deref(), &envelope, scope));
         Verdict { validation: result, entry: Some(Box::new(entry)), digest: None }
     }
 

@@ -37,7 +37,7 @@ impl InFlight {
     }
 
     /// Waits until so few of the stream's bytes are unwritten that it may take the next block.
-    pub async fn settle(&self) {
+    pub async fn wait_for_capacity(&self) {
         while self.bytes.load(Ordering::Acquire) >= DELIVER_BYTES_IN_FLIGHT {
             // No wake-up is lost: `Notify` keeps a notification that comes between the check and the wait.
             self.written.notified().await;

@@ -15,13 +15,21 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::task::AbortOnDropHandle;
 use tracing::{debug, error, warn};
 
-use super::BlockChunking;
 use super::access::Access;
 use super::in_force::{config_block_of, governing_sequence};
 use super::tolerance::OutageTolerance;
-use crate::channels::traffic::CountedRequest;
+use crate::api::counted_request::CountedRequest;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::DELIVER_READS_MAX;
+
+/// Whether a Deliver stream may yield a block's message in several pieces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BlockChunking {
+    /// Every item of the stream is a whole gRPC message.
+    Whole,
+    /// A large block is read and yielded in pieces whenever the blocks that all streams hold take too much memory.
+    PiecesUnderPressure,
+}
 
 /// A block that is ready to be sent.
 pub(super) enum Block {
@@ -124,10 +132,10 @@ impl BlockRange {
             // Wait for the ledger's newest configuration, so that a reader whom a later config block has removed gets
             // no earlier blocks either.
             let height = *self.certified.borrow();
-            if !self.channel.governed().covers_height(height) {
+            if !self.channel.configs_in_force().covers_height(height) {
                 let newest = self.read(height.saturating_sub(1)).await?;
                 self.wait_for_config(&newest).await?;
-                self.channel.governed().on_height(height);
+                self.channel.configs_in_force().on_height(height);
             }
             self.is_current = true;
         }
@@ -213,7 +221,7 @@ impl BlockRange {
             Status::ServiceUnavailable
         };
         let config_block = config_block_of(block).map_err(unusable)?;
-        if self.channel.governed().covers_config_block(config_block) {
+        if self.channel.configs_in_force().covers_config_block(config_block) {
             return Ok(());
         }
         let sequence = if config_block == block.number {
@@ -224,7 +232,7 @@ impl BlockRange {
         let (channel, number) = (Arc::clone(&self.channel), block.number);
         let mut waiting = pin!(self.wait_for_sequence(sequence));
         let in_time = tokio::time::timeout(CONFIG_WARNING_AFTER, waiting.as_mut()).await;
-        if in_time.is_err() && channel.governed().on_late(config_block) {
+        if in_time.is_err() && channel.configs_in_force().on_late(config_block) {
             warn!(
                 "channel {}: readers wait at block {number}, because config sequence {sequence} of block \
                  {config_block} is not in force here yet",
@@ -235,7 +243,7 @@ impl BlockRange {
             Ok(result) => result?,
             Err(_) => waiting.await?,
         }
-        channel.governed().on_config_block(config_block);
+        channel.configs_in_force().on_config_block(config_block);
         Ok(())
     }
 

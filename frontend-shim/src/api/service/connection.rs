@@ -1,7 +1,6 @@
 //! Serves client connections with HTTP/2 (fabric-channel/CONTRACT.md#transport).
 
 use std::future::Future;
-use std::io;
 use std::num::NonZeroU32;
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,20 +12,21 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use replica_host::log::printable::printable;
 use replica_host::net::byte_stream::ByteStream;
-use replica_host::net::{descriptors, tcp};
 use replica_host::stages::Stage;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::Service;
 use super::connections::Connection;
 use super::lenient::Lenient;
 use super::streams::{NewStreams, Streams};
-use super::{Service, TransportLimits};
-use crate::api::allowance::Host;
+use super::transport::TransportLimits;
+use crate::api::accept::Accept;
 use crate::api::deliver::ClientConnection;
+use crate::api::shared_quota::Host;
 use crate::audit::Caller;
 use crate::limits::{
     CANCELLED_STREAMS_WAITING_MAX, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
@@ -88,10 +88,10 @@ impl Service {
     }
 
     async fn admit_and_drive(&self, io: Box<dyn ByteStream>, client: ClientConnection, shutdown: CancellationToken) {
-        let place = match self.connections.enter(Host::of(&client.address), &shutdown).await {
-            Ok(place) => place,
-            Err(lack) => {
-                let (limit, why) = self.connections.limit(lack);
+        let slot = match self.connections.enter(Host::of(&client.address), &shutdown).await {
+            Ok(slot) => slot,
+            Err(reached) => {
+                let (limit, why) = self.connections.limit(reached);
                 let refused = self.counters.on_connection_refused(limit, format!("of {}: {why}", client.address));
                 if refused.is_power_of_two() {
                     warn!(client = %client.address, refused, "refused a connection: {why}");
@@ -99,7 +99,7 @@ impl Service {
                 return;
             }
         };
-        let ending = &place.connection.ending;
+        let ending = &slot.connection.ending;
         let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
             Some(Ok(Ok(first))) if first.starts_with(&TLS_HANDSHAKE) => self.counters.on_tls_hello(),
@@ -109,7 +109,7 @@ impl Service {
             _ => return,
         }
         self.counters.on_connection_opened();
-        let served = Stage::ClientSocket.follow(self.drive(io, client.clone(), Arc::clone(&place.connection)));
+        let served = Stage::ClientSocket.follow(self.drive(io, client.clone(), Arc::clone(&slot.connection)));
         if let Err(error) = served.await {
             debug!(client = %client.address, %error, "a client's connection broke");
         }
@@ -156,37 +156,6 @@ impl Service {
             // themselves.
             timeout(SHUTDOWN_GRACE, streams.run(connection)).await.unwrap_or(Ok(()))
         }
-    }
-}
-
-/// A TCP or Unix listener that gives each client's address along with its connection, for log lines.
-pub(crate) trait Accept: Sync {
-    type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
-
-    fn accept_client(&self) -> impl Future<Output = io::Result<(Self::Io, String)>> + Send;
-
-    fn caller(_io: &Self::Io, address: &str) -> Caller {
-        Caller::at(address)
-    }
-}
-
-impl Accept for TcpListener {
-    type Io = TcpStream;
-
-    async fn accept_client(&self) -> io::Result<(TcpStream, String)> {
-        tcp::accept(self).await.map(|(stream, address)| (stream, address.to_string()))
-    }
-}
-
-impl Accept for UnixListener {
-    type Io = UnixStream;
-
-    async fn accept_client(&self) -> io::Result<(UnixStream, String)> {
-        Ok((descriptors::admit(self.accept().await)?.0, "unix socket".to_owned()))
-    }
-
-    fn caller(io: &UnixStream, _: &str) -> Caller {
-        Caller::of_unix(io)
     }
 }
 

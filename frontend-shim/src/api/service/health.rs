@@ -35,22 +35,22 @@ pub(super) fn list(requests: impl Requests) -> impl Stream<Item = Result<Bytes, 
 }
 
 /// Answers `Watch`. The status never changes, so after one message the stream stays silent until its client or its
-/// connection leaves. Until then it holds a permit of `places`, which bounds the watches of one connection.
+/// connection leaves. Until then it holds a permit of `slots`, which bounds the watches of one connection.
 pub(super) fn watch(
     requests: impl Requests,
-    places: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
 ) -> impl Stream<Item = Result<Bytes, Status>> + Send {
-    let place = places.try_acquire_owned();
-    let has_place = place.is_ok();
+    let slot = slots.try_acquire_owned();
+    let has_slot = slot.is_ok();
     let status = stream::once(async move {
-        if !has_place {
+        if !has_slot {
             let text = format!("a connection may watch the health {HEALTH_WATCHERS_PER_CONNECTION_MAX} times at once");
             return Err(Status::resource_exhausted(text));
         }
         Ok(answer(if names_known_service(requests).await? { SERVING } else { SERVICE_UNKNOWN }))
     });
     status.chain(stream::once(async move {
-        let _place = place;
+        let _slot = slot;
         std::future::pending().await
     }))
 }

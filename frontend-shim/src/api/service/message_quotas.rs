@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::api::allowance::{Host, LimitReached, Share, SharedQuota};
 use crate::api::received::Authorisation;
+use crate::api::shared_quota::{Host, LimitReached, Share, SharedQuota};
 use crate::limits::{
     CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
     MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX,
@@ -81,7 +81,7 @@ struct Part {
 
 /// The message stalled, and its bytes were dropped.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct GivenUp;
+pub(super) struct Stalled;
 
 impl Default for MessageQuotas {
     fn default() -> Self {
@@ -110,11 +110,11 @@ impl MessageQuotas {
     /// Takes quota for a message of `length` bytes, dropping stalled messages if necessary. `None` if there is not
     /// enough.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
-        let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
+        let quota = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
-        let taken = allowance.take(host, amount).or_else(|lack| {
-            self.make_space(allowance, lack);
-            allowance.take(host, amount)
+        let taken = quota.take(host, amount).or_else(|reached| {
+            self.make_space(quota, reached);
+            quota.take(host, amount)
         });
         taken.ok()
     }
@@ -132,7 +132,7 @@ impl MessageQuotas {
             return None;
         }
         let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
-        Some([sender.waiting.take(Host::Here, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
+        Some([sender.waiting.take(Host::Local, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
     }
 
     /// Allocates the buffer of a message that arrives in pieces, and registers it for the search for stalled messages.
@@ -155,7 +155,7 @@ impl MessageQuotas {
     }
 
     /// Frees memory by dropping the stalled messages that count towards the limit that was reached.
-    fn make_space(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) {
+    fn make_space(&self, quota: &Arc<SharedQuota>, reached: LimitReached) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < STALL_SEARCH_INTERVAL.min(self.timeouts.under_pressure) {
             return;
@@ -163,7 +163,7 @@ impl MessageQuotas {
         unfinished.searched = Instant::now();
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             message.part().take_if(|part| {
-                part.share.is_blocking(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
+                part.share.is_blocking(quota, reached) && part.step.0.elapsed() >= self.timeouts.under_pressure
             });
         }
     }
@@ -177,9 +177,9 @@ impl MessageQuotas {
 impl Unfinished {
     /// Moves the message's next bytes out of `arrived`. Returns the message with its share of the memory quota once it
     /// is complete.
-    pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
+    pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, Stalled> {
         let mut guard = self.part();
-        let part = guard.as_mut().ok_or(GivenUp)?;
+        let part = guard.as_mut().ok_or(Stalled)?;
         let missing = self.length - part.bytes.len();
         part.bytes.put(arrived.split_to(missing.min(arrived.len())));
         let len = part.bytes.len();
@@ -267,8 +267,8 @@ mod tests {
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
         assert!(begin(&quotas, 4).is_some());
-        assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), GivenUp);
-        assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
+        assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), Stalled);
+        assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), Stalled, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
         assert!(quotas.time_left(&going).is_some());
         let_pass(&quotas, TIMEOUTS.usual);

@@ -15,9 +15,9 @@ use hyper::body::{Body, Incoming};
 use tokio::time::{Instant, Sleep, sleep_until};
 use tonic::Status;
 
-use super::message_quotas::{GivenUp, MessageQuotas, Sender, Unfinished};
-use crate::api::allowance::Share;
+use super::message_quotas::{MessageQuotas, Sender, Stalled, Unfinished};
 use crate::api::received::Received;
+use crate::api::shared_quota::Share;
 use crate::channels::Channels;
 use crate::limits::{ENVELOPE_BYTES_MIN, ENVELOPE_OVERHEAD_BYTES};
 
@@ -39,17 +39,17 @@ pub(super) struct Bounds {
     /// The transport's limit. A longer message ends the stream, as at Fabric's server.
     pub bytes_max: usize,
     /// The service's limit. A longer message is discarded, and the stream goes on.
-    pub useful: UsefulLength,
+    pub accepted: AcceptedLength,
 }
 
 /// The longest message that a service could accept.
-pub(super) enum UsefulLength {
+pub(super) enum AcceptedLength {
     UpTo(usize),
     /// The length of the largest envelope that one of these channels allows.
     Envelope(Channels),
 }
 
-impl UsefulLength {
+impl AcceptedLength {
     /// If a message of `bytes` is longer than its service could accept, returns the limit to name in the refusal.
     fn exceeded_by(&self, bytes: usize) -> Option<usize> {
         let (counted, beside) = match self {
@@ -73,7 +73,7 @@ enum Next {
     /// quotas for waiting messages.
     Waiting {
         length: usize,
-        _place: Option<[Share; 2]>,
+        _slot: Option<[Share; 2]>,
     },
     Unfinished(Arc<Unfinished>),
     Discarding {
@@ -126,12 +126,12 @@ where
                         return Ok(Err(Lacking::Bytes));
                     }
                     let length = self.bounds.announced(*head)?;
-                    self.next = match self.bounds.useful.exceeded_by(length) {
+                    self.next = match self.bounds.accepted.exceeded_by(length) {
                         Some(bytes_max) => Next::Discarding { left: length, bytes: length, bytes_max },
-                        None => Next::Waiting { length, _place: None },
+                        None => Next::Waiting { length, _slot: None },
                     };
                 }
-                Next::Waiting { length, _place: place } => {
+                Next::Waiting { length, _slot: slot } => {
                     let length = *length;
                     let (host, is_whole) = (self.sender.host, self.arrived.len() >= length);
                     let share = if is_whole {
@@ -140,10 +140,10 @@ where
                         self.quotas.take(host, length)
                     };
                     let Some(share) = share else {
-                        if place.is_none() {
-                            *place = self.quotas.take_waiting_quota(&self.sender, length);
+                        if slot.is_none() {
+                            *slot = self.quotas.take_waiting_quota(&self.sender, length);
                             let full = || Status::unavailable("too many messages are in flight");
-                            place.as_ref().ok_or_else(full)?;
+                            slot.as_ref().ok_or_else(full)?;
                         }
                         return Ok(Err(Lacking::Quota));
                     };
@@ -159,7 +159,7 @@ where
                         return Ok(Ok(self.finish(Received::Whole(message, share.into()))));
                     }
                     Ok(None) => return Ok(Err(Lacking::Bytes)),
-                    Err(GivenUp) => return Err(given_up()),
+                    Err(Stalled) => return Err(stalled()),
                 },
                 Next::Discarding { left, bytes, bytes_max } => {
                     let count = self.arrived.len().min(*left);
@@ -205,7 +205,7 @@ where
                 Poll::Ready(None) => return Poll::Ready(Ok(None)),
                 Poll::Pending => {
                     let Next::Unfinished(message) = &self.next else { return Poll::Pending };
-                    let left = self.quotas.time_left(message).ok_or_else(given_up)?;
+                    let left = self.quotas.time_left(message).ok_or_else(stalled)?;
                     ready!(self.poll_timer(cx, left));
                 }
             }
@@ -259,7 +259,7 @@ impl Bounds {
     }
 }
 
-fn given_up() -> Status {
+fn stalled() -> Status {
     Status::deadline_exceeded("the rest of the message did not come")
 }
 
@@ -280,17 +280,17 @@ mod tests {
     use tonic::Code;
 
     use super::*;
-    use crate::api::allowance::Host;
     use crate::api::grpc_frame::frame;
+    use crate::api::shared_quota::Host;
 
     /// Reads a body that arrives in pieces of this length. Returns its messages, the lengths of discarded ones, and at
     /// most one error.
     async fn read(body: &[u8], piece: usize) -> Vec<Result<Result<Bytes, usize>, Code>> {
         let pieces: Vec<_> =
             body.chunks(piece).map(|piece| Ok::<_, Infallible>(Frame::data(Bytes::copy_from_slice(piece)))).collect();
-        let bounds = Bounds { bytes_max: 150_000, useful: UsefulLength::UpTo(100_000) };
+        let bounds = Bounds { bytes_max: 150_000, accepted: AcceptedLength::UpTo(100_000) };
         let messages =
-            Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Sender::at(Host::Here), Arc::default());
+            Messages::new(StreamBody::new(stream::iter(pieces)), bounds, Sender::at(Host::Local), Arc::default());
         let read = messages.map(|message| match message {
             Ok(Received::Whole(bytes, _)) => {
                 assert!(bytes.is_empty() || bytes.is_unique(), "it keeps nothing but itself");

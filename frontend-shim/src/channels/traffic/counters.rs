@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use fabric_proto::common::Status;
 use serde::{Deserialize, Serialize};
 
+use super::calls::{CallCounts, CallSnapshot, Method};
+use super::per_channel::{BROADCAST_STATUSES, ChannelTraffic};
 use super::pools::{Pool, PoolCounts, PoolSnapshot};
-use super::{
-    BROADCAST_STATUSES, CallCounts, CallSnapshot, ChannelTraffic, Method, TrafficSnapshot, UNKNOWN, add_one, load,
-};
-use crate::channels::Channels;
+use super::relaxed::{add_one, load};
 
 /// The counters of client connections, streams and answers. All reported counts only grow, except for the bytes in
 /// flight.
@@ -170,17 +169,6 @@ impl Counters {
     #[must_use]
     pub fn pools(&self) -> Vec<PoolSnapshot> {
         Pool::ALL.into_iter().map(|pool| self.pool(pool).snapshot(pool)).collect()
-    }
-
-    /// The counts of every channel in the order of their names, followed by those for unknown channels.
-    #[must_use]
-    pub fn traffic(&self, channels: &Channels) -> Vec<TrafficSnapshot> {
-        let channels = channels.list();
-        let known = channels.iter().map(|channel| channel.traffic().snapshot(channel.id().as_str()));
-        // Rename the label for unknown channels if a channel is called "unknown". No two Prometheus series may have the
-        // same labels. `UNKNOWN` is safe, because no channel has capitals in its name.
-        let is_taken = channels.iter().any(|channel| channel.id().as_str() == UNKNOWN);
-        known.chain([self.unknown.snapshot(if is_taken { "UNKNOWN" } else { UNKNOWN })]).collect()
     }
 
     /// A snapshot of the counters, for the status report.

@@ -3,7 +3,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::{Method, add_one, load};
+use super::calls::Method;
+use super::relaxed::{add_one, load};
 
 /// A kind of stream with a limit of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

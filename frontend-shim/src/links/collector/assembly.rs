@@ -9,7 +9,7 @@ use fabric_proto::metadata::block_metadata;
 use frontend_client::tally::Certified;
 use prost::Message as _;
 
-use super::CollectorError;
+use super::error::CollectorError;
 
 pub(super) fn check_body(body: &Bytes, expected: &[u8; 32]) -> Result<BlockData, String> {
     let data = read_body(body)?;

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Host {
     /// A client on a Unix socket, or on another transport without an IP address.
-    Here,
+    Local,
     At(IpAddr),
 }
 
@@ -23,7 +23,7 @@ impl Host {
         match address.parse::<SocketAddr>().map(|address| address.ip().to_canonical()) {
             Ok(IpAddr::V6(ip)) => Self::At(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
             Ok(ip) => Self::At(ip),
-            Err(_) => Self::Here,
+            Err(_) => Self::Local,
         }
     }
 }
@@ -43,7 +43,7 @@ struct Taken {
 /// An amount that one host holds of a shared quota. Dropping it releases the amount.
 #[derive(Debug)]
 pub(crate) struct Share {
-    allowance: Arc<SharedQuota>,
+    quota: Arc<SharedQuota>,
     host: Host,
     amount: usize,
 }
@@ -72,13 +72,13 @@ impl SharedQuota {
         }
         taken.total += amount;
         taken.by_host.insert(host, of_host + amount);
-        Ok(Share { allowance: Arc::clone(self), host, amount })
+        Ok(Share { quota: Arc::clone(self), host, amount })
     }
 
     /// The size of the limit that was reached: the whole quota, or half of it for a host with an IP address.
-    pub(crate) const fn bound(&self, lack: LimitReached) -> usize {
-        match lack {
-            LimitReached::OfAll | LimitReached::OfHost(Host::Here) => self.total_max,
+    pub(crate) const fn bound(&self, reached: LimitReached) -> usize {
+        match reached {
+            LimitReached::OfAll | LimitReached::OfHost(Host::Local) => self.total_max,
             LimitReached::OfHost(Host::At(_)) => self.total_max.div_ceil(2),
         }
     }
@@ -90,10 +90,10 @@ impl SharedQuota {
 }
 
 impl Share {
-    /// Whether this share was taken from the quota `allowance` and counts towards the limit that was reached, so that
+    /// Whether this share was taken from the quota `quota` and counts towards the limit that was reached, so that
     /// releasing it would help.
-    pub(crate) fn is_blocking(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) -> bool {
-        Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
+    pub(crate) fn is_blocking(&self, quota: &Arc<SharedQuota>, reached: LimitReached) -> bool {
+        Arc::ptr_eq(&self.quota, quota) && reached.concerns(self.host)
     }
 }
 
@@ -106,7 +106,7 @@ impl LimitReached {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut taken = self.allowance.lock();
+        let mut taken = self.quota.lock();
         taken.total -= self.amount;
         let of_host = taken.by_host.get(&self.host).map_or(0, |of_host| of_host - self.amount);
         if of_host == 0 {
@@ -124,17 +124,17 @@ mod tests {
 
     #[test]
     fn no_host_takes_all_and_what_is_given_back_can_be_had_again() {
-        let allowance = SharedQuota::new(12);
+        let quota = SharedQuota::new(12);
         let (one, other) = (Host::of("10.0.0.1:1000"), Host::of("10.0.0.2:1000"));
-        let held = [allowance.take(one, 4).unwrap(), allowance.take(Host::of("10.0.0.1:2000"), 2).unwrap()];
-        assert_eq!(allowance.take(one, 1).unwrap_err(), LimitReached::OfHost(one));
-        let rest = allowance.take(other, 5).unwrap();
-        assert_eq!(allowance.take(Host::Here, 2).unwrap_err(), LimitReached::OfAll);
+        let held = [quota.take(one, 4).unwrap(), quota.take(Host::of("10.0.0.1:2000"), 2).unwrap()];
+        assert_eq!(quota.take(one, 1).unwrap_err(), LimitReached::OfHost(one));
+        let rest = quota.take(other, 5).unwrap();
+        assert_eq!(quota.take(Host::Local, 2).unwrap_err(), LimitReached::OfAll);
         drop(held);
-        assert!(allowance.take(one, 6).is_ok());
+        assert!(quota.take(one, 6).is_ok());
         drop(rest);
-        assert!(allowance.take(Host::Here, 12).is_ok(), "this machine has no bound of its own");
-        assert!(allowance.lock().by_host.is_empty() && allowance.lock().total == 0);
+        assert!(quota.take(Host::Local, 12).is_ok(), "this machine has no bound of its own");
+        assert!(quota.lock().by_host.is_empty() && quota.lock().total == 0);
     }
 
     #[test]
@@ -142,6 +142,6 @@ mod tests {
         assert_eq!(Host::of("[2001:db8::1]:1"), Host::of("[2001:db8::ffff:2]:2"));
         assert_ne!(Host::of("[2001:db8::1]:1"), Host::of("[2001:db8:0:1::1]:1"));
         assert_eq!(Host::of("[::ffff:10.0.0.1]:1"), Host::of("10.0.0.1:2"));
-        assert_eq!(Host::of("unix socket"), Host::Here);
+        assert_eq!(Host::of("unix socket"), Host::Local);
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct SequenceBases {
 impl SequenceBases {
     /// Adds the channel's offset to the envelope's config sequence. A request must carry that sum, so that the nodes do
     /// not take it for one of an earlier channel of the same name.
-    pub(crate) fn name(&self, channel: &ChannelId, mut order: Order) -> Order {
+    pub(crate) fn add_base(&self, channel: &ChannelId, mut order: Order) -> Order {
         let (Order::Envelope { sequence, .. } | Order::Config { sequence, .. }) = &mut order;
         *sequence = sequence.saturating_add(self.base(channel));
         order
