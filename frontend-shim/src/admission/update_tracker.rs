@@ -1,8 +1,8 @@
 //! Submits a configuration update, and follows it until its client can be told the outcome.
 //!
 //! A CONFIG envelope applies to exactly one config sequence. If another configuration comes into force first, the nodes
-//! skip the envelope although they have stored it. So SUCCESS waits for the config block. An update that was overtaken is
-//! validated under the new configuration, and then wrapped again or refused
+//! skip the envelope although they have stored it. So SUCCESS waits for the config block. An update that was overtaken
+//! is validated under the new configuration, and then wrapped again or refused
 //! (fabric-channel/CONTRACT.md#validation-at-ordering).
 //!
 //! Nothing is submitted after the answer. A client that is told of an unknown outcome sends its update again, see
@@ -16,15 +16,17 @@ use futures::future::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+use crate::admission::Signer;
 use crate::admission::authentication::Timing;
 use crate::admission::config_update::{WrappedUpdate, wrap_update_at};
 use crate::admission::order::{Submission, Submit, SubmitError};
-use crate::admission::{Refusal, Signer, reject_submitted, reject_try_another_orderer, retryable_unless_served};
+use crate::admission::refusal::{Refusal, reject_submitted, reject_try_another_orderer, retryable_unless_served};
 use crate::channels::recent_updates::UpdateDigests;
 use crate::channels::{Channel, ChannelState};
 use crate::limits::{UPDATE_OVERHEAD_BYTES, UPDATES_BYTES_MAX};
 
-/// Submits wrapped updates and tracks them. Clones share the memory quota.
+/// Submits configuration updates and follows each until its outcome is known. Clones share the byte quota for the
+/// updates in progress.
 #[derive(Clone)]
 pub(crate) struct UpdateTracker {
     submit: Arc<dyn Submit>,
@@ -33,7 +35,7 @@ pub(crate) struct UpdateTracker {
 
 /// A submitted update whose client waits for the outcome, with all that is needed to wrap the update again.
 #[derive(Clone)]
-struct Tracked {
+struct TrackedUpdate {
     channel: Arc<Channel>,
     submit: Arc<dyn Submit>,
     signer: Signer,
@@ -41,7 +43,7 @@ struct Tracked {
     update: WrappedUpdate,
 }
 
-/// What has become of an update, now that the configuration that it was wrapped for has been replaced.
+/// What has become of a submitted update, once the configuration that it was validated against has been replaced.
 enum UpdateOutcome {
     /// The config block with this number holds the update.
     InForce(u64),
@@ -58,7 +60,8 @@ impl UpdateTracker {
         Self { submit, quota: Arc::new(Semaphore::new(UPDATES_BYTES_MAX)) }
     }
 
-    /// Submits an update, even if the future is not polled. The future succeeds once a decided block holds the update.
+    /// Submits an update, even if the future is not polled. The future succeeds once a decided config block holds the
+    /// update.
     pub(crate) fn submit(
         &self,
         channel: Arc<Channel>,
@@ -67,14 +70,14 @@ impl UpdateTracker {
         timing: Timing,
         deadline: Instant,
     ) -> BoxFuture<'static, Result<(), Refusal>> {
-        // The update and its CONFIG envelope are both kept, so both are charged. No update exceeds the whole quota:
-        // nothing above 4 MiB is wrapped.
+        // Charge the byte quota for the update and for its CONFIG envelope, because both stay in memory. No update
+        // exceeds the whole quota: admission refuses those above 4 MiB.
         let bytes = update.config.len() + update.update.bytes().len() + UPDATE_OVERHEAD_BYTES;
         let Ok(permit) = self.quota.clone().try_acquire_many_owned(bytes.min(UPDATES_BYTES_MAX) as u32) else {
             let info = "too many config updates are in progress, try again later";
             return Box::pin(std::future::ready(Err(Refusal::new(Status::ServiceUnavailable, info))));
         };
-        let mut tracked = Tracked { channel, submit: self.submit.clone(), signer, timing, update };
+        let mut tracked = TrackedUpdate { channel, submit: self.submit.clone(), signer, timing, update };
         let tracking = tokio::spawn(async move {
             let _permit = permit;
             let block = timeout_at(deadline, tracked.put_in_force()).await.map_err(|_| unknown_outcome())??;
@@ -85,13 +88,14 @@ impl UpdateTracker {
     }
 }
 
-impl Tracked {
+impl TrackedUpdate {
     /// Submits the update, and again whenever another update overtakes it. Returns the number of the config block that
     /// holds the update.
     async fn put_in_force(&mut self) -> Result<u64, Refusal> {
         self.submit_and_wait().await?;
         loop {
-            // Read the state before the ledger, so that the last look at a closed channel sees all its blocks.
+            // Read whether the channel is closed before reading its ledger. If it is closed, the search for the update
+            // then sees all its blocks.
             let is_closed = self.channel.state() == ChannelState::Closed;
             let tracked = self.clone();
             match tokio::task::spawn_blocking(move || tracked.outcome()).await.map_err(|_| unknown_outcome())? {
@@ -120,15 +124,16 @@ impl Tracked {
             () = self.wait_for_change() => return Ok(()),
             Err(error) = self.submit() => error,
         };
-        // The submission may have failed because of a new configuration that reaches this process a moment later.
+        // The submission may have failed because another configuration came into force. Wait a moment for that
+        // configuration to reach this process before reporting the failure.
         timeout(CONFIG_CHANGE_WAIT, self.wait_for_change()).await.map_err(|_| match error {
             SubmitError::TimedOut | SubmitError::Closed => unknown_outcome(),
             error => reject_submitted(&self.channel, error),
         })
     }
 
-    /// Submits the update. An update that changes the consenters first gets a trial, so that a channel moves only to a
-    /// group that can decide.
+    /// Submits the update. If it changes the consenters, they are tested first, so that a channel moves only to a group
+    /// that can reach consensus.
     async fn submit(&self) -> Result<(), SubmitError> {
         let id = self.channel.id();
         if let Some(next) = &self.update.config_to_probe {
@@ -160,7 +165,8 @@ impl Tracked {
         let Some((recent, digests)) = recent.zip(UpdateDigests::of(&self.update.update)) else {
             return UpdateOutcome::Unknown;
         };
-        // Match by the content of the change, because another frontend may have wrapped the same update.
+        // Look for the update in the new config blocks by the content of its change, because another frontend may have
+        // wrapped the same update in another CONFIG envelope.
         if let Some(applied) = recent.iter().find(|it| it.sequence >= first_new && it.is_same_change(&digests)) {
             return UpdateOutcome::InForce(applied.block);
         }

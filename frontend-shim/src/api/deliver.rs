@@ -7,16 +7,17 @@
 //! each block there, and certified -> its configuration in force -> creator expired, Readers again if that changed 403
 //! ```
 //!
-//! A process that knows that it lacks blocks answers 503 in the place of a request's 403 or 404.
+//! A process that knows that it lacks blocks answers 503 instead of 403 or 404, so that the client tries another
+//! orderer.
 //!
 //! Only certified blocks are served. A stream takes the next block when the earlier ones are written to the connection,
 //! so a client that does not read costs one block and delays no other. Later requests are not read while a range is
 //! served, so a client may close its side at once and is still served to the stop block.
 
 mod access;
-mod beyond;
 mod in_flight;
 mod in_force;
+mod peer_heights;
 mod range;
 mod reject;
 mod request;
@@ -34,19 +35,21 @@ use prost::Message;
 
 use self::access::Access;
 use self::in_flight::InFlight;
+pub(crate) use self::range::BlockChunking;
 use self::range::{Block, BlockRange};
 use self::reject::RequestReject;
 pub use self::request::{ClientConnection, TlsBinding};
 use crate::admission::authentication::{Authentication, Clock, Timing};
 use crate::admission::pool::ValidationPool;
+use crate::api::counted_request::{CountedRequest, TrafficTarget};
 use crate::api::grpc_frame::frame;
 use crate::api::received::{Authorisation, Received};
 use crate::api::refusals::{RefusalLog, Refused};
 use crate::api::stream_limits::{PoolSlot, Pools};
 use crate::channels::Channels;
-use crate::channels::traffic::{CountedRequest, Counters, Pool, TrafficTarget};
+use crate::channels::traffic::{Counters, Pool};
 
-/// The parts of the process that a Deliver stream works with. Clones share them.
+/// Serves Deliver streams: checks their requests and sends the blocks. Clones share the channels, counters and limits.
 #[derive(Clone, Debug)]
 pub struct DeliverHandler {
     channels: Channels,
@@ -54,8 +57,8 @@ pub struct DeliverHandler {
     pool: ValidationPool,
     timing: Timing,
     refusals: Arc<RefusalLog>,
-    /// The longest message that may be sent. The transport enforces it, but only this handler knows the channel to name
-    /// in the log.
+    /// The longest gRPC message that may be sent. The transport enforces this limit. The handler has a copy only to log
+    /// which channel has a block that exceeds it.
     pub(super) send_bytes_max: usize,
     pub(super) pools: Pools,
 }
@@ -118,18 +121,18 @@ impl DeliverHandler {
         E: Send,
     {
         self.counters.on_deliver_opened();
-        let session = Session {
+        let state = DeliverStream {
             handler: self.clone(),
             client,
             authorisation,
             chunking,
             requests: Some(requests),
-            place: None,
+            slot: None,
             range: None,
             block: None,
             in_flight: Arc::new(InFlight::new(Arc::clone(&self.counters))),
         };
-        stream::unfold(session, async |mut session| session.next().await.map(|item| (item, session)))
+        stream::unfold(state, async |mut state| state.next().await.map(|item| (item, state)))
     }
 
     async fn begin(&self, request: Received, client: &ClientConnection) -> Result<(BlockRange, PoolSlot), Status> {
@@ -143,7 +146,7 @@ impl DeliverHandler {
     }
 
     /// Runs all checks that precede a request's first block. Returns the range to serve, and the stream's slot under
-    /// the operator's limits.
+    /// the limits in `General.Limits.Concurrency`.
     async fn check(
         &self,
         request: Received,
@@ -169,14 +172,14 @@ impl DeliverHandler {
         };
         access.check(&channel).await.map_err(unless_outdated)?;
         self.counters.on_reader_admitted();
-        let peer = beyond::note(&channel, &seek, access.request(), &client.address, &self.counters);
-        let place = self.pools.enter(match seek.content_type() {
+        let peer = peer_heights::note(&channel, &seek, access.request(), &client.address, &self.counters);
+        let slot = self.pools.enter(match seek.content_type() {
             _ if client.is_consenter_of(&channel) => Pool::Replication,
             SeekContentType::HeaderWithSig => Pool::DeliverHeaders,
             SeekContentType::Block => Pool::DeliverBlocks,
         })?;
         let range = BlockRange::resolve(channel, &seek, tolerance, access, counted, peer);
-        Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, place))
+        Ok((range.map_err(|status| unless_outdated(RequestReject::Position(status)))?, slot))
     }
 
     fn enter_waiting(&self, client: &ClientConnection) -> Option<PoolSlot> {
@@ -185,32 +188,24 @@ impl DeliverHandler {
     }
 }
 
-/// Whether a Deliver stream may yield a block's message in several pieces.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum BlockChunking {
-    /// Every item of the stream is a whole gRPC message.
-    Whole,
-    /// A large block is yielded in pieces while the streams together hold too much memory.
-    PiecesUnderPressure,
-}
-
 /// The state of one Deliver stream.
-struct Session<R> {
+struct DeliverStream<R> {
     handler: DeliverHandler,
     client: ClientConnection,
     authorisation: Authorisation,
     chunking: BlockChunking,
     /// The client's requests. `None` once the stream is to end.
     requests: Option<R>,
-    /// The stream's slot among the streams that wait for a request, or among those that serve its kind of range.
-    place: Option<PoolSlot>,
+    /// The stream's slot under the operator's limits on concurrent streams. Streams that wait for a request, that send
+    /// blocks, that send headers and that serve consenters each have their own limit.
+    slot: Option<PoolSlot>,
     range: Option<BlockRange>,
     /// The unsent part of a block that is being sent in pieces.
     block: Option<BlockPieces>,
     in_flight: Arc<InFlight>,
 }
 
-impl<R> Session<R> {
+impl<R> DeliverStream<R> {
     async fn next<M, E>(&mut self) -> Option<Result<Bytes, E>>
     where
         R: Stream<Item = Result<M, E>> + Unpin,
@@ -218,7 +213,7 @@ impl<R> Session<R> {
     {
         loop {
             if self.block.is_some() {
-                self.in_flight.settle().await;
+                self.in_flight.wait_for_capacity().await;
                 match self.next_piece().await {
                     Ok(Some(piece)) => return Some(Ok(self.in_flight.track(piece, None))),
                     Ok(None) => {}
@@ -233,7 +228,7 @@ impl<R> Session<R> {
                 }
             }
             if let Some(range) = &mut self.range {
-                self.in_flight.settle().await;
+                self.in_flight.wait_for_capacity().await;
                 match range.next(self.chunking, self.handler.send_bytes_max).await {
                     Ok(block) => {
                         self.handler.counters.on_block_sent();
@@ -247,15 +242,15 @@ impl<R> Session<R> {
                 continue;
             }
             let requests = self.requests.as_mut()?;
-            self.place = self.place.take().or_else(|| self.handler.enter_waiting(&self.client));
-            if self.place.is_none() {
+            self.slot = self.slot.take().or_else(|| self.handler.enter_waiting(&self.client));
+            if self.slot.is_none() {
                 return Some(Ok(self.send_status(Status::ServiceUnavailable)));
             }
             match requests.next().await {
                 Some(Ok(request)) => match self.handler.begin(request.into(), &self.client).await {
-                    Ok((range, place)) => {
+                    Ok((range, slot)) => {
                         self.authorisation.on_accepted();
-                        (self.range, self.place) = (Some(range), Some(place));
+                        (self.range, self.slot) = (Some(range), Some(slot));
                     }
                     Err(status) => return Some(Ok(self.send_status(status))),
                 },
@@ -272,16 +267,17 @@ impl<R> Session<R> {
     async fn next_piece(&mut self) -> Result<Option<Bytes>, LedgerError> {
         let Some(mut block) = self.block.take() else { return Ok(None) };
         let read = tokio::task::spawn_blocking(move || block.next_piece().map(|piece| (piece, block))).await;
-        // The blocking task fails only when the tokio runtime is shutting down, or by a panic.
+        // The task that reads the block fails only by a panic, or when the tokio runtime is shutting down.
         let Ok(read) = read else { return Ok(None) };
         let (piece, block) = read?;
         self.block = piece.is_some().then_some(block);
         Ok(piece)
     }
 
-    /// Ends the range, and returns the gRPC message with this status. Any status but SUCCESS ends the stream too.
+    /// Ends the present range of blocks, and returns the gRPC message with this status. Any status but SUCCESS ends the
+    /// stream too.
     fn send_status(&mut self, status: Status) -> Bytes {
-        (self.range, self.place) = (None, None);
+        (self.range, self.slot) = (None, None);
         if status != Status::Success {
             self.requests = None;
         }
@@ -289,7 +285,7 @@ impl<R> Session<R> {
     }
 }
 
-impl<R> Drop for Session<R> {
+impl<R> Drop for DeliverStream<R> {
     fn drop(&mut self) {
         self.handler.counters.on_deliver_closed();
     }

@@ -3,12 +3,11 @@
 //! They are `orderer.AtomicBroadcast` and `grpc.health.v1.Health` (fabric-channel/CONTRACT.md#services,
 //! fabric-channel/CONTRACT.md#transport).
 //!
-//! Requests are taken apart into the bytes of their messages and no further, so an envelope keeps the bytes its
-//! client signed; the memory for all of them is bounded.
-//! Answers are framed here and not by a codec: a codec copies every message into a buffer of its
-//! stream, while a block must leave as the one buffer that all streams share. Connections are served by hyper with
-//! limits of our own: very many streams, windows for large envelopes, no penalty for cancelled streams or frequent
-//! pings.
+//! A request's body is split into messages, which are not decoded here, so an envelope keeps the bytes that its client
+//! signed. The memory for all messages is bounded. Answers are framed here and not by a tonic codec: a codec copies
+//! every message into a buffer of its stream, while a block must leave as the one buffer that all streams share.
+//! Connections are served by hyper with limits of our own: very many streams, flow-control windows that fit large
+//! envelopes, and no penalty for cancelled streams or frequent pings.
 
 mod connection;
 mod connections;
@@ -35,16 +34,15 @@ use hyper::StatusCode;
 use hyper::body::{Frame, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
 use prost::Message as _;
-use replica_host::net::descriptors;
 use replica_host::stages::Stage;
 use tokio::time::timeout;
 use tonic::body::Body;
 
-pub(crate) use self::connection::Accept;
+pub use self::connections::ServiceLimits;
 use self::connections::{Connection, Connections, OpenStream};
 use self::deadline::Deadline;
 use self::message_quotas::MessageQuotas;
-use self::messages::{Bounds, Messages, UsefulLength};
+use self::messages::{AcceptedLength, Bounds, Messages};
 pub use self::transport::TransportLimits;
 use crate::admission::Signer;
 use crate::admission::authentication::{Authentication, Clock};
@@ -59,12 +57,10 @@ pub use crate::api::throttle::{ThrottledAs, Throttling};
 use crate::audit::Caller;
 use crate::channels::Channels;
 use crate::channels::traffic::{CountedCall, Counters, Method, Pool};
-use crate::limits::{
-    CONNECTIONS_MAX, DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX, STREAMS_MAX,
-};
+use crate::limits::{DELIVER_REQUEST_BYTES_MAX, HEALTH_REQUEST_BYTES_MAX, MESSAGE_BYTES_MAX};
 use crate::recorders::Recorders;
 
-/// The gRPC services of a process; clones share everything.
+/// The Broadcast, Deliver and health services of a process. Clones share all state and limits.
 #[derive(Clone)]
 pub struct Service {
     channels: Channels,
@@ -73,40 +69,13 @@ pub struct Service {
     deliver: DeliverHandler,
     counters: Arc<Counters>,
     connections: Arc<Connections>,
-    /// The memory for messages in flight.
+    /// The memory quotas for client messages that are still arriving or wait for validation.
     messages: Arc<MessageQuotas>,
     transport: TransportLimits,
     pools: Pools,
     throttle: Option<Arc<Throttle>>,
     /// The client of the connection that this clone serves, as the audit log names it. `None` without an audit log.
     caller: Option<Arc<Caller>>,
-}
-
-/// How many connections and streams a process serves at a time. The clients of one host get half of each.
-#[derive(Clone, Copy, Debug)]
-pub struct ServiceLimits {
-    /// The most connections of clients.
-    pub connections_max: usize,
-    /// The most streams and calls on all connections together.
-    pub streams_max: usize,
-}
-
-impl Default for ServiceLimits {
-    fn default() -> Self {
-        Self::for_connections(CONNECTIONS_MAX)
-    }
-}
-
-impl ServiceLimits {
-    /// The limits of a process that keeps at most `connections_max` client connections open, and at most half of its
-    /// limit of open files.
-    #[must_use]
-    pub fn for_connections(connections_max: usize) -> Self {
-        let open_max = descriptors::connections(connections_max);
-        // Keep a sixteenth of the connections in reserve, for new clients that wait while an idle connection is
-        // evicted.
-        Self { connections_max: open_max - open_max / 16, streams_max: STREAMS_MAX }
-    }
 }
 
 impl Service {
@@ -173,7 +142,7 @@ impl Service {
         self
     }
 
-    /// Limits the rate of clients that show a certificate. Their connections identify them, see
+    /// Limits the rate of clients that show a certificate. A client is identified by its connection's
     /// [`ClientConnection::throttled_as`].
     #[must_use]
     pub fn throttling(mut self, throttling: Throttling) -> Self {
@@ -189,8 +158,8 @@ impl Service {
         self
     }
 
-    /// Sets the client of the connection that this clone serves. The audit log names that caller for its updates,
-    /// instead of only its address.
+    /// Sets the client of the connection that this clone of the service serves. The audit log describes the sender of a
+    /// config update by this [`Caller`], instead of only by its address.
     #[must_use]
     pub fn called_by(mut self, caller: impl FnOnce() -> Caller) -> Self {
         self.caller = self.recorders.audit.as_ref().map(|_| Arc::new(caller()));
@@ -202,7 +171,7 @@ impl Service {
         let envelopes = futures::stream::iter([Ok::<_, Infallible>(envelope)]);
         let answer = self.broadcast.answer(envelopes).next().await;
         let response = answer.and_then(Result::ok).and_then(|encoded| BroadcastResponse::decode(encoded).ok());
-        // The handler answers every envelope unless the runtime has stopped.
+        // The Broadcast handler answers every envelope, so an answer is missing only if the tokio runtime has stopped.
         response.unwrap_or_else(|| BroadcastResponse {
             status: Status::ServiceUnavailable.into(),
             info: "this node is stopping".to_owned(),
@@ -232,21 +201,21 @@ impl Service {
         }
         let Some(stream) = self.connections.open_stream(Arc::clone(&connection)).await else {
             call.end(tonic::Code::Unavailable);
-            // Count the refusal as a rejection by the stream's pool, so that the alerts that Fabric recommends cover
-            // the process's limit on streams too.
+            // The process has reached its limit on all streams. Count the refusal in the metric for Fabric's limits on
+            // concurrency too, so that the alerts that Fabric recommends fire.
             if let Some(pool) = Pool::first_of(method) {
                 self.counters.pool(pool).on_rejected();
             }
             return Ok(tonic::Status::unavailable("too many streams are open").into_http());
         };
-        let useful = match method {
-            Method::Broadcast => UsefulLength::Envelope(self.channels.clone()),
-            Method::Deliver => UsefulLength::UpTo(DELIVER_REQUEST_BYTES_MAX),
+        let accepted = match method {
+            Method::Broadcast => AcceptedLength::Envelope(self.channels.clone()),
+            Method::Deliver => AcceptedLength::UpTo(DELIVER_REQUEST_BYTES_MAX),
             Method::HealthCheck | Method::HealthList | Method::HealthWatch => {
-                UsefulLength::UpTo(HEALTH_REQUEST_BYTES_MAX)
+                AcceptedLength::UpTo(HEALTH_REQUEST_BYTES_MAX)
             }
         };
-        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), useful };
+        let bounds = Bounds { bytes_max: self.transport.receive_bytes_max.min(MESSAGE_BYTES_MAX), accepted };
         let (received, sent) = (Arc::clone(&counts), Arc::clone(&counts));
         let tracer = self.recorders.tracer.as_ref().map(|tracer| tracer.of_call(request.headers()));
         let messages =
@@ -256,7 +225,7 @@ impl Service {
         let authorisation = connection.sender.authorisation.clone();
         Ok(match method {
             Method::Broadcast => {
-                let (messages, place) = match self.pools.enter_broadcast(messages) {
+                let (messages, slot) = match self.pools.enter_broadcast(messages) {
                     Ok(entered) => entered,
                     Err(full) => {
                         let status = tonic::Status::from(full);
@@ -265,7 +234,7 @@ impl Service {
                     }
                 };
                 let messages = match self.throttle.clone().zip(client.throttled_as) {
-                    Some((throttle, sender)) => Box::pin(throttle.slow(messages, sender)).left_stream(),
+                    Some((throttle, sender)) => Box::pin(throttle.delay(messages, sender)).left_stream(),
                     None => messages.right_stream(),
                 };
                 let answers = Arc::clone(&self.broadcast).answer_received(messages, authorisation);
@@ -278,7 +247,7 @@ impl Service {
                 });
                 let first = timeout(HEADERS_WAIT_MAX, Stage::Admission.follow(first)).await.unwrap_or_default();
                 let answers = futures::stream::iter(first).chain(answers).inspect_ok(move |answer| {
-                    let _held = &place;
+                    let _held = &slot;
                     count_sent(answer);
                 });
                 stream_response(Stage::Admission.follow_stream(coalesce(answers)), stream, call, deadline)
@@ -334,7 +303,7 @@ fn stream_response(
     mut call: CountedCall,
     deadline: Deadline,
 ) -> Response {
-    // The first status ends the stream: an error from inside, or the final one.
+    // End the response at the first gRPC status, whether that is an error of the handler or the call's final status.
     let frames = deadline.end(messages).scan(false, move |is_over, item| {
         let _open = &stream;
         if *is_over {
@@ -368,5 +337,5 @@ pub const HEALTH_CHECK_PATH: &str = Method::HealthCheck.path();
 /// the headers.
 const HEADERS_WAIT_MAX: Duration = Duration::from_millis(250);
 const GRPC: &str = "application/grpc";
-/// Answers are joined into one piece for the connection until it has this size.
+/// Broadcast answers that are ready together are joined into one buffer until it has this size.
 const COALESCED_BYTES_MAX: usize = 2048;

@@ -1,5 +1,5 @@
-//! The TLS clients that the channels' configurations name.
-//! These are the consenters, and whoever an organization's authority has certified.
+//! Tells the TLS listeners which clients to trust: the consenters of all channels, and whoever holds a certificate from
+//! a TLS authority of one of their organizations.
 
 use std::sync::{Arc, PoisonError};
 
@@ -9,7 +9,8 @@ use fabric_channel::ChannelConfig;
 use fabric_proto::ChannelId;
 use replica_host::tls::trusted_clients::{Trust, TrustSource};
 
-use super::{Channels, raise};
+use super::Channels;
+use super::channel::raise;
 
 impl Channels {
     /// Sets the configuration whose TLS clients are trusted while this channel is not served. The channel's consenters

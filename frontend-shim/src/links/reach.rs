@@ -1,5 +1,5 @@
-//! Probes the consenters of a new configuration, so that [`reach`] can say whether they could continue a channel. For a
-//! move, it also has them prove this in a [trial](channel_life::trial).
+//! Dials the consenters of a proposed configuration, so that [`reach`] can tell whether they could continue the
+//! channel. If they form a new group, they must also reach a consensus decision in a [trial](channel_life::trial).
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -33,23 +33,24 @@ pub(crate) struct ConsenterProber<'a> {
 impl ConsenterProber<'_> {
     /// Checks that enough consenters of `next` are in reach to order the channel.
     pub(crate) async fn check(&self, next: &ChannelConfig) -> Result<(), Refusal> {
-        let coming = self.coming(next)?;
-        let sightings = self.probe_all_consenters(next).await;
+        let next_group = self.next_group(next)?;
+        let probes = self.probe_all_consenters(next).await;
         match self.group.is_of(next) {
-            true => reach::check_relink(coming.view(), &sightings),
-            false => reach::check_move(coming.view(), Voters::NONE, &sightings),
+            true => reach::check_relink(next_group.view(), &probes),
+            false => reach::check_move(next_group.view(), Voters::NONE, &probes),
         }
     }
 
-    /// Checks a move by a trial, in which the new group must be seen to decide and to certify.
+    /// Checks an update that moves a channel to a new group of consenters. The group is started on trial, and must be
+    /// seen to reach a decision and to sign a block validly.
     pub(crate) async fn try_move(&self, served: &Channel, next: &ChannelConfig, update: &Order) -> Result<(), Refusal> {
         let config = served.config();
         let current: &ChannelConfig = &config;
-        let coming = self.coming(next)?;
-        let (view, sightings) = (coming.view(), self.probe_all_consenters(next).await);
-        reach::check_move(view, founders(current, next), &sightings)?;
-        let asking = sightings.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &coming, next));
-        let (replies, lines): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
+        let next_group = self.next_group(next)?;
+        let (view, probes) = (next_group.view(), self.probe_all_consenters(next).await);
+        reach::check_move(view, founders(current, next), &probes)?;
+        let asking = probes.iter().map(|(consenter, seen)| self.inquire(consenter, *seen, &next_group, next));
+        let (replies, connections): (Vec<_>, Vec<_>) = join_all(asking).await.into_iter().unzip();
         let census = Census { view, replies: &replies };
         if census.lacks_only_a_join(current, next) && self.do_all_consenters_answer(next).await {
             let channel = next.channel_id();
@@ -63,16 +64,16 @@ impl ConsenterProber<'_> {
         let (sequence, envelope) = (update.sequence(), update.envelope().clone());
         let proposal = Proposal { may_be_new: census.may_be_new(), sequence, envelope };
         let other_key = || Outcome(Err(Refusal::Stops("its address shows another TLS server key".to_owned())));
-        let outcomes = sightings.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
-        trial::propose(lines, outcomes.collect(), &coming, next, known, &proposal).await
+        let outcomes = probes.iter().map(|(_, seen)| (seen.handshake == Handshake::OtherKey).then(other_key));
+        trial::propose(connections, outcomes.collect(), &next_group, next, known, &proposal).await
     }
 
-    fn coming(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
+    fn next_group(&self, next: &ChannelConfig) -> Result<OrderingGroup, Refusal> {
         self.group.coming(next).map_err(|error| Refusal::Stops(error.to_string()))
     }
 
     /// Whether every consenter of `next` answers at its address with the TLS key that `next` names. This node is
-    /// dialled too, because nobody may have had to reach it so far.
+    /// dialled too, because so far no other node may have needed its address.
     async fn do_all_consenters_answer(&self, next: &ChannelConfig) -> bool {
         let dial = async |it| self.dial(&self.directory.rewrite_contact(contact_of(it)), None).await;
         join_all(next.consenters().iter().map(dial)).await.into_iter().all(|it| it == Handshake::NamedKey)
@@ -82,7 +83,7 @@ impl ConsenterProber<'_> {
         &self,
         consenter: &Consenter,
         seen: ConsenterProbe,
-        coming: &OrderingGroup,
+        next_group: &OrderingGroup,
         next: &ChannelConfig,
     ) -> (Reply, Option<TrialConnection>) {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
@@ -94,7 +95,7 @@ impl ConsenterProber<'_> {
             }
             _ => return (Reply::None, None),
         };
-        trial::inquire(route, coming, next.channel_id()).await
+        trial::inquire(route, next_group, next.channel_id()).await
     }
 
     async fn probe_all_consenters<'c>(&self, next: &'c ChannelConfig) -> Vec<(&'c Consenter, ConsenterProbe)> {
@@ -104,8 +105,9 @@ impl ConsenterProber<'_> {
     async fn probe_consenter(&self, consenter: &Consenter) -> ConsenterProbe {
         let contact = self.directory.rewrite_contact(contact_of(consenter));
         let Some(node) = self.member(|member, _| member.pinned_key() == consenter.pinned_key()) else {
-            // Look for a member with another signing key at this consenter's address. A change from etcdraft to BFT is
-            // exempt: it pins other keys of the same nodes, and has a check of its own.
+            // No present member has this consenter's key. Look for a member that runs at the same address with another
+            // signing key. A change from etcdraft to BFT is exempt: it identifies the same nodes by other keys, and has
+            // a check of its own.
             let in_its_place = |member: &Consenter, replica| {
                 member.identity.is_some() && consenter.identity.is_some() && self.is_at(replica, &contact)
             };
@@ -115,8 +117,8 @@ impl ConsenterProber<'_> {
         };
         let known = self.directory.contacts(node.replica);
         let is_unchanged = known.contains(&contact);
-        // A member may use delegated TLS keys instead of those that the channel already names. But keys that the update
-        // introduces must be the ones that it really uses.
+        // A member may show TLS keys that its enrolment key vouches for, instead of those that the channel already
+        // names. But keys that the update introduces must be the ones that it really uses.
         let keeps_keys =
             known.iter().any(|it| (&it.server_key, &it.client_key) == (&contact.server_key, &contact.client_key));
         let vouching = self.directory.long_term_key(node.replica).filter(|_| keeps_keys);
@@ -133,12 +135,13 @@ impl ConsenterProber<'_> {
             None if answers => Session::UnknownClientKey,
             _ => Session::Stands,
         };
-        // Wait briefly for the member's session and its report. Both may be on the way, as after a crash or a move.
+        // Wait briefly for a session with the member, and for its report of its TLS client key. Both may be on the way,
+        // as after a crash or a change of consenters.
         let is_pending = || session() == Session::UnknownClientKey || answers && is_in_place && !node.is_connected();
         let settled = async {
             while is_pending() {
                 node.signal_up();
-                sleep(LOOK_AGAIN_AFTER).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         drop(timeout(ANSWER_TIMEOUT, settled).await);
@@ -165,4 +168,4 @@ impl ConsenterProber<'_> {
     }
 }
 
-const LOOK_AGAIN_AFTER: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);

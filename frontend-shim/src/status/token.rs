@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::identity::token::TokenKey;
-use crate::status::StatusReport;
+use crate::status::report::StatusReport;
 
 /// The section `token` of the status report. It is absent if the signing key is in a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -12,7 +12,8 @@ pub struct TokenReport {
     pub label: String,
     /// Why the token does not sign, if it does not.
     pub failure: Option<String>,
-    /// Have calls to the token hung for so long that only a restart helps? The JSON shows this as a complaint.
+    /// Whether calls to the token have hung for so long that only a restart helps. The JSON report has no such field,
+    /// and lists [`Self::HANGS`] among its complaints instead.
     #[serde(skip)]
     pub hangs: bool,
 }

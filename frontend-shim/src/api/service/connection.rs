@@ -1,7 +1,6 @@
 //! Serves client connections with HTTP/2 (fabric-channel/CONTRACT.md#transport).
 
 use std::future::Future;
-use std::io;
 use std::num::NonZeroU32;
 use std::pin::pin;
 use std::sync::Arc;
@@ -13,27 +12,29 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use replica_host::log::printable::printable;
 use replica_host::net::byte_stream::ByteStream;
-use replica_host::net::{descriptors, tcp};
 use replica_host::stages::Stage;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncWrite, BufReader};
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, UnixListener};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 use tracing::{debug, warn};
 
+use super::Service;
 use super::connections::Connection;
 use super::lenient::Lenient;
 use super::streams::{NewStreams, Streams};
-use super::{Service, TransportLimits};
-use crate::api::allowance::Host;
+use super::transport::TransportLimits;
+use crate::api::accept::Accept;
 use crate::api::deliver::ClientConnection;
+use crate::api::shared_quota::Host;
 use crate::audit::Caller;
 use crate::limits::{
     CANCELLED_STREAMS_WAITING_MAX, CONNECTION_WINDOW_BYTES, STREAM_WINDOW_BYTES, STREAMS_PER_CONNECTION_MAX,
 };
 
 impl Service {
-    /// Serves plain TCP (h2c) until `shutdown`. A client that cannot be accepted is logged and changes nothing.
+    /// Serves plain TCP (h2c) until `shutdown`. A client that cannot be accepted is logged, and does not affect other
+    /// clients.
     pub async fn serve_tcp(&self, listener: TcpListener, shutdown: CancellationToken) {
         self.serve(listener, shutdown).await;
     }
@@ -66,8 +67,8 @@ impl Service {
         }
     }
 
-    /// Serves one connection to its end, or until `shutdown`. `io` is the byte stream behind any TLS handshake.
-    /// Returns soon if too many connections are in use.
+    /// Serves one connection to its end, or until `shutdown`. With TLS, `io` is the decrypted stream. Closes the
+    /// connection and returns if the limit on connections is reached and none can be evicted.
     pub async fn serve_connection<IO>(&self, io: IO, client: ClientConnection, shutdown: CancellationToken)
     where
         IO: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -87,10 +88,10 @@ impl Service {
     }
 
     async fn admit_and_drive(&self, io: Box<dyn ByteStream>, client: ClientConnection, shutdown: CancellationToken) {
-        let place = match self.connections.enter(Host::of(&client.address), &shutdown).await {
-            Ok(place) => place,
-            Err(lack) => {
-                let (limit, why) = self.connections.limit(lack);
+        let slot = match self.connections.enter(Host::of(&client.address), &shutdown).await {
+            Ok(slot) => slot,
+            Err(reached) => {
+                let (limit, why) = self.connections.limit(reached);
                 let refused = self.counters.on_connection_refused(limit, format!("of {}: {why}", client.address));
                 if refused.is_power_of_two() {
                     warn!(client = %client.address, refused, "refused a connection: {why}");
@@ -98,24 +99,25 @@ impl Service {
                 return;
             }
         };
-        let ending = &place.connection.ending;
+        let ending = &slot.connection.ending;
         let mut io = BufReader::with_capacity(FIRST_READ_BYTES, io);
         match ending.run_until_cancelled(timeout(self.transport.preface_timeout, io.fill_buf())).await {
             Some(Ok(Ok(first))) if first.starts_with(&TLS_HANDSHAKE) => self.counters.on_tls_hello(),
             Some(Ok(Ok(first))) if !first.is_empty() => {}
-            // Close a connection that sends nothing. It is a health probe, or not worth a slot.
+            // Close a connection that sends nothing. It is a health probe, or not worth one of the limited slots for
+            // connections.
             _ => return,
         }
         self.counters.on_connection_opened();
-        let served = Stage::ClientSocket.follow(self.drive(io, client.clone(), Arc::clone(&place.connection)));
+        let served = Stage::ClientSocket.follow(self.drive(io, client.clone(), Arc::clone(&slot.connection)));
         if let Err(error) = served.await {
             debug!(client = %client.address, %error, "a client's connection broke");
         }
         self.counters.on_connection_closed();
     }
 
-    /// Counts and logs a failed TLS handshake. It warns only until a peer has been admitted: from then on the settings
-    /// are known to suit peers, so a failure is the client's problem.
+    /// Counts and logs a failed TLS handshake. The line is a warning only until a peer's Deliver request has been
+    /// accepted: from then on the TLS settings are known to suit peers, so a failure is the client's problem.
     pub(crate) fn on_handshake_failed(&self, client: &str, error: &rustls::Error) {
         let why = printable(&error.to_string()).into_owned();
         let failed = self.counters.on_handshake_failed(why.clone());
@@ -140,7 +142,7 @@ impl Service {
         let (service, client, mut streams) = (Arc::new(service), Arc::new(client), Streams::default());
         let streams_max = self.pools.limits.per_connection.map_or(STREAMS_PER_CONNECTION_MAX, NonZeroU32::get);
         let (ending, transport) = (served.ending.clone(), http2_with(self.transport, streams_max, streams.executor()));
-        // Boxed, because hyper and the runtime move the future several times.
+        // Box the future that answers a request, because hyper and the runtime move it several times.
         let answer = service_fn(move |request| {
             Box::pin(Arc::clone(&service).answer(request, Arc::clone(&client), Arc::clone(&served)))
         });
@@ -154,37 +156,6 @@ impl Service {
             // themselves.
             timeout(SHUTDOWN_GRACE, streams.run(connection)).await.unwrap_or(Ok(()))
         }
-    }
-}
-
-/// A listener that also names its clients for log lines.
-pub(crate) trait Accept: Sync {
-    type Io: AsyncRead + AsyncWrite + Unpin + Send + 'static;
-
-    fn accept_client(&self) -> impl Future<Output = io::Result<(Self::Io, String)>> + Send;
-
-    fn caller(_io: &Self::Io, address: &str) -> Caller {
-        Caller::at(address)
-    }
-}
-
-impl Accept for TcpListener {
-    type Io = TcpStream;
-
-    async fn accept_client(&self) -> io::Result<(TcpStream, String)> {
-        tcp::accept(self).await.map(|(stream, address)| (stream, address.to_string()))
-    }
-}
-
-impl Accept for UnixListener {
-    type Io = UnixStream;
-
-    async fn accept_client(&self) -> io::Result<(UnixStream, String)> {
-        Ok((descriptors::admit(self.accept().await)?.0, "unix socket".to_owned()))
-    }
-
-    fn caller(io: &UnixStream, _: &str) -> Caller {
-        Caller::of_unix(io)
     }
 }
 
@@ -210,7 +181,7 @@ fn http2_with(limits: TransportLimits, streams_max: u32, executor: NewStreams) -
 const FIRST_READ_BYTES: usize = 1024;
 /// The first two bytes of a TLS connection: the record type "handshake" and the major version.
 const TLS_HANDSHAKE: [u8; 2] = [22, 3];
-/// Largest frame a client may send: large envelopes need fewer of them.
+/// The largest HTTP/2 frame that a client may send. It is above the default, so that large envelopes need fewer frames.
 const FRAME_BYTES: u32 = 64 * 1024;
 /// The most bytes of one stream that the HTTP/2 library buffers for sending.
 const SEND_BUFFER_BYTES: usize = 64 * 1024;

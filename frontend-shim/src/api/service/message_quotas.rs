@@ -9,33 +9,34 @@ use std::time::{Duration, Instant};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::api::allowance::{Host, LimitReached, Share, SharedQuota};
 use crate::api::received::Authorisation;
+use crate::api::shared_quota::{Host, LimitReached, Share, SharedQuota};
 use crate::limits::{
     CONNECTION_WAITING_BYTES_MAX, MESSAGE_STALL_TIMEOUT, MESSAGE_STALL_TIMEOUT_UNDER_PRESSURE, MESSAGE_STEP_BYTES,
     MESSAGES_BYTES_MAX, MESSAGES_SHORT_BYTES_MAX, MESSAGES_WAITING_BYTES_MAX, MESSAGES_WHOLE_BYTES_MAX,
     STREAM_WINDOW_BYTES,
 };
 
-/// The message quotas of one process.
+/// The memory quotas of one process for client messages that are still arriving or wait for validation.
 #[derive(Debug)]
 pub(super) struct MessageQuotas {
     short: Arc<SharedQuota>,
     long: Arc<SharedQuota>,
-    /// The quota for messages that have arrived in one piece.
+    /// The quota that is reserved for messages which arrive in one piece. Messages that are announced and never
+    /// finished cannot use it up.
     whole: Arc<SharedQuota>,
-    /// The quota for streams whose next message waits for capacity.
+    /// The quota for the unread bytes of messages that wait until the other quotas have room for them.
     waiting: Arc<SharedQuota>,
     timeouts: StallTimeouts,
     unfinished: Mutex<UnfinishedMessages>,
 }
 
-/// The client connection that messages come over, as the quotas see it. Clones share its state.
+/// A client connection, with what the memory quotas need to know of it. Clones share its state.
 #[derive(Clone, Debug)]
 pub(super) struct Sender {
     pub host: Host,
     pub authorisation: Authorisation,
-    /// The connection's quota for messages that wait for capacity.
+    /// This connection's quota for the unread bytes of messages that wait for a buffer.
     waiting: Arc<SharedQuota>,
 }
 
@@ -45,7 +46,8 @@ impl Sender {
     }
 }
 
-/// How long a message may stall before it is dropped: usually, and when others need its quota.
+/// How long a partly received message may make no progress before it is dropped. A shorter time applies when other
+/// messages need its memory.
 #[derive(Clone, Copy, Debug)]
 struct StallTimeouts {
     usual: Duration,
@@ -55,7 +57,7 @@ struct StallTimeouts {
 #[derive(Debug)]
 struct UnfinishedMessages {
     all: Vec<Weak<Unfinished>>,
-    /// The length of `all` at which the entries of ended messages are removed.
+    /// When the list of unfinished messages reaches this length, the entries of ended messages are removed from it.
     swept_at: usize,
     /// The time of the last search for stalled messages.
     searched: Instant,
@@ -65,7 +67,7 @@ struct UnfinishedMessages {
 #[derive(Debug)]
 pub(super) struct Unfinished {
     length: usize,
-    /// The bytes so far. `None` once the message is complete or was given up.
+    /// The bytes that have arrived so far. `None` once the message is complete, or was dropped because it stalled.
     part: Mutex<Option<Part>>,
 }
 
@@ -73,13 +75,13 @@ pub(super) struct Unfinished {
 struct Part {
     bytes: BytesMut,
     share: Share,
-    /// When the message last made enough progress, and its length then.
+    /// When the message last grew by enough bytes to count as progress, and its length at that time.
     step: (Instant, usize),
 }
 
 /// The message stalled, and its bytes were dropped.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct GivenUp;
+pub(super) struct Stalled;
 
 impl Default for MessageQuotas {
     fn default() -> Self {
@@ -108,11 +110,11 @@ impl MessageQuotas {
     /// Takes quota for a message of `length` bytes, dropping stalled messages if necessary. `None` if there is not
     /// enough.
     pub fn take(&self, host: Host, length: usize) -> Option<Share> {
-        let allowance = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
+        let quota = if length <= MESSAGE_STEP_BYTES { &self.short } else { &self.long };
         let amount = length + OVERHEAD_BYTES;
-        let taken = allowance.take(host, amount).or_else(|lack| {
-            self.make_space(allowance, lack);
-            allowance.take(host, amount)
+        let taken = quota.take(host, amount).or_else(|reached| {
+            self.make_space(quota, reached);
+            quota.take(host, amount)
         });
         taken.ok()
     }
@@ -123,14 +125,14 @@ impl MessageQuotas {
         self.whole.take(host, length + OVERHEAD_BYTES).ok().or_else(|| self.take(host, length))
     }
 
-    /// Takes quota for a message that must wait unread. An unauthorised connection gets none: unread bytes stay in the
-    /// connection's buffers, which are not accounted.
+    /// Takes quota for a message that must wait unread until there is memory for it. A connection that has had no
+    /// message accepted gets none, because unread bytes stay in the connection's buffers, whose memory is not counted.
     pub fn take_waiting_quota(&self, sender: &Sender, length: usize) -> Option<[Share; 2]> {
         if sender.authorisation.is_unauthorised() {
             return None;
         }
         let amount = (length + OVERHEAD_BYTES).min(STREAM_WINDOW_BYTES as usize);
-        Some([sender.waiting.take(Host::Here, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
+        Some([sender.waiting.take(Host::Local, amount).ok()?, self.waiting.take(sender.host, amount).ok()?])
     }
 
     /// Allocates the buffer of a message that arrives in pieces, and registers it for the search for stalled messages.
@@ -146,14 +148,14 @@ impl MessageQuotas {
         message
     }
 
-    /// The time until a message is dropped unless it makes progress. `None` if that time is over.
+    /// The time until a partly received message is dropped, unless more of it arrives. `None` if that time is over.
     pub fn time_left(&self, message: &Unfinished) -> Option<Duration> {
         let still = message.stalled_for()?;
         self.timeouts.usual.checked_sub(still).filter(|left| !left.is_zero())
     }
 
-    /// Drops the stalled messages that hold quota of the exhausted limit.
-    fn make_space(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) {
+    /// Frees memory by dropping the stalled messages that count towards the limit that was reached.
+    fn make_space(&self, quota: &Arc<SharedQuota>, reached: LimitReached) {
         let mut unfinished = self.unfinished();
         if unfinished.searched.elapsed() < STALL_SEARCH_INTERVAL.min(self.timeouts.under_pressure) {
             return;
@@ -161,7 +163,7 @@ impl MessageQuotas {
         unfinished.searched = Instant::now();
         for message in unfinished.all.iter().filter_map(Weak::upgrade) {
             message.part().take_if(|part| {
-                part.share.is_blocking(allowance, lack) && part.step.0.elapsed() >= self.timeouts.under_pressure
+                part.share.is_blocking(quota, reached) && part.step.0.elapsed() >= self.timeouts.under_pressure
             });
         }
     }
@@ -173,10 +175,11 @@ impl MessageQuotas {
 }
 
 impl Unfinished {
-    /// Moves the message's next bytes out of `arrived`. Returns the message with its quota once it is complete.
-    pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, GivenUp> {
+    /// Moves the message's next bytes out of `arrived`. Returns the message with its share of the memory quota once it
+    /// is complete.
+    pub fn push(&self, arrived: &mut Bytes) -> Result<Option<(Bytes, Share)>, Stalled> {
         let mut guard = self.part();
-        let part = guard.as_mut().ok_or(GivenUp)?;
+        let part = guard.as_mut().ok_or(Stalled)?;
         let missing = self.length - part.bytes.len();
         part.bytes.put(arrived.split_to(missing.min(arrived.len())));
         let len = part.bytes.len();
@@ -187,7 +190,7 @@ impl Unfinished {
         Ok(whole.map(|part| (part.bytes.freeze(), part.share)))
     }
 
-    /// The time since the message last made progress; `None` if it was given up.
+    /// The time since the message last made progress. `None` if it is complete or was dropped.
     fn stalled_for(&self) -> Option<Duration> {
         self.part().as_ref().map(|part| part.step.0.elapsed())
     }
@@ -197,9 +200,10 @@ impl Unfinished {
     }
 }
 
-/// The memory that a message is charged besides its bytes.
+/// The bytes of quota that each message is charged on top of its length.
 const OVERHEAD_BYTES: usize = 512;
-/// A message must advance by at least this fraction of its length (1 in `STEPS_MAX`) within each stall timeout.
+/// A partly received message counts as stalled unless it grows by at least its length divided by this number within
+/// each timeout.
 const STEPS_MAX: usize = 16;
 /// The least interval between searches for stalled messages.
 const STALL_SEARCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -263,8 +267,8 @@ mod tests {
         going.push(&mut Bytes::from(vec![0; MESSAGE_STEP_BYTES])).unwrap();
         third.push(&mut Bytes::from_static(b"a little")).unwrap();
         assert!(begin(&quotas, 4).is_some());
-        assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), GivenUp);
-        assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), GivenUp, "too little");
+        assert_eq!(still.push(&mut Bytes::from_static(b"more")).unwrap_err(), Stalled);
+        assert_eq!(third.push(&mut Bytes::from_static(b"a little")).unwrap_err(), Stalled, "too little");
         assert!(going.push(&mut Bytes::from_static(b"more")).is_ok());
         assert!(quotas.time_left(&going).is_some());
         let_pass(&quotas, TIMEOUTS.usual);

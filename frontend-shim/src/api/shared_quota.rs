@@ -1,7 +1,8 @@
 //! A quota that all clients share, of which one host may take half.
 //!
-//! So no host can starve the others. Half is far above what one gateway or one network behind a proxy needs. Clients on
-//! Unix sockets are local and have no bound of their own.
+//! Such quotas bound connections, streams and the memory for messages. The limit of a half keeps one host from starving
+//! the others, and is far above what one gateway or one network behind a proxy needs. Clients on Unix sockets are
+//! local, so only the total applies to them.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
@@ -11,17 +12,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Host {
     /// A client on a Unix socket, or on another transport without an IP address.
-    Here,
+    Local,
     At(IpAddr),
 }
 
 impl Host {
-    /// Parses the address that a listener gives for its client.
+    /// Finds the host in a client's address, such as `10.0.0.1:4711`. Any text that is not an IP address with a port
+    /// means a local client.
     pub(crate) fn of(address: &str) -> Self {
         match address.parse::<SocketAddr>().map(|address| address.ip().to_canonical()) {
             Ok(IpAddr::V6(ip)) => Self::At(Ipv6Addr::from_bits(ip.to_bits() >> 64 << 64).into()),
             Ok(ip) => Self::At(ip),
-            Err(_) => Self::Here,
+            Err(_) => Self::Local,
         }
     }
 }
@@ -41,12 +43,12 @@ struct Taken {
 /// An amount that one host holds of a shared quota. Dropping it releases the amount.
 #[derive(Debug)]
 pub(crate) struct Share {
-    allowance: Arc<SharedQuota>,
+    quota: Arc<SharedQuota>,
     host: Host,
     amount: usize,
 }
 
-/// Which bound is reached: the total, or that of one host.
+/// Which limit of a shared quota is reached: the total, or the half that one host may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LimitReached {
     OfAll,
@@ -70,13 +72,13 @@ impl SharedQuota {
         }
         taken.total += amount;
         taken.by_host.insert(host, of_host + amount);
-        Ok(Share { allowance: Arc::clone(self), host, amount })
+        Ok(Share { quota: Arc::clone(self), host, amount })
     }
 
-    /// The limit that this kind of shortage refers to: the total, or one host's part.
-    pub(crate) const fn bound(&self, lack: LimitReached) -> usize {
-        match lack {
-            LimitReached::OfAll | LimitReached::OfHost(Host::Here) => self.total_max,
+    /// The size of the limit that was reached: the whole quota, or half of it for a host with an IP address.
+    pub(crate) const fn bound(&self, reached: LimitReached) -> usize {
+        match reached {
+            LimitReached::OfAll | LimitReached::OfHost(Host::Local) => self.total_max,
             LimitReached::OfHost(Host::At(_)) => self.total_max.div_ceil(2),
         }
     }
@@ -88,15 +90,15 @@ impl SharedQuota {
 }
 
 impl Share {
-    /// Whether this share belongs to `allowance` and counts towards the limit that was reached, so that releasing it
-    /// would help.
-    pub(crate) fn is_blocking(&self, allowance: &Arc<SharedQuota>, lack: LimitReached) -> bool {
-        Arc::ptr_eq(&self.allowance, allowance) && lack.concerns(self.host)
+    /// Whether this share was taken from the quota `quota` and counts towards the limit that was reached, so that
+    /// releasing it would help.
+    pub(crate) fn is_blocking(&self, quota: &Arc<SharedQuota>, reached: LimitReached) -> bool {
+        Arc::ptr_eq(&self.quota, quota) && reached.concerns(self.host)
     }
 }
 
 impl LimitReached {
-    /// Whether this host's shares count towards the limit that was reached.
+    /// Whether what this host holds of the quota counts towards the limit that was reached.
     pub(crate) fn concerns(self, host: Host) -> bool {
         self == Self::OfAll || self == Self::OfHost(host)
     }
@@ -104,7 +106,7 @@ impl LimitReached {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        let mut taken = self.allowance.lock();
+        let mut taken = self.quota.lock();
         taken.total -= self.amount;
         let of_host = taken.by_host.get(&self.host).map_or(0, |of_host| of_host - self.amount);
         if of_host == 0 {
@@ -122,17 +124,17 @@ mod tests {
 
     #[test]
     fn no_host_takes_all_and_what_is_given_back_can_be_had_again() {
-        let allowance = SharedQuota::new(12);
+        let quota = SharedQuota::new(12);
         let (one, other) = (Host::of("10.0.0.1:1000"), Host::of("10.0.0.2:1000"));
-        let held = [allowance.take(one, 4).unwrap(), allowance.take(Host::of("10.0.0.1:2000"), 2).unwrap()];
-        assert_eq!(allowance.take(one, 1).unwrap_err(), LimitReached::OfHost(one));
-        let rest = allowance.take(other, 5).unwrap();
-        assert_eq!(allowance.take(Host::Here, 2).unwrap_err(), LimitReached::OfAll);
+        let held = [quota.take(one, 4).unwrap(), quota.take(Host::of("10.0.0.1:2000"), 2).unwrap()];
+        assert_eq!(quota.take(one, 1).unwrap_err(), LimitReached::OfHost(one));
+        let rest = quota.take(other, 5).unwrap();
+        assert_eq!(quota.take(Host::Local, 2).unwrap_err(), LimitReached::OfAll);
         drop(held);
-        assert!(allowance.take(one, 6).is_ok());
+        assert!(quota.take(one, 6).is_ok());
         drop(rest);
-        assert!(allowance.take(Host::Here, 12).is_ok(), "this machine has no bound of its own");
-        assert!(allowance.lock().by_host.is_empty() && allowance.lock().total == 0);
+        assert!(quota.take(Host::Local, 12).is_ok(), "this machine has no bound of its own");
+        assert!(quota.lock().by_host.is_empty() && quota.lock().total == 0);
     }
 
     #[test]
@@ -140,6 +142,6 @@ mod tests {
         assert_eq!(Host::of("[2001:db8::1]:1"), Host::of("[2001:db8::ffff:2]:2"));
         assert_ne!(Host::of("[2001:db8::1]:1"), Host::of("[2001:db8:0:1::1]:1"));
         assert_eq!(Host::of("[::ffff:10.0.0.1]:1"), Host::of("10.0.0.1:2"));
-        assert_eq!(Host::of("unix socket"), Host::Here);
+        assert_eq!(Host::of("unix socket"), Host::Local);
     }
 }
