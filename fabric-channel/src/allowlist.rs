@@ -38,7 +38,8 @@ pub use self::signers::{check_config_creator, check_orderer};
 use crate::config::bundle::Bundle;
 use crate::config::config_tree::{Group, PolicyEntry, UnknownFields, Value, contents, last_content};
 
-/// Checks the configuration that a channel is to begin with.
+/// Checks that a channel's first configuration has only parts on the allowlist, which all releases of Fabric read
+/// alike.
 ///
 /// An Idemix MSP passes here. A peer that cannot read one refuses to join, so no running peer stops.
 ///
@@ -48,7 +49,8 @@ pub fn check_genesis(genesis: &Bundle) -> Result<(), Unlisted> {
     Findings::of(None, genesis, |flaw| *flaw != Flaw::IdemixMsp).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Checks what `next` adds to `current` or changes in it.
+/// Checks that all that `next` adds to `current`, or changes in it, is on the allowlist: a form that all releases of
+/// Fabric read alike.
 ///
 /// # Errors
 /// The first part that is not on the list.
@@ -56,14 +58,15 @@ pub fn check_change(current: &Bundle, next: &Bundle) -> Result<(), Unlisted> {
     Findings::of(Some(current), next, |_| true).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// The parts of a configuration at which the newest peers are known to stop. An earlier release or a stock orderer may
-/// have ordered such a part, and it can be repaired only while the peers still read the configuration.
+/// The parts of a configuration that make the newest releases of Fabric's peer stop. An earlier release of this
+/// service, or Fabric's own orderer, may have ordered such a part. It can be repaired only while the channel's peers
+/// still read the configuration.
 #[must_use]
 pub fn peer_stoppers(config: &Bundle) -> Vec<Unlisted> {
     Findings::of(None, config, Flaw::stops_peers)
 }
 
-/// Collects the flaws of one configuration.
+/// Collects the parts of one configuration that are not on the allowlist.
 struct Findings {
     is_wanted: fn(&Flaw) -> bool,
     found: Vec<Unlisted>,
@@ -109,7 +112,8 @@ impl Findings {
         }
     }
 
-    /// The bundle has checked that `name` is a value of its group, and that the content parses.
+    /// Checks a configuration value against the allowlist, where it differs from `before`. Building `config` has
+    /// already verified that `name` is allowed in its group, and that the content parses.
     fn check_value(&mut self, config: &Bundle, place: &str, name: &str, before: Option<&Value>, value: &Value) {
         let frame = check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &value.mod_policy, &value.unknown);
         self.note(|| place.to_owned(), frame);
@@ -120,9 +124,10 @@ impl Findings {
         match name {
             "MSP" => msp::check(config.msps(), place, before, content, self),
             "ACLs" => self.note(|| place.to_owned(), check_acls(before, content)),
-            // Fabric 2 validates the brokers even on other consensus types, and Fabric 3 does not.
+            // Refuse Kafka brokers: Fabric 2 validates them even on other consensus types, and Fabric 3 does not.
             "KafkaBrokers" if !content.is_empty() => self.note(|| place.to_owned(), Err(Flaw::KafkaBrokers)),
-            // No release uses an `Orderers` value in the root group.
+            // Check the consenter mapping, except in the root group: no release of Fabric uses an `Orderers` value
+            // there.
             "Orderers" if place != "value /Channel/Orderers" => {
                 self.check_consenters(place, before, content, &MAPPING_CERTIFICATES)
             }
@@ -133,8 +138,8 @@ impl Findings {
         }
     }
 
-    /// Checks the certificates that are new in a list of consenters. `fields` has their field numbers and display
-    /// names.
+    /// Checks the certificates that the consenters in `list` have and those in `before` have not. `fields` gives the
+    /// protobuf field number and the display name of each kind of certificate.
     fn check_consenters(&mut self, place: &str, before: &[u8], list: &[u8], fields: &[(u64, &str)]) {
         for (field, name) in fields {
             let known: BTreeSet<_> = contents(before, 1).map(|consenter| last_content(consenter, *field)).collect();
@@ -148,7 +153,8 @@ impl Findings {
     }
 }
 
-/// Checks the parts that groups, values and policies have in common.
+/// Checks the `mod_policy` and the unknown protobuf fields of a group, value or policy, where they differ from
+/// `before`.
 fn check_frame(before: Option<(&str, &UnknownFields)>, mod_policy: &str, unknown: &UnknownFields) -> Result<(), Flaw> {
     if before.is_none_or(|(known, _)| known != mod_policy) {
         policy::check_reference(mod_policy.as_bytes())?;

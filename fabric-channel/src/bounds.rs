@@ -52,7 +52,8 @@ pub enum Excess {
         /// The limit for an input of this size.
         memory_max: u64,
     },
-    /// Checking the certificates would hash too much, because they are many and their authorities' certificates long.
+    /// Validating the input's certificates would hash too many bytes, because there are many, and their CAs'
+    /// certificates are long.
     #[error(
         "checking its certificates would hash about {hashed} bytes, more than {hashed_max}: list fewer certificates in \
          MSPs and policies, or use shorter authority certificates and revocation lists"
@@ -65,8 +66,8 @@ pub enum Excess {
     },
 }
 
-/// Checks the data of a CONFIG_UPDATE envelope. Its read set and write set may each repeat the structure of the present
-/// configuration, so twice the cost of that configuration is allowed on top.
+/// Checks that the data of a CONFIG_UPDATE envelope is not too costly to evaluate. Its read set and write set may each
+/// repeat the structure of the present configuration, so twice the cost of that configuration is allowed on top.
 pub fn check_update(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
     let update = last(data, 1);
     check_signatures(present, data)?;
@@ -82,17 +83,18 @@ pub fn update_signatures_max(present: &Msps, data: &[u8]) -> usize {
     signatures_max(last(data, 1).len(), data.len()).max(present.iter().count()).min(UPDATE_SIGNATURES_MAX)
 }
 
-/// Checks a CONFIG envelope that is to follow the present configuration. If it passes, so does its block.
+/// Checks that a CONFIG envelope, with the update in it, is not too costly to evaluate after the configuration
+/// `present`. If it passes, its block passes [`check_block`].
 pub fn check_transaction(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     check_config(envelope.data())?;
-    // The parts of a message that occurs twice are merged, so the last payload counts.
+    // Find the payload of `last_update`. Protobuf merges a message that occurs twice, so the last payload counts.
     let payload = contents(envelope.data(), 2).flat_map(|update| contents(update, 1)).last().unwrap_or_default();
     Envelope::decode(canonical::encode(payload, &[])).map_or(Ok(()), |update| check_update(present, update.data()))
 }
 
-/// A lenient check for a CONFIG envelope that may come from a correct frontend of an earlier release, which would
-/// resend it for ever if it were refused. Fails only if the update has too many signatures and more than a few of them
-/// count for nothing. So to cause much hashing, a sender needs as many valid identities.
+/// A lenient limit on the signatures in a CONFIG envelope. The envelope may come from a correct frontend of an earlier
+/// release, which would resend it for ever if it were refused. Fails only if the update has too many signatures and
+/// more than a few of them are invalid or repeated. So to cause much hashing, a sender needs as many valid identities.
 pub fn check_useless_signatures(present: &Bundle, envelope: &Envelope) -> Result<(), Excess> {
     let Ok(update) = update_in(envelope.data()) else { return Ok(()) };
     let count = check_signatures(present, update.data());
@@ -103,18 +105,20 @@ fn check_signatures(present: &Bundle, data: &[u8]) -> Result<(), Excess> {
     check_count(contents(data, 2).count(), update_signatures_max(present.msps(), data), last(data, 1).len())
 }
 
-/// Checks a marshalled block with which a channel is to be joined, opened or taken up.
+/// Checks that a marshalled block is not too costly to decode, including the configuration in it. For a block with
+/// which a node starts on a channel, such as a join block.
 pub fn check_block(block: &Bytes) -> Result<(), Excess> {
     check_lists(block)?;
-    // A block with more entries is no config block, and none of them is read.
+    // Only the first envelope matters: a block with several is no config block, and its envelopes are not parsed.
     let envelope = list(block, 2).next().and_then(|entry| Envelope::decode(block.slice_ref(entry)).ok());
     envelope.filter(Envelope::is_config).map_or(Ok(()), |envelope| check_config(envelope.data()))
 }
 
-/// Checks the block in a marshalled `DeliverResponse`. The cost of a configuration is checked only in block 0. A later
-/// config block is verified before it is read, and refusing one that was ordered would end the chain there.
+/// Checks that the block in a marshalled `DeliverResponse` is not too costly to decode. The cost of a configuration is
+/// checked only in block 0. A later config block has its signatures verified before it is read, and refusing one that
+/// was ordered would end the chain there.
 pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
-    // The decoder would merge several blocks into one.
+    // If the field `block` occurs several times, protobuf merges them into one block, so check their concatenation.
     let blocks = contents(response, 2);
     let block = match contents(response, 2).nth(1) {
         Some(_) => Bytes::from(blocks.flatten().copied().collect::<Vec<u8>>()),
@@ -127,28 +131,28 @@ pub fn check_delivered(response: &Bytes) -> Result<(), Excess> {
     }
 }
 
-/// Checks the entries, the metadata slots and the signatures of a marshalled block. Every block that an orderer has
-/// made passes, whatever its configuration costs.
+/// Checks that a marshalled block has not too many envelopes, metadata slots or signatures for its size. Every block
+/// that an orderer has made passes, whatever its configuration costs.
 pub fn check_lists(block: &[u8]) -> Result<(), Excess> {
     let entries = list(block, 2).count() + list(block, 3).count();
     check(&Estimate::of_byte_strings(entries), block.len(), &Estimate::default())?;
-    // The slot LAST_CONFIG has the same form.
+    // Check the first two metadata slots: LAST_CONFIG can hold signatures just as SIGNATURES does.
     list(block, 3).take(2).try_for_each(check_block_signatures)
 }
 
-/// The entries (2) or the metadata slots (3) of a block.
+/// The items of a marshalled block's list: its envelopes if `number` is 2, and its metadata slots if it is 3.
 fn list(block: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
     contents(block, number).flat_map(|list| contents(list, 1))
 }
 
-/// Checks the content of a block's slot SIGNATURES.
+/// Checks that a block's metadata slot SIGNATURES has not too many signatures for its size.
 pub fn check_block_signatures(slot: &[u8]) -> Result<(), Excess> {
     let value = last(slot, 1).len();
     check_count(contents(slot, 2).count(), signatures_max(value, slot.len()).min(BLOCK_SIGNATURES_MAX), value)
 }
 
-/// Checks the configuration in a CONFIG envelope's data against its own size alone: every node must be able to join
-/// with it.
+/// Checks that the configuration in a CONFIG envelope's data is not too costly to decode. The limit depends only on its
+/// own size and not on the previous configuration, which a node that joins with this one does not have.
 fn check_config(content: &[u8]) -> Result<(), Excess> {
     let estimate = Estimate::of_roots(contents(content, 1).flat_map(|config| contents(config, 2)));
     check(&estimate, contents(content, 1).map(<[u8]>::len).sum(), &Estimate::default())

@@ -63,11 +63,11 @@ impl FilterReject {
     }
 }
 
-/// Why a policy is not satisfied, in Fabric's words.
+/// Why a signer does not satisfy the Writers or Readers policy. `Display` gives Fabric's error text.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Unsatisfied {
-    /// The counts for a policy over child groups. No child is named, since thousands of envelopes may each hold a
-    /// tally.
+    /// For an implicit meta policy, how many sub-policies were needed and how many satisfied. The child groups are not
+    /// named, to save memory: thousands of rejected envelopes may each hold this error.
     tally: Option<Box<Tally>>,
     idemix_msp: Option<String>,
 }
@@ -130,10 +130,11 @@ pub fn check_all(
     })
 }
 
-/// An envelope that has passed all filters but Writers. Its signature may still have to be verified.
+/// An envelope that has passed the size and expiry filters, and still awaits the Writers policy. Its signature may not
+/// be verified yet.
 #[derive(Debug)]
 pub struct Unverified {
-    /// The creator, or why it cannot be read.
+    /// The envelope's creator with the state of its signature's verification, or why the creator cannot be read.
     signer: Result<(Identity, Verification), IdentityError>,
 }
 
@@ -158,7 +159,8 @@ fn begin_with(
     let nobody = SignatureHeader::default();
     let header = match envelope.signature_header() {
         Ok(header) => header,
-        // Fabric treats an absent header as one with an empty creator.
+        // Only a malformed signature header is an error here. Fabric treats an absent one as a header with an empty
+        // creator.
         Err(EnvelopeError::MalformedSignatureHeader(error)) => {
             return Err(FilterReject::SignatureHeader(error.to_string()));
         }
@@ -179,8 +181,9 @@ fn begin_with(
 }
 
 impl Unverified {
-    /// Verifies these signatures together, which costs a third less than one by one. Each may hold a table of 148 KiB
-    /// until then: at most [`SIGNATURES_TOGETHER_MAX`] should exist at a time.
+    /// Verifies the pending signatures of these envelopes as a batch, which costs a third less than one by one. Until
+    /// then each envelope may keep its key's precomputed table of 148 KiB alive, so at most [`SIGNATURES_TOGETHER_MAX`]
+    /// should wait at a time.
     pub fn verify_all<'a>(unverified: impl Iterator<Item = &'a mut Self>) {
         let signers = unverified.filter_map(|unverified| unverified.signer.as_mut().ok());
         Verification::finish_all(signers.map(|(_, verification)| verification));
@@ -238,7 +241,7 @@ pub fn is_in_maintenance(config: &ChannelConfig) -> bool {
     knows_it && config.state() == ConsensusState::Maintenance
 }
 
-/// Applies only the size filter.
+/// Checks only that the envelope is no larger than the channel's `absolute_max_bytes`.
 pub fn check_size(config: &ChannelConfig, envelope: &Envelope) -> Result<(), FilterReject> {
     let (size, size_max) = (envelope.size(), config.batch_size().absolute_max_bytes);
     if size as u64 > u64::from(size_max) {

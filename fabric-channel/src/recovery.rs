@@ -26,7 +26,7 @@ use crate::update::{config_transaction, consenter_set};
 /// The hash of a block's header.
 pub type Hash = [u8; 32];
 
-/// The end of a chain: what its next block has to fit.
+/// The state at the end of a chain of blocks, against which the next block is checked.
 #[derive(Clone, Debug)]
 pub struct ChainEnd {
     /// The number of the next block.
@@ -39,15 +39,17 @@ pub struct ChainEnd {
     pub config: Arc<ChannelConfig>,
 }
 
-/// A tail and a recovery block that follow a chain.
+/// The blocks that consenters are asked to sign in a disaster recovery. First comes the *tail*: blocks that a surviving
+/// node had signed, but that lack a full set of signatures. The last is the *recovery block*, a config block that moves
+/// the channel to a new ordering group.
 #[derive(Clone, Debug)]
 pub struct Proposal {
-    /// The tail, then the recovery block. Never empty.
+    /// The blocks in order, ending with the config block that completes the recovery. Never empty.
     entries: Vec<Proposed>,
     end: ChainEnd,
 }
 
-/// One block of a proposal.
+/// One of the blocks that consenters are asked to sign in a disaster recovery.
 #[derive(Clone, Debug)]
 pub struct Proposed {
     pub header: BlockHeader,
@@ -57,14 +59,17 @@ pub struct Proposed {
     pub config: Arc<ChannelConfig>,
 }
 
-/// What a node knows of the blocks that it holds or may have signed.
+/// What a node knows of the blocks that it holds or may have signed. It signs no recovery proposal that contradicts
+/// this.
 #[derive(Clone, Debug, Default)]
 pub struct Memory {
-    /// The number and hash of each block in the node's ledger and journal, from the proposal's first number on.
+    /// The number and hash of each block in the node's ledger and journal, from the first block number of the recovery
+    /// proposal on.
     pub held: Vec<(u64, Hash)>,
     /// The hashes of the blocks that the node has signed in earlier proposals, by the hash of their predecessors.
     pub signed: BTreeMap<Hash, Hash>,
-    /// Whether the node has seen the channel leave the group that the recovery block ends. This outlives its ledger.
+    /// Whether the node has seen the channel move out of the ordering group that the recovery is to end. The node
+    /// remembers this even if its ledger is lost.
     pub has_seen_move: bool,
 }
 
@@ -78,26 +83,27 @@ pub struct Flaw {
     pub why: String,
 }
 
-/// Why a node does not sign a proposal.
+/// Why a node refuses to sign the blocks that are proposed in a disaster recovery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum Refusal {
-    /// The proposal builds on a chain that is too short, or on another one.
+    /// The node holds another block with this number. So the proposal builds on a chain that is too short, or on
+    /// another chain.
     #[error("this node knows another block {0} than the proposal has")]
     Other(u64),
     /// The proposal builds on a chain that is too short: the node knows a later block, and has lost those in between.
     #[error("this node knows block {0}, which is beyond the proposal")]
     Later(u64),
-    /// Two proposals compete.
+    /// The node has signed another block with this number in an earlier, competing proposal.
     #[error("this node has signed another block {0} in an earlier proposal")]
     Signed(u64),
-    /// The proposal builds on a chain that lacks a move.
+    /// The node has seen the channel move to a later ordering group, and the proposal's chain lacks that move.
     #[error("this node has seen the channel move to a later group, which is beyond the proposal")]
     Moved,
 }
 
 impl ChainEnd {
-    /// Advances past a block that has no certificate, if a correct group could have cut it. The block's metadata is
-    /// ignored. After an error nothing has changed.
+    /// Appends a block that lacks a full set of signatures, if a correct ordering group could have produced it here.
+    /// The block's metadata is ignored. After an error `self` is unchanged.
     pub fn extend(&mut self, block: &Block) -> Result<(), Flaw> {
         let number = self.next;
         let flaw = |why: String| Flaw { number, why };
@@ -110,13 +116,14 @@ impl ChainEnd {
         Ok(())
     }
 
-    /// The incarnation that a recovery block at this place names. None if there is no higher one.
+    /// The incarnation number that a recovery block after this chain must set, to move the channel to a new ordering
+    /// group: the present one plus 1. `None` if that overflows.
     #[must_use]
     pub fn next_incarnation(&self) -> Option<NonZeroU32> {
         self.config.orderer_capabilities().incarnation().map_or(Some(NonZeroU32::MIN), |now| now.checked_add(1))
     }
 
-    /// The unsigned config block with this CONFIG envelope.
+    /// Builds the unsigned config block that holds this CONFIG envelope and follows this chain.
     #[must_use]
     pub fn recovery_block(&self, envelope: Bytes) -> Block {
         let data = vec![envelope];
@@ -183,22 +190,23 @@ impl Proposal {
         Ok(Self { entries, end })
     }
 
-    /// The tail, then the recovery block.
+    /// The proposed blocks in order, ending with the config block that completes the recovery.
     #[must_use]
     pub fn blocks(&self) -> &[Proposed] {
         &self.entries
     }
 
-    /// The chain after the recovery block.
+    /// The state of the chain after the last proposed block.
     #[must_use]
     pub const fn end(&self) -> &ChainEnd {
         &self.end
     }
 
-    /// Checks that a node with this memory may sign the proposal.
+    /// Checks that the proposal contradicts no block that the node holds or has signed, according to `memory`.
     ///
-    /// Two chains that differ have a first block in which they do, after a common predecessor. A node signs at most one
-    /// successor of each block. It may sign again on a chain whose differing block is certified without it.
+    /// Two chains that differ have a first differing block, after a common predecessor. So it is enough that a node
+    /// signs at most one successor of each block. The node may sign again on a chain whose differing block got enough
+    /// signatures without it.
     pub fn consent(&self, memory: &Memory) -> Result<(), Refusal> {
         if memory.has_seen_move {
             return Err(Refusal::Moved);
@@ -219,7 +227,8 @@ impl Proposal {
         Ok(())
     }
 
-    /// What a signer adds to [`Memory::signed`] before its signatures leave.
+    /// The pairs (previous hash, hash) of the proposed blocks. A node must add them to [`Memory::signed`] before it
+    /// releases its signatures.
     pub fn links(&self) -> impl Iterator<Item = (Hash, Hash)> {
         // The conversion cannot fail: `check` has compared each `previous_hash` with a hash of 32 bytes.
         let link = |it: &Proposed| (it.header.previous_hash[..].try_into().unwrap_or_default(), it.header.hash());
@@ -227,8 +236,8 @@ impl Proposal {
     }
 }
 
-/// Joins the tails of several survivors into one, from block `next` on. Blocks before that one are certified, and
-/// left out. [`ChainEnd::extend`] finds gaps.
+/// Merges the uncertified blocks that several surviving nodes have signed into one sequence, from block `next` on.
+/// Earlier blocks have their full signatures, and are left out. Gaps are found later, by [`ChainEnd::extend`].
 ///
 /// # Errors
 /// The number of a block on which two tails differ.
@@ -243,9 +252,9 @@ pub fn merge_tails(next: u64, blocks: impl IntoIterator<Item = Block>) -> Result
     Ok(merged.into_values().collect())
 }
 
-/// The metadata of a block that is signed outside consensus. It names instance 0, which orders nothing. So these
-/// signatures never add up with tentative ones over the same header, whose signers may have gone on to sign another
-/// block.
+/// The metadata of a block that is signed in a disaster recovery. It names consensus instance 0, which orders nothing.
+/// So these signatures cover other bytes than tentative signatures (made before a decision) on the same header, and the
+/// two kinds never add up to a quorum. That matters because tentative signers may have gone on to sign another block.
 fn recovery_metadata(last_config: u64) -> BlockMetadata {
     block_metadata(last_config, ordered_by(0), Vec::new())
 }

@@ -23,19 +23,19 @@ pub struct Tip {
 /// Position of a metadata entry in a block (fabric-channel/CONTRACT.md#block-metadata).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Slot {
-    /// The signed value and its signatures.
+    /// The block's signatures, with the metadata value that they sign.
     Signatures = 0,
     /// An unsigned copy of the last config block's number, for old readers.
     LastConfig = 1,
-    /// Filled by the peer.
+    /// The validation result of each transaction, which the peer fills in.
     TransactionsFilter = 2,
-    /// No longer used.
+    /// Obsolete in Fabric, and left empty.
     Orderer = 3,
-    /// Filled by the peer.
+    /// The hash of the peer's state updates, which the peer fills in.
     CommitHash = 4,
 }
 
-/// Number of slots of every block: peers since v3 require them all.
+/// Number of metadata slots in every block. Peers since Fabric 3 require them all.
 pub const SLOT_COUNT: usize = 5;
 
 // The slots must match Fabric's indices, and `SLOT_COUNT` must cover them all.
@@ -62,7 +62,7 @@ pub fn header_hash(number: u64, previous_hash: &[u8], data_hash: &[u8]) -> [u8; 
     Sha256::digest(header_der(number, previous_hash, data_hash)).into()
 }
 
-/// SHA-256 of the entries one after the other, without separators.
+/// The data hash of a block: SHA-256 of its entries (marshalled envelopes), concatenated without separators.
 pub fn data_hash<E: AsRef<[u8]>>(entries: impl IntoIterator<Item = E>) -> [u8; 32] {
     let (mut hash, mut bytes) = (Sha256::new(), 0);
     for entry in entries {
@@ -120,12 +120,12 @@ pub enum EntriesError {
 }
 
 impl common::BlockHeader {
-    /// See [`header_der`].
+    /// The DER encoding of this header, which is what gets hashed and signed. See [`header_der`].
     pub fn der(&self) -> Vec<u8> {
         header_der(self.number, &self.previous_hash, &self.data_hash)
     }
 
-    /// See [`header_hash`].
+    /// The hash that the next block names as its `previous_hash`. See [`header_hash`].
     pub fn hash(&self) -> [u8; 32] {
         header_hash(self.number, &self.previous_hash, &self.data_hash)
     }
@@ -144,30 +144,30 @@ impl common::BlockHeader {
 }
 
 impl common::BlockData {
-    /// See [`data_hash`].
+    /// The hash that the block's header must name as its `data_hash`. See [`data_hash`].
     pub fn hash(&self) -> [u8; 32] {
         data_hash(&self.data)
     }
 }
 
 impl common::Block {
-    /// The entries; none if the data is absent.
+    /// The block's marshalled envelopes. Empty if the block has no data.
     pub fn entries(&self) -> &[Bytes] {
         self.data.as_ref().map_or(&[], |data| &data.data)
     }
 
-    /// See [`is_config`].
+    /// True if the block holds exactly one envelope, of type CONFIG.
     pub fn is_config(&self) -> bool {
         is_config(self.entries())
     }
 
-    /// See [`common::BlockHeader::is_unhashed_genesis`].
+    /// Whether this is block 0 without a data hash. See [`common::BlockHeader::is_unhashed_genesis`].
     pub fn is_unhashed_genesis(&self) -> bool {
         self.header.as_ref().is_some_and(common::BlockHeader::is_unhashed_genesis)
     }
 
-    /// A copy with the data hash filled in, for code that reads the configuration and demands one. If the original is
-    /// an unhashed genesis block, the copy has another header and belongs to no chain.
+    /// A copy of the block with a data hash, for code that reads the configuration and demands that hash. Only a
+    /// genesis block without a data hash changes: its copy has another header, and so belongs to no chain.
     #[must_use]
     pub fn with_data_hash(&self) -> Self {
         let mut block = self.clone();
@@ -178,7 +178,7 @@ impl common::Block {
     }
 }
 
-/// A header with two SHA-256 hashes and the largest number: 2 + 11 + 34 + 34 bytes.
+/// The size of a block header in DER, with the largest block number and two SHA-256 hashes: 2 + 11 + 34 + 34 bytes.
 const HEADER_DER_BYTES_USUAL: usize = 81;
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ pub fn canonicalize(envelope: Bytes) -> Result<Bytes, CanonicalError> {
     }
 }
 
-/// The canonical envelope of a payload and a signature; canonical only if neither is empty.
+/// Encodes an envelope from a payload and a signature. Peers accept the result in a block only if neither is empty.
 pub fn encode(payload: &[u8], signature: &[u8]) -> Bytes {
     let mut out = BytesMut::with_capacity(payload.len() + signature.len() + OVERHEAD_BYTES_MAX);
     for (key, field) in [(PAYLOAD_KEY, payload), (SIGNATURE_KEY, signature)] {
@@ -71,12 +71,12 @@ pub enum CanonicalError {
     /// The signature is absent or empty.
     #[error("envelope has no signature")]
     NoSignature,
-    /// Unknown fields, another order, repetitions, or lengths longer than needed.
+    /// The envelope has unknown, reordered or repeated fields, or a length in more bytes than needed.
     #[error("envelope is not in canonical form")]
     OtherSpelling,
 }
 
-/// What follows `field` if `input` begins with its shortest encoding.
+/// If `input` begins with the shortest protobuf encoding of `field` under the tag `key`, returns the bytes after it.
 fn strip_field<'a>(input: &'a [u8], key: u8, field: &[u8]) -> Option<&'a [u8]> {
     let mut head = [0; OVERHEAD_BYTES_MAX];
     let mut unwritten = &mut head[..];
@@ -84,15 +84,16 @@ fn strip_field<'a>(input: &'a [u8], key: u8, field: &[u8]) -> Option<&'a [u8]> {
     prost::encoding::encode_varint(field.len() as u64, &mut unwritten);
     let head_len = OVERHEAD_BYTES_MAX - unwritten.len();
     let (content, rest) = input.strip_prefix(&head[..head_len])?.split_at_checked(field.len())?;
-    // A decoded field is usually this very slice of the input.
+    // A decoded field usually is this very slice of the input, so comparing addresses saves comparing the bytes.
     (std::ptr::eq(content, field) || content == field).then_some(rest)
 }
 
-/// Field 1, length-delimited.
+/// The protobuf tag of an envelope's payload: field 1, length-delimited.
 const PAYLOAD_KEY: u8 = 0x0a;
-/// Field 2, length-delimited.
+/// The protobuf tag of an envelope's signature: field 2, length-delimited.
 const SIGNATURE_KEY: u8 = 0x12;
-/// Two keys of one byte and two lengths of at most ten.
+/// The most bytes that an envelope adds to its payload and signature: two tags of one byte, and two lengths of at most
+/// ten.
 const OVERHEAD_BYTES_MAX: usize = 22;
 
 #[cfg(test)]

@@ -47,7 +47,7 @@ pub enum ChannelIdError {
         /// Length of the refused name.
         bytes: usize,
     },
-    /// A character outside the rule, or a first one that is not a lower-case letter.
+    /// The name has a character outside `[a-z0-9.-]`, or does not begin with a lower-case letter.
     #[error("channel ID {name:?} contains illegal characters")]
     IllegalCharacter {
         /// The refused name, at most [`ChannelId::BYTES_MAX`] bytes.

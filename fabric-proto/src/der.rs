@@ -130,10 +130,11 @@ pub const SEQUENCE: u8 = 0x30;
 /// Tag of a SET.
 pub const SET: u8 = 0x31;
 
-/// A length below this takes one octet. Otherwise the first octet says how many follow.
+/// A DER length below this value takes one octet. From this value on, the first octet says how many length octets
+/// follow.
 const SHORT_LENGTH_END: usize = 0x80;
 const LENGTH_OCTETS_MAX: usize = 4;
-/// The tag, the first octet of the length, and those that follow it.
+/// The longest header of a DER element: the tag, the first octet of the length, and the further length octets.
 const HEADER_BYTES_MAX: usize = 2 + LENGTH_OCTETS_MAX;
 
 #[cfg(test)]

@@ -30,7 +30,7 @@ impl Curve {
         }
     }
 
-    /// `n - s`, padded to the length of the order; `None` when `s` is above the order.
+    /// `n - s`, where `n` is the order of the curve, padded to the length of `n`. `None` if `s` is above `n`.
     pub(crate) fn complement(self, s: &[u8]) -> Option<Vec<u8>> {
         let order = self.order();
         let padding = order.len().checked_sub(s.len())?;
@@ -71,7 +71,7 @@ impl<'a> EcdsaSignature<'a> {
         Self::read(der).and_then(|(signature, is_exact)| is_exact.then_some(signature))
     }
 
-    /// The signature, and whether it takes up the whole input.
+    /// Parses a DER signature. The flag is true if no bytes follow `s` or the sequence.
     fn read(der: &'a [u8]) -> Option<(Self, bool)> {
         let sequence = der::read_tagged(der, der::SEQUENCE)?;
         let (r, rest) = der::read_positive(sequence.content)?;
@@ -94,7 +94,7 @@ impl<'a> EcdsaSignature<'a> {
         std::iter::repeat_n(0, padding).chain(self.s.iter().copied()).le(half)
     }
 
-    /// Both integers, padded with leading zeros to `LENGTH`; `None` if one is longer.
+    /// `r` and `s`, padded with leading zeros to `LENGTH` bytes. `None` if one is longer.
     pub fn padded<const LENGTH: usize>(&self) -> Option<([u8; LENGTH], [u8; LENGTH])> {
         let padded = |magnitude: &[u8]| {
             let mut octets = [0; LENGTH];
@@ -124,7 +124,7 @@ pub(crate) fn encode(r: &[u8], s: &[u8]) -> Vec<u8> {
     der::write(der::SEQUENCE, &content)
 }
 
-/// Compares two magnitudes without leading zeros.
+/// True if `left <= right`, for big-endian unsigned integers without leading zeros.
 fn is_at_most(left: &[u8], right: &[u8]) -> bool {
     (left.len(), left) <= (right.len(), right)
 }

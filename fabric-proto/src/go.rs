@@ -1,8 +1,8 @@
 //! Protobuf decoding that behaves like Go's.
 //!
 //! Go treats a known field with the wrong wire type as an unknown field. The generated decoder refuses such a message,
-//! though prost 0.14.4, which a user of this crate may have, ignores the wire type of a map field. Code that must reach the
-//! same verdict as a peer decodes with this module.
+//! though prost 0.14.4, which a user of this crate may have, ignores the wire type of a map field. Code that must reach
+//! the same verdict as a peer decodes with this module.
 
 use std::borrow::Cow;
 
@@ -17,23 +17,25 @@ use crate::wire::{self, Field, LENGTH_DELIMITED, Malformed};
 /// Go would refuse the bytes too, or the message nests too deeply.
 pub fn decode<M: Message + Default + Name>(bytes: impl Buf + AsRef<[u8]> + Clone) -> Result<M, DecodeError> {
     let shape = const { Shape::of(M::PACKAGE, M::NAME) };
-    // Without maps, the generated decoder succeeds only if all wire types match.
+    // Try the generated decoder first, unless the message has maps. Without maps it succeeds only if all wire types
+    // match, and then Go gives the same result.
     let decoded = shape.is_some_and(|shape| !shape.has_maps).then(|| M::decode(bytes.clone()));
     if let Some(Ok(message)) = decoded {
         return Ok(message);
     }
     match shape.map(|shape| shape.fit(bytes.as_ref(), 0)) {
         Some(Ok(Cow::Owned(fitting))) => M::decode(&fitting[..]),
-        // Field number zero is invalid, so this produces the error. Decoding a map might have hidden it.
+        // The bytes are malformed, which the generated decoder might overlook in a map. Decoding the invalid field
+        // number zero produces a `DecodeError` to return.
         Some(Err(Malformed)) => M::decode(&[0][..]),
         _ => M::decode(bytes),
     }
 }
 
-/// A message with the numbers and forms of its fields.
+/// The definition of a protobuf message: the number and the wire type of each field.
 struct Shape {
     package: &'static str,
-    /// Qualified by the enclosing messages: `SignaturePolicy.NOutOf`.
+    /// The message's name, qualified by the enclosing messages: `SignaturePolicy.NOutOf`.
     name: &'static str,
     /// True if this message or a nested one has a map field.
     has_maps: bool,
@@ -44,7 +46,7 @@ struct Shape {
 enum Form {
     /// One number, of this wire type.
     Number(u64),
-    /// Numbers, one by one or packed.
+    /// A repeated number: each in a field of this wire type, or packed.
     Numbers(u64),
     /// Bytes or a string.
     Content,
@@ -53,8 +55,8 @@ enum Form {
 }
 
 impl Shape {
-    /// Looks up a message's shape. Call it in a `const` block: a search at run time costs more than decoding a small
-    /// message.
+    /// Finds the definition of a message by its name. Call it in a `const` block: a search at run time costs more than
+    /// decoding a small message.
     const fn of(package: &str, name: &str) -> Option<&'static Self> {
         let mut rest = SHAPES.as_slice();
         while let [shape, others @ ..] = rest {
@@ -70,7 +72,7 @@ impl Shape {
 
     /// `bytes` without the known fields that have the wrong wire type. Borrows `bytes` if there are none.
     fn fit<'a>(&self, bytes: &'a [u8], depth: usize) -> Result<Cow<'a, [u8]>, Malformed> {
-        // Nearly always everything fits, and nothing is copied.
+        // `fitting` stays `None` until a field has to be dropped or changed, so the usual message is not copied.
         let (mut fitting, mut read) = (None, 0);
         for field in wire::fields(bytes) {
             let field = field?;
@@ -97,7 +99,7 @@ impl Shape {
             Form::Numbers(wire_type) => field.is_of(*wire_type) || field.is_of(LENGTH_DELIMITED),
             Form::Content => field.is_of(LENGTH_DELIMITED),
             Form::Message(inner) => match field.content() {
-                // The decoder refuses what nests deeper.
+                // Recurse only as deep as the generated decoder does. It refuses a message that nests deeper anyway.
                 Some(content) if depth < NESTED_MAX => match SHAPES[*inner].fit(content, depth + 1)? {
                     Cow::Owned(changed) => return Ok(Kept::Changed(changed)),
                     Cow::Borrowed(_) => true,
@@ -109,7 +111,7 @@ impl Shape {
     }
 }
 
-/// `==` is not available in constants.
+/// Compares two slices in a `const` context, where `==` is not available.
 const fn is_equal(a: &[u8], b: &[u8]) -> bool {
     match (a, b) {
         ([a, a_rest @ ..], [b, b_rest @ ..]) => *a == *b && is_equal(a_rest, b_rest),
@@ -117,7 +119,7 @@ const fn is_equal(a: &[u8], b: &[u8]) -> bool {
     }
 }
 
-/// What [`Shape::fit`] does with a field.
+/// Whether [`Shape::fit`] keeps a field, rewrites it to drop nested fields of the wrong wire type, or drops it.
 enum Kept {
     AsItIs,
     Changed(Vec<u8>),

@@ -16,7 +16,7 @@ use crate::{common, go};
 pub enum SignerHeader {
     /// A marshalled `SignatureHeader`: identity and nonce. Every Fabric version understands it.
     Signature(Bytes),
-    /// A marshalled `IdentifierHeader`: consenter id and nonce. Only for channels with V3_0.
+    /// A marshalled `IdentifierHeader`: consenter id and nonce. Only for channels with capability V3_0.
     Identifier(Bytes),
 }
 
@@ -31,8 +31,8 @@ impl SignerHeader {
         Self::Identifier(common::IdentifierHeader { identifier, nonce }.encode_to_vec().into())
     }
 
-    /// The header of a signature as a v3 peer reads it on a channel with V3_0: the identifier counts
-    /// only where there is no signature header. Without V3_0 only signature headers exist.
+    /// The header that names the signer, as a peer reads it on a channel with capability V3_0: the identifier header
+    /// counts only if the signature header is empty. Without V3_0 only signature headers exist.
     pub fn of(signature: &common::MetadataSignature) -> Self {
         let has_only_identifier = signature.signature_header.is_empty() && !signature.identifier_header.is_empty();
         if has_only_identifier {
@@ -81,18 +81,18 @@ pub fn metadata_value(last_config: u64, consenter_metadata: Bytes) -> Bytes {
     value.encode_to_vec().into()
 }
 
-/// Consenter metadata of a block that we produce: the instance whose decision completed it, in the field in which an
-/// orderer of type BFT writes the number of its own decision (`latest_sequence` of SmartBFT's `ViewMetadata`), so that
-/// tools show it.
+/// The consenter metadata for a block that this service produces. It holds the number of the consensus instance whose
+/// decision completed the block. The number is in `latest_sequence` of SmartBFT's `ViewMetadata`, where Fabric's BFT
+/// orderer writes the number of its own decision, so that Fabric's tools show it.
 pub fn ordered_by(instance: u64) -> Bytes {
     let mut bytes = Vec::with_capacity(11);
     prost::encoding::uint64::encode(LATEST_SEQUENCE, &instance, &mut bytes);
     bytes.into()
 }
 
-/// Whether a group of this ordering service has ordered `block`, judged by its consenter metadata. Stock orderers write
-/// other metadata, except with their first decision, and ours never completes a block in instance 1. A recovery block
-/// has instance 0.
+/// Whether this service, and not Fabric's own orderer, has ordered `block`, judged by its consenter metadata. Fabric's
+/// orderers write metadata of the same form only with their first decision, and this service never completes a block in
+/// consensus instance 1. A block of a disaster recovery names instance 0, and gives false.
 pub fn is_ordered_by_group(block: &common::Block) -> bool {
     let instance = || {
         let value = parse_signatures_slot(block.metadata.as_ref()?).ok()?.value;
@@ -105,7 +105,7 @@ pub fn is_ordered_by_group(block: &common::Block) -> bool {
 
 const LATEST_SEQUENCE: u32 = 2;
 
-/// The five slots of a block that we produce.
+/// Builds the five metadata slots of a block that this service produces.
 ///
 /// Arguments as in [`metadata_value`]. Slot LAST_CONFIG is written in every block, as Fabric does; for index 0 its
 /// encoding is empty. The remaining slots are filled by peers or obsolete.
@@ -131,7 +131,7 @@ pub fn parse_signatures_slot(metadata: &common::BlockMetadata) -> Result<common:
     parse_slot(metadata, Slot::Signatures)
 }
 
-/// The number of the latest config block as seen from `block`.
+/// The number of the latest config block at or before `block`.
 ///
 /// Read from the signed value; only blocks of orderers before 1.4.1 have none, and for these the
 /// slot LAST_CONFIG counts.
@@ -160,7 +160,7 @@ pub enum MetadataError {
     /// The entry is not a `Metadata` message.
     #[error("block metadata slot {slot:?} is malformed: {source}")]
     MalformedSlot { slot: Slot, source: DecodeError },
-    /// The value inside the slot does not parse.
+    /// The value inside a metadata slot does not parse.
     #[error("value in block metadata is malformed: {0}")]
     MalformedValue(#[source] DecodeError),
     /// The signed value lacks `last_config`.

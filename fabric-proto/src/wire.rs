@@ -56,7 +56,8 @@ impl<'a> Field<'a> {
         rest.get(..usize::try_from(length).ok()?)
     }
 
-    /// Writes the field as Go keeps it among the unknown ones: a shortest tag, and the value untouched.
+    /// Appends the field to `kept` as Go stores an unknown field: the tag in its shortest form, and the value
+    /// untouched.
     pub fn keep(&self, kept: &mut Vec<u8>) {
         push_varint(kept, self.number << 3 | self.wire_type);
         kept.extend_from_slice(self.value);
@@ -116,7 +117,7 @@ fn read_tag(input: &[u8]) -> Option<(u64, u64, &[u8])> {
     (1..=FIELD_NUMBER_MAX).contains(&number).then_some((number, tag & 7, rest))
 }
 
-/// Steps over one value; `depth` counts the groups around it.
+/// Skips the value of one field and returns the bytes after it. `depth` counts the enclosing protobuf groups.
 fn skip_value(number: u64, wire_type: u64, input: &[u8], depth: usize) -> Option<&[u8]> {
     match wire_type {
         VARINT => Some(read_varint(input)?.1),

@@ -1,4 +1,5 @@
-//! The certificates and revocation lists on the allowlist: the profile of RFC 5280 in DER, as common authorities issue it.
+//! The certificates and revocation lists on the allowlist: the profile of RFC 5280 in DER, as common authorities issue
+//! it.
 
 use fabric_proto::der::{self, BOOLEAN, Element, Elements, INTEGER, OCTET_STRING, SEQUENCE};
 use fabric_proto::ecdsa::EcdsaSignature;
@@ -11,7 +12,7 @@ use crate::keys::rsa_key::RsaKey;
 use crate::x509::certificate::Certificate;
 use crate::x509::extensions::read_frame;
 
-/// Checks a certificate in PEM, and returns it.
+/// Checks that a PEM certificate has a form that all releases of Fabric read alike, and returns it parsed.
 pub(super) fn check_pem(text: &[u8]) -> Result<Certificate, Flaw> {
     let certificate = Certificate::from_pem(text)?;
     check(&certificate)?;
@@ -19,13 +20,14 @@ pub(super) fn check_pem(text: &[u8]) -> Result<Certificate, Flaw> {
     Ok(certificate)
 }
 
-/// Checks a root in PEM. A listed root need not be self-signed, so the name of its issuer is new too.
+/// Checks a root certificate in PEM against the allowlist. Unlike with other certificates, the issuer's name is checked
+/// too, because a listed root need not be self-signed.
 pub(super) fn check_root(text: &[u8]) -> Result<(), Flaw> {
     let root = check_pem(text)?;
     names::check_distinguished(Elements::new(der::read(root.issuer_der()).map_or(&[], |name| name.content)))
 }
 
-/// Checks only for the parts that the newest releases of Fabric are known to refuse.
+/// Checks a certificate only for the names and name constraints that the newest releases of Fabric are known to refuse.
 ///
 /// # Errors
 /// A flaw that [stops peers](Flaw::stops_peers).
@@ -36,8 +38,8 @@ pub fn check_known_refusals(certificate: &Certificate) -> Result<(), Flaw> {
     alternative.chain(constraints).try_for_each(names::check_known_refusals)
 }
 
-/// Checks a parsed certificate, except for its issuer's name. That name is an authority's subject, which is checked
-/// when the authority is added.
+/// Checks a parsed certificate against the allowlist, except for its issuer's name. That name is the subject of a CA
+/// certificate, which is checked when the CA is added.
 fn check(certificate: &Certificate) -> Result<(), Flaw> {
     check_known_refusals(certificate)?;
     let parts = Parts::read(certificate.der()).ok_or(Flaw::X509("an encoding or a field that is not usual"))?;
@@ -45,7 +47,7 @@ fn check(certificate: &Certificate) -> Result<(), Flaw> {
     demand(parts.validity.iter().all(is_plain_time), "a time without seconds, or not in UTC")?;
     names::check_distinguished(parts.subject)?;
     check_key(certificate, parts.key)?;
-    // No verifier looks at the signature of an RSA root, and many public roots have one over SHA-1.
+    // Allow SHA-1 on a self-issued RSA root. No verifier checks that signature, and many public roots have such a one.
     let is_old_root = certificate.is_ca()
         && certificate.subject_der() == certificate.issuer_der()
         && signature_algorithm_of(parts.algorithm) == Some(SignatureAlgorithm::RsaPkcs1(Hash::Sha1));
@@ -59,7 +61,7 @@ fn check(certificate: &Certificate) -> Result<(), Flaw> {
     Ok(())
 }
 
-/// Checks a revocation list in PEM or DER that the MSP has parsed.
+/// Checks a revocation list, in PEM or DER, against the allowlist. The MSP has already parsed the list.
 pub(super) fn check_revocation_list(list: &[u8]) -> Result<(), Flaw> {
     let decoded = if list.starts_with(b"-----") { Some(read_pem(list)?) } else { None };
     let read = || {
@@ -85,7 +87,8 @@ struct Parts<'a> {
 impl<'a> Parts<'a> {
     fn read(certificate: &'a [u8]) -> Option<Self> {
         let (mut fields, algorithm, signature) = read_signed(certificate)?;
-        // OpenSSL issues version 1, which has no such field, unless it is told to add extensions.
+        // A certificate without a version field has version 1. Allow that, because OpenSSL issues it unless it is told
+        // to add extensions.
         let is_version_3 = match fields.optional(VERSION)? {
             Some(version) => (version.rest() == [INTEGER, 1, 2]).then_some(true)?,
             None => false,
@@ -162,11 +165,12 @@ fn check_key(certificate: &Certificate, mut key: Elements<'_>) -> Result<(), Fla
     }
 }
 
-/// Checks the parts of an extension that Go skips today. The certificate's parser has already read those that Go
-/// evaluates.
+/// Checks the parts of an X.509 extension that Go's parser skips today, and might refuse one day. Parsing the
+/// certificate has already checked the parts that Go evaluates.
 fn check_extension(extension: Element<'_>) -> Result<(), Flaw> {
     let (oid, is_critical, value) = read_frame(&mut Elements::new(extension.raw)).ok_or(MALFORMED_EXTENSION)?;
-    // A private extension may hold anything, as the attributes of Fabric CA do. Go may learn to parse a standard one.
+    // Demand DER only inside standard extensions, which Go may learn to parse. A private extension may hold anything,
+    // as the attributes of Fabric CA do.
     let is_standard = oid.starts_with(&STANDARD_EXTENSIONS) || oid.starts_with(&INTERNET_EXTENSIONS);
     let is_framed = has_only_tags(Elements::new(extension.content), &[der::OBJECT_IDENTIFIER, BOOLEAN, OCTET_STRING]);
     if !is_framed || is_standard && !is_der(value) {
@@ -187,7 +191,7 @@ fn check_extension(extension: Element<'_>) -> Result<(), Flaw> {
         Some([ALTERNATIVE_NAMES]) => names::check_alternative(value, is_critical),
         Some([NAME_CONSTRAINTS]) => names::check_constraints(value),
         Some([DISTRIBUTION_POINTS | CERTIFICATE_POLICIES]) => Ok(()),
-        // Go evaluates these since version 1.24.
+        // Refuse these extensions, because Go evaluates them only since version 1.24, so releases of Fabric differ.
         Some([POLICY_MAPPINGS | POLICY_CONSTRAINTS | INHIBIT_ANY_POLICY]) => {
             Err(Flaw::X509("policy mappings or policy constraints"))
         }
@@ -201,7 +205,7 @@ fn are_plain_basic_constraints(mut content: Elements<'_>) -> bool {
         && content.is_empty()
 }
 
-/// `unusual` names the part that is wrong if the condition does not hold.
+/// Fails with [`Flaw::X509`] unless `condition` holds. `unusual` describes the offending part for the error message.
 fn demand(condition: bool, unusual: &'static str) -> Result<(), Flaw> {
     if condition { Ok(()) } else { Err(Flaw::X509(unusual)) }
 }
@@ -217,7 +221,7 @@ const GENERALIZED_TIME: u8 = 0x18;
 const VERSION: u8 = 0xa0;
 const EXTENSIONS: u8 = 0xa3;
 
-/// 1.3.6.1.5.5.7.1
+/// 1.3.6.1.5.5.7.1, the arc of the PKIX certificate extensions.
 const INTERNET_EXTENSIONS: [u8; 7] = [0x2b, 6, 1, 5, 5, 7, 1];
 /// 2.5.29, the arc of the standard extensions. The constants below are the last components of their identifiers.
 const STANDARD_EXTENSIONS: [u8; 2] = [0x55, 0x1d];

@@ -7,7 +7,8 @@ use memchr::memmem::find;
 use super::flaw::Flaw;
 use crate::x509::pem;
 
-/// The content of the first PEM block. Text may stand before and after the block, as tools write it.
+/// Decodes the first PEM block, which must have no headers and no broken block before it. Other text may stand before
+/// and after the block, as tools write it.
 pub(super) fn read_pem(text: &[u8]) -> Result<Vec<u8>, Flaw> {
     let plain = || {
         let (begin, end) = (find(text, b"-----BEGIN ")?, find(text, b"-----END ")?);
@@ -42,7 +43,7 @@ fn are_der(mut elements: Elements<'_>, depth_left: usize) -> bool {
     true
 }
 
-/// True if the tags of the elements are some of `optional`, in that order.
+/// True if the tags of the elements are a subsequence of `optional`: each may be absent, and no other may occur.
 pub(super) fn has_only_tags(mut elements: Elements<'_>, optional: &[u8]) -> bool {
     optional.iter().all(|tag| elements.optional(*tag).is_some()) && elements.is_empty()
 }
@@ -58,7 +59,8 @@ pub(super) enum Field {
     List,
 }
 
-/// Checks a protobuf message against its definition, whose fields are numbered from 1. Only a list may occur twice.
+/// Checks that a protobuf message has only the fields in `definition`, which lists them from number 1 on, with the
+/// right wire types. Only a repeated field may occur twice.
 pub(super) fn check_fields<const COUNT: usize>(message: &[u8], definition: [Field; COUNT]) -> Result<(), Flaw> {
     let mut seen = [false; COUNT];
     for field in wire::fields(message) {

@@ -5,7 +5,7 @@ use thiserror::Error;
 use crate::config::bft_options::OptionsFlaw;
 use crate::x509::error::CertificateError;
 
-/// A part that is not on the allowlist.
+/// A part of an update or a configuration that is refused because releases of Fabric may read it differently.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{place}: {flaw} (docs/channels.md#the-allowlist)")]
 pub struct Unlisted {
@@ -14,7 +14,7 @@ pub struct Unlisted {
     pub flaw: Flaw,
 }
 
-/// What is wrong with a part. Each text names the cause and the remedy.
+/// Why a part of an update or a configuration is not on the allowlist. Each text names the cause and the remedy.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Flaw {
     /// An IPv4 address is written as an IPv6 address, in a name or a name constraint.
@@ -35,13 +35,14 @@ pub enum Flaw {
     /// This service cannot use a certificate of the MSP.
     #[error("{0}")]
     Msp(String),
-    /// The certificate or revocation list has this unusual part.
+    /// A certificate or revocation list has an unusual part, which the text describes.
     #[error("it has {0}, which releases of Fabric may read differently: issue a new one without that")]
     X509(&'static str),
-    /// The PEM text has headers, or a broken block before the one that counts.
+    /// The PEM text has headers, or a broken block before the first valid one.
     #[error("its PEM text has headers or a broken block: write the file again with `openssl x509` or `openssl crl`")]
     Pem,
-    /// Releases may disagree on whether the MSP accepts the certificate.
+    /// Releases of Fabric may disagree on whether the MSP accepts the certificate. The text says which of its CAs is
+    /// the cause.
     #[error(
         "releases of Fabric may disagree on whether the certificate is valid, because its MSP has {0}: use another \
          certificate, or replace that authority"
@@ -50,13 +51,13 @@ pub enum Flaw {
     /// A signature policy has a threshold below zero.
     #[error("a threshold is negative, which Fabric 3.1.6 cannot read: use 0 for a rule that always holds")]
     NegativeThreshold,
-    /// The policy has this unusual part.
+    /// A policy has an unusual part, which the text describes.
     #[error("the policy has {0}, which releases of Fabric may read differently: write it without that")]
     Policy(&'static str),
-    /// The absolute name of a policy lacks the root group or the separator after it.
+    /// An absolute policy name does not begin with `/Channel/`.
     #[error("the absolute name of a policy must begin with /Channel/: correct the name")]
     PolicyName,
-    /// Only some releases find the policy that guards this element satisfied.
+    /// Only some releases of Fabric find that the update's signatures satisfy the `mod_policy` of a changed element.
     #[error(
         "not every release of Fabric finds its mod_policy satisfied, because that has an odd name, an unknown rule or \
          an oversized combined principal: collect the signatures of other organisations, or remove the element and add \
@@ -78,10 +79,10 @@ pub enum Flaw {
     /// Peers do not accept the orderer's signature on a CONFIG envelope.
     #[error("peers would ignore the configuration, because {0}")]
     Creator(String),
-    /// Only Fabric 3 reads this part, and the channel may have peers of Fabric 2.
+    /// Only Fabric 3 reads the part that the text names, and the channel may have peers of Fabric 2.
     #[error("peers of Fabric 2 cannot read {0}: leave it out, or upgrade all peers and add channel capability V3_0")]
     NeedsFabric3(&'static str),
-    /// No known release has this application capability.
+    /// No known release of Fabric has this application capability.
     #[error(
         "peers up to Fabric 3.1 stop for good at the application capability {name:?}: the newest that they know is V2_5, \
          and V3_0 belongs in /Channel/Capabilities. Only if all peers are of a later release that has it, add a policy \
@@ -90,7 +91,7 @@ pub enum Flaw {
     Capability {
         /// The beginning of the capability's name.
         name: String,
-        /// The policy by which administrators say that their peers know the capability.
+        /// The name of the policy that administrators can add to declare that their peers know the capability.
         voucher: String,
     },
     /// Fabric's orderers would not start with these consensus options.

@@ -12,7 +12,8 @@ use crate::msp::provider::Msp;
 use crate::x509::alternative_names::DNS;
 use crate::x509::certificate::Certificate;
 
-/// Checks an encoded `MSPConfig`. A certificate or revocation list that `before` has in the same list is not checked.
+/// Checks an encoded `MSPConfig` against the allowlist. `before` is the definition that it replaces: certificates and
+/// revocation lists that are already in the same list there are not checked.
 pub(super) fn check(msps: &Msps, place: &str, before: &[u8], definition: &[u8], findings: &mut Findings) {
     let (before, config) = (last_content(before, 2), last_content(definition, 2));
     let id = std::str::from_utf8(last_content(config, 1)).unwrap_or_default();
@@ -55,7 +56,8 @@ fn check_form(definition: &[u8]) -> Result<(), Flaw> {
     let mut units = contents(config, 7).chain((2..=5).flat_map(|field| contents(node_units, field)));
     units.try_for_each(|unit| {
         check_fields(unit, [Content, Content])?;
-        // The certificate equals one of the MSP's authorities once it is decoded, so only its text is new.
+        // Check only the PEM form of an OU's certificate. Once decoded, it equals one of the MSP's CA certificates,
+        // which are checked on their own.
         match last_content(unit, 1) {
             [] => Ok(()),
             pem => read_pem(pem).map(drop),
@@ -63,9 +65,9 @@ fn check_form(definition: &[u8]) -> Result<(), Flaw> {
     })
 }
 
-/// The name constraints of some authorities, as far as releases of Fabric evaluate them differently.
+/// A summary of the name constraints of a set of CAs: just the features that releases of Fabric evaluate differently.
 pub(super) struct Constraints {
-    /// The tags of the kinds of names that have a constraint which is not on the list.
+    /// The `GeneralName` tags (DNS, e-mail, …) for which some CA has a constraint that is not on the allowlist.
     unlisted_kinds: BTreeSet<u8>,
     has_domains: bool,
 }
@@ -86,14 +88,16 @@ impl Constraints {
         read
     }
 
-    /// Checks that all releases give the same verdict on the names of a certificate below these authorities.
+    /// Checks that all releases of Fabric agree on whether these name constraints permit the certificate's alternative
+    /// names.
     pub(super) fn check(&self, certificate: &Certificate) -> Result<(), Flaw> {
         let extension = certificate.extensions().alternative_names.iter();
         extension.flat_map(|names| names::alternative(&names.raw)).try_for_each(|name| {
             if self.unlisted_kinds.contains(&name.tag) {
                 return Err(Flaw::Authority("an authority with an unusual constraint on one of its names"));
             }
-            // Go has changed in patch releases how a wildcard meets a constraint.
+            // Refuse a wildcard name under DNS constraints, because Go has changed in patch releases how it matches the
+            // two.
             if self.has_domains && name.tag == DNS && name.content.starts_with(b"*") {
                 return Err(Flaw::Authority("an authority with name constraints, and the certificate a wildcard name"));
             }

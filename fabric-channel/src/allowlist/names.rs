@@ -9,12 +9,14 @@ use super::flaw::Flaw;
 use crate::x509::alternative_names::{ADDRESS, DNS, EMAIL, URI, ascii, is_domain};
 use crate::x509::distinguished_name::{BMP_STRING, T61_STRING, text};
 
-/// Checks a distinguished name that the certificate's parser has read, so every value is a string.
+/// Checks the encoding of a distinguished name against the allowlist. The certificate has been parsed, so every
+/// attribute value is known to be a string.
 pub(super) fn check_distinguished(name: Elements<'_>) -> Result<(), Flaw> {
     let is_plain = |attribute: Element<'_>| {
         let mut parts = Elements::new(attribute.content);
         let (Some(_kind), Some(value)) = (parts.any(), parts.any()) else { return false };
-        // Go has changed how it decodes the two legacy types.
+        // Allow only printable ASCII in T61String and BMPString, because Go has changed how it decodes these legacy
+        // types.
         let is_legacy = matches!(value.tag, T61_STRING | BMP_STRING);
         let is_printable = |text: String| text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
         parts.is_empty() && (!is_legacy || text(value.tag, value.content).is_some_and(is_printable))
@@ -28,7 +30,7 @@ pub(super) fn check_distinguished(name: Elements<'_>) -> Result<(), Flaw> {
     }
 }
 
-/// Checks the value of the extension with the subject's alternative names.
+/// Checks the value of a subject alternative name extension against the allowlist.
 pub(super) fn check_alternative(value: &[u8], is_critical: bool) -> Result<(), Flaw> {
     let mut has_evaluated_name = false;
     for name in alternative(value) {
@@ -48,7 +50,7 @@ pub(super) fn check_alternative(value: &[u8], is_critical: bool) -> Result<(), F
     if is_critical && !has_evaluated_name { Err(Flaw::X509("an unknown critical extension")) } else { Ok(()) }
 }
 
-/// Checks the value of the extension with an authority's name constraints.
+/// Checks the value of a CA's name constraints extension against the allowlist.
 pub(super) fn check_constraints(value: &[u8]) -> Result<(), Flaw> {
     if subtrees(value).any(|subtree| elements(subtree.content).count() != 1) {
         return Err(Flaw::X509("a name constraint with a minimum or a maximum"));
@@ -56,7 +58,7 @@ pub(super) fn check_constraints(value: &[u8]) -> Result<(), Flaw> {
     bases(value).try_for_each(check_base)
 }
 
-/// Checks the name in one name constraint.
+/// Checks the name in one name constraint against the allowlist.
 pub(super) fn check_base(base: Element<'_>) -> Result<(), Flaw> {
     check_known_refusals(base)?;
     let text = ascii(base.content).unwrap_or_default();
@@ -78,7 +80,7 @@ pub(super) fn check_base(base: Element<'_>) -> Result<(), Flaw> {
 /// Checks an alternative name or the name in a constraint for what Go 1.27 refuses and earlier versions read.
 pub(super) fn check_known_refusals(name: Element<'_>) -> Result<(), Flaw> {
     match (name.tag, name.content) {
-        // A constraint has the address and then a mask of the same length.
+        // 16 octets are an IPv6 address. In a name constraint, a mask of the same length follows, which makes 32.
         (ADDRESS, octets) if matches!(octets.len(), 16 | 32) => {
             let is_mapped = octets.first_chunk().is_some_and(|first| Ipv6Addr::from(*first).to_ipv4_mapped().is_some());
             if is_mapped { Err(Flaw::MappedAddress) } else { Ok(()) }

@@ -13,7 +13,8 @@ use crate::config::config_tree::{last_content, last_int32};
 use crate::config::go_duration;
 use crate::config::orderer_group::OrdererGroup;
 
-/// Checks the consensus options together with the batch size, from which Fabric takes two of them.
+/// Checks that Fabric's orderers could start with the channel's consensus options. On type BFT, Fabric takes two of the
+/// options from the batch size, so that is checked too.
 ///
 /// # Errors
 /// An option at which Fabric's orderers halt.
@@ -42,7 +43,8 @@ pub(super) fn differ(current: &Bundle, next: &Bundle) -> bool {
 }
 
 fn check_bft(orderer: &OrdererGroup) -> Result<(), OptionsFlaw> {
-    // Metadata that does not parse has no durations, which is reported first.
+    // Metadata that does not parse becomes empty options, which `check_like_fabric` refuses for their missing
+    // durations.
     let written = go::decode::<Options>(orderer.consensus_type().metadata.clone()).unwrap_or_default();
     let options = Options {
         request_batch_max_count: orderer.batch_size().max_message_count.into(),
@@ -63,7 +65,8 @@ fn check_raft(options: &[u8]) -> Result<(), OptionsFlaw> {
     let count = |field| u64::from(last_int32(options, field).unwrap_or_default().cast_unsigned());
     let tick = go_duration::parse_positive(std::str::from_utf8(last_content(options, 1)).unwrap_or_default())
         .map_err(|why| OptionsFlaw::Duration { name: "tick_interval", why })?;
-    // Fabric starts a timer for twice the ticks of a heartbeat, which are fewer than those of an election.
+    // Bound the ticks so that Fabric's timer of twice the heartbeat ticks cannot overflow. Checking `election_tick` is
+    // enough, because it is greater than `heartbeat_tick`.
     let ticks_max = u64::try_from(i64::MAX.cast_unsigned() as u128 / 2 / tick.as_nanos()).unwrap_or(u64::MAX);
     check_at_most("election_tick", count(2), ticks_max)?;
     check_at_most("max_inflight_blocks", count(4), QUEUE_LENGTH_MAX)

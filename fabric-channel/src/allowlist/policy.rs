@@ -17,8 +17,8 @@ use crate::config::names::illegal_part;
 use crate::policy::principal::is_oversized;
 use crate::policy::tree::is_plain_reference;
 
-/// Checks a policy that has compiled, which bounds the nesting of its rules. Principals that also occur in `before`,
-/// the policy that it replaces, are not checked.
+/// Checks a policy against the allowlist. The policy must have compiled, which bounds the nesting of its rules.
+/// Principals that also occur in `before`, the policy that it replaces, are not checked.
 pub(super) fn check(before: Option<&PolicyBody>, policy: &PolicyBody) -> Result<(), Flaw> {
     if policy.kind == i32::from(PolicyType::ImplicitMeta) {
         check_implicit(&policy.value)?;
@@ -29,7 +29,7 @@ pub(super) fn check(before: Option<&PolicyBody>, policy: &PolicyBody) -> Result<
     if policy.unknown.is_empty() { Ok(()) } else { Err(Flaw::Fields) }
 }
 
-/// Checks a `mod_policy`, or the policy name in an ACL.
+/// Checks that a `mod_policy`, or the policy name in an ACL, is relative or begins with `/Channel/`.
 pub(super) fn check_reference(name: &[u8]) -> Result<(), Flaw> {
     if is_plain_reference(name) { Ok(()) } else { Err(Flaw::PolicyName) }
 }
@@ -66,14 +66,16 @@ fn check_rule(rule: &[u8]) -> Result<(), Flaw> {
     check_fields(threshold, [Number, List])?;
     contents(threshold, 2).try_for_each(check_rule)?;
     let needed = usize::try_from(last_int32(threshold, 1).unwrap_or_default()).map_err(|_| Flaw::NegativeThreshold)?;
-    // Fabric writes the policy that nobody satisfies as one out of none.
+    // Allow a threshold of one above the number of rules, because Fabric writes the policy that nobody satisfies as 1
+    // out of 0.
     if needed > contents(threshold, 2).count() + 1 {
         return Err(Flaw::Policy("a threshold far above the number of its rules"));
     }
     Ok(())
 }
 
-/// Checks one principal. The caller has made sure that it is not oversized, which bounds the recursion.
+/// Checks one principal against the allowlist. The caller has verified that it is not nested too deeply, which bounds
+/// the recursion.
 fn check_principal(principal: &[u8]) -> Result<(), Flaw> {
     check_fields(principal, [Number, Content])?;
     let content = last_content(principal, 2);

@@ -10,7 +10,8 @@ use crate::keys::algorithm::KeyAlgorithm;
 use crate::msp::provider::Msp;
 use crate::x509::certificate::Certificate;
 
-/// Notes what peers that read `current` may be unable to read in `next`.
+/// Adds to `findings` the parts of `next` that may stop a peer which could read `current`: unknown application
+/// capabilities, and what only Fabric 3 reads.
 pub(super) fn check(current: Option<&Bundle>, next: &Bundle, findings: &mut Findings) {
     let known: BTreeSet<&str> = current.into_iter().flat_map(unknown_capabilities).collect();
     for name in unknown_capabilities(next).filter(|name| !known.contains(name)) {
@@ -18,7 +19,8 @@ pub(super) fn check(current: Option<&Bundle>, next: &Bundle, findings: &mut Find
         let flaw = Flaw::Capability { voucher: voucher(&name.escape_debug().to_string()), name };
         findings.note(|| "value /Channel/Application/Capabilities".to_owned(), Err(flaw));
     }
-    // A peer of Fabric 2 fails to join a new channel with such a part, which harms nothing.
+    // Refuse what only Fabric 3 reads if the channel may have peers of Fabric 2. A new channel is exempt: such a peer
+    // merely fails to join it.
     if current.is_some_and(|current| !has_only_fabric_3(current))
         && !next.capabilities().has_bft()
         && let Some((place, part)) = part_of_fabric_3(next)
@@ -27,7 +29,7 @@ pub(super) fn check(current: Option<&Bundle>, next: &Bundle, findings: &mut Find
     }
 }
 
-/// True if no peer of Fabric 2 can have come as far as this configuration.
+/// True if a peer of Fabric 2 cannot read this configuration, so that all peers which follow the channel run Fabric 3.
 pub(super) fn has_only_fabric_3(config: &Bundle) -> bool {
     config.capabilities().has_bft() || part_of_fabric_3(config).is_some()
 }
@@ -43,8 +45,9 @@ fn part_of_fabric_3(config: &Bundle) -> Option<(String, &'static str)> {
     Some((format!("MSP {id:?}"), "the Ed25519 key of an authority or administrator"))
 }
 
-/// The application capabilities that no known release has and no policy vouches for. A plausible name proves nothing:
-/// V3_0 and V3_1 look like future capabilities, and are the likeliest mistakes.
+/// The application capabilities that no known release of Fabric has, unless administrators have declared by a
+/// `PeersKnow-…` policy that their peers do. A plausible name proves nothing: V3_0 and V3_1 look like future
+/// capabilities, and are the likeliest mistakes.
 fn unknown_capabilities(config: &Bundle) -> impl Iterator<Item = &str> {
     let group = config.tree().group("Application");
     let is_vouched_for = move |name: &str| group.is_some_and(|group| group.policies.contains_key(&voucher(name)));
@@ -52,8 +55,8 @@ fn unknown_capabilities(config: &Bundle) -> impl Iterator<Item = &str> {
     names.filter(move |name| !APPLICATION_CAPABILITIES.contains(name) && !is_vouched_for(name))
 }
 
-/// The policy by whose presence administrators say that their peers know a capability. Fabric ignores a policy that
-/// nothing refers to, and allows no underscore in its name.
+/// The name of the policy that administrators add to declare that their peers know a capability. Fabric ignores a
+/// policy that nothing refers to, and allows no underscore in its name.
 fn voucher(capability: &str) -> String {
     format!("PeersKnow-{}", capability.replace('_', "-"))
 }

@@ -1,4 +1,4 @@
-//! The signers on the allowlist.
+//! Checks that all releases of Fabric agree on the identities that sign an update or a CONFIG envelope.
 //!
 //! Peers must count exactly the signatures of an update that the orderers count. It is not safe for the orderers to
 //! count fewer either: a signature policy never backtracks, so a further signer can make it fail.
@@ -21,7 +21,8 @@ use crate::msp::identity::Identity;
 use crate::msp::provider::Msp;
 use crate::x509::certificate::Certificate;
 
-/// Checks the serialised identities that have signed an update of this configuration.
+/// Checks that all releases of Fabric reach the same verdict on each serialised identity that has signed an update of
+/// `current`.
 pub(crate) fn check_signers(current: &Bundle, signers: &[Bytes]) -> Result<(), Unlisted> {
     let mut checker = Checker::new(current);
     signers.iter().enumerate().try_for_each(|(index, signer)| {
@@ -30,11 +31,12 @@ pub(crate) fn check_signers(current: &Bundle, signers: &[Bytes]) -> Result<(), U
     })
 }
 
-/// Checks that peers accept the signature on a CONFIG envelope. Otherwise they skip the envelope, and stop at the next.
-/// The policy Writers does not ensure that, since an organisation can give itself one that holds for anybody.
+/// Checks that peers accept the orderer's signature on a CONFIG envelope. Otherwise they skip the envelope, and stop at
+/// the next CONFIG envelope. Satisfying the Writers policy is not enough, since an organisation can give itself a
+/// Writers policy that holds for anybody.
 ///
 /// # Errors
-/// The creator is not on the list or not valid, or the signature is wrong.
+/// The creator is not on the allowlist or not valid, or the signature is wrong.
 pub fn check_config_creator(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Unlisted> {
     let check = || {
         let creator = &envelope.signature_header().map_err(|why| Flaw::Creator(why.to_string()))?.creator;
@@ -46,7 +48,8 @@ pub fn check_config_creator(current: &ChannelConfig, envelope: &Envelope) -> Res
     check().map_err(|flaw| Unlisted { place: "the identity of the orderer".to_owned(), flaw })
 }
 
-/// Checks the serialised identity with which an orderer signs CONFIG envelopes. An invalid identity may pass.
+/// Checks that all releases of Fabric reach the same verdict on the serialised identity with which an orderer signs
+/// CONFIG envelopes. That verdict may be that the identity is invalid.
 ///
 /// # Errors
 /// Releases of Fabric may disagree on the identity.
@@ -70,9 +73,9 @@ impl<'a> Checker<'a> {
         Self { config, constraints: BTreeMap::new() }
     }
 
-    /// Checks one serialised signer. `is_named` says whether the configuration holds the signer's very certificate.
-    /// Such a certificate can be replaced only by an update, so it may go on signing unless peers are known to refuse
-    /// it.
+    /// Checks one serialised signer against the allowlist. `is_named` says whether the configuration lists the signer's
+    /// own certificate, as an admin or a consenter. Such a certificate can be replaced only by an update, so it may go
+    /// on signing unless peers are known to refuse it.
     fn check(&mut self, serialised: &[u8], is_named: impl Fn(&Identity, &Msp) -> bool) -> Result<(), Flaw> {
         check_fields(serialised, [Content, Content])?;
         let (msps, pem) = (self.config.msps(), last_content(serialised, 2));
@@ -101,14 +104,16 @@ impl<'a> Checker<'a> {
     }
 }
 
-/// True if peers, which read all authorities of the MSP, may find other chains for this certificate than this service.
+/// True if peers may find other chains for this certificate than this service does, because they also use CAs of the
+/// MSP that this service cannot read.
 fn depends_on_ignored_authority(msp: &Msp, certificate: &Certificate) -> bool {
     if msp.ignored_authorities.is_empty() {
         return false;
     }
     let Ok(chain) = msp.identity_chain(certificate) else { return true };
     msp.ignored_authorities.iter().any(|ignored| {
-        // An authority that has issued an intermediate may not issue identities.
+        // In Fabric, a CA that has issued an intermediate CA may not issue identities. So an ignored intermediate with
+        // the same issuer makes this certificate invalid for peers.
         let disqualifies_issuer = ignored.issuer_der() == certificate.issuer_der();
         disqualifies_issuer || chain.iter().any(|link| link.issuer_der() == ignored.subject_der())
     })

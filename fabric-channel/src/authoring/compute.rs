@@ -1,10 +1,10 @@
 //! The update that leads from one configuration to another.
 //!
-//! The sets are minimal in the way that Fabric's `configtxlator compute_update` makes them, because administrators read
-//! them before they sign: a changed leaf appears in the write set only, with the next version; a group whose list of
-//! members changes is rewritten with the next version and lists the members that stay by their versions, in both sets;
-//! a group on the way to a change appears in both sets with its version. Versions in the desired tree are ignored. See
-//! fabric-channel/CONTRACT.md#config-updates.
+//! The read set and the write set are minimal in the way that Fabric's `configtxlator compute_update` makes them,
+//! because administrators read them before they sign: a changed leaf appears in the write set only, with the next
+//! version; a group whose list of members changes is rewritten with the next version and lists the members that stay by
+//! their versions, in both sets; a group on the way to a change appears in both sets with its version. Versions in the
+//! desired tree are ignored. See fabric-channel/CONTRACT.md#config-updates.
 
 use std::collections::BTreeMap;
 
@@ -42,7 +42,7 @@ pub fn compute_update(current: &ConfigTree, desired: &ConfigTree) -> Result<Upda
     Ok(UpdateSets { read_set: change.read.unwrap_or_default(), write_set: change.write })
 }
 
-/// The entries of one changed member in the read set and the write set.
+/// The entries that one changed group, value or policy gets in the read set and the write set.
 struct Change<M> {
     read: Option<M>,
     write: M,
@@ -50,7 +50,8 @@ struct Change<M> {
 
 /// A group, value or policy.
 trait Member: Sized {
-    /// The entries that change `current` into `desired`. `None` if both are equal apart from their versions.
+    /// The read-set and write-set entries that change `current` into `desired`. `None` if both are equal apart from
+    /// their versions.
     fn change(current: &Self, desired: &Self) -> Option<Change<Self>>;
     /// An empty member with this one's version, which is how a read set or write set lists an unchanged member.
     fn mention(&self) -> Self;
@@ -148,8 +149,8 @@ impl<M: Member + Clone> Members<M> {
         Self { read, write, same, is_list_changed }
     }
 
-    /// Adds the members to the read set and the write set. A rewritten group also lists its unchanged ones
-    /// (`with_same`).
+    /// Adds these members to a group's read set and write set. `with_same` adds the unchanged members too, which a
+    /// rewritten group must list to keep them.
     fn place(self, with_same: bool, read: &mut BTreeMap<String, M>, write: &mut BTreeMap<String, M>) {
         read.extend(self.read);
         write.extend(self.write);

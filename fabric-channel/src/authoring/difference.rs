@@ -19,7 +19,7 @@ pub struct Difference<'a> {
     pub new: Option<Content<'a>>,
 }
 
-/// One side of a difference. Both sides are of the same kind.
+/// The old or the new content of an element that differs. Both are of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content<'a> {
     /// A group with all its members.

@@ -10,7 +10,7 @@ use super::signed_update::SignedUpdate;
 use crate::config::bundle::Bundle;
 use crate::config::config_tree::ConfigTree;
 
-/// An update with the channel it is for.
+/// An unsigned configuration update, with the channel that it is for.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UpdateDraft {
     channel_id: String,

@@ -49,7 +49,7 @@ pub enum EditError {
     /// No consenter matches the selector.
     #[error("there is no consenter {wanted}; there are {present}")]
     UnknownConsenter {
-        /// The id or address in the selector.
+        /// The id or address that was asked for.
         wanted: String,
         /// The ids and addresses of the existing consenters.
         present: String,
@@ -74,10 +74,10 @@ pub enum EditError {
         /// Why the certificate does not parse.
         why: CertificateError,
     },
-    /// A field that type BFT requires is missing.
+    /// A new consenter of type BFT lacks a required field, which the text names.
     #[error("a consenter of type BFT needs {0}")]
     Needed(&'static str),
-    /// A field is given that type etcdraft does not have.
+    /// The edit gives a consenter of type etcdraft a field that only type BFT has.
     #[error("a consenter of type etcdraft has no {0}")]
     NotKept(&'static str),
     /// The edit would remove the last consenter.
@@ -99,7 +99,8 @@ fn path_of(names: &[&str]) -> String {
     names.iter().fold("/Channel".to_owned(), |path, name| path + "/" + name)
 }
 
-/// Changes the message in a value; an absent value is created, governed by the Admins of its group.
+/// Applies `edit` to the protobuf message in the group's value `key`. An absent value is created, with `Admins` as its
+/// `mod_policy`.
 fn edit_value(
     group: &mut Group,
     path: &str,

@@ -27,7 +27,7 @@ impl Fields {
             .collect()
     }
 
-    /// Replaces a number; zero is written as absence.
+    /// Sets the varint field `number` to `value`. Zero removes the field, as proto3 encodes it.
     pub(super) fn set_number(&mut self, number: u64, value: u64) {
         let mut bytes = Vec::new();
         push_number(&mut bytes, number, value);

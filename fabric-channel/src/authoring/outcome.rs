@@ -31,10 +31,10 @@ pub struct Outcome {
 /// Why a configuration must not be ordered, whatever signatures the update has.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum OutcomeFlaw {
-    /// Fabric refuses it too.
+    /// Fabric's orderers refuse the update too.
     #[error(transparent)]
     Change(#[from] ChangeError),
-    /// Fabric would accept it, and its orderers would halt.
+    /// Fabric would accept the update, but this service refuses it, for example because orderers would halt.
     #[error(transparent)]
     Orderable(#[from] OrderableError),
 }
@@ -73,9 +73,9 @@ impl Outcome {
 /// A copy of the present configuration that can be changed without signatures.
 struct UnprotectedConfig {
     bundle: Bundle,
-    /// Name of the always satisfied policy in the root group.
+    /// The name of a policy that is always satisfied, which was added to the root group.
     policy: String,
-    /// The absolute path of the always satisfied policy, which governs every element.
+    /// The absolute path of that always satisfied policy, which replaces the elements' own `mod_policy`.
     mod_policy: String,
 }
 
@@ -105,7 +105,8 @@ impl UnprotectedConfig {
         tree
     }
 
-    /// Restores the `mod_policy` of the elements that the update does not write.
+    /// Gives the elements that the update does not write their original `mod_policy` back, in place of the always
+    /// satisfied one.
     fn restore_group(&self, group: &mut Group, present: Option<&Group>) {
         let Some(present) = present else {
             return;
@@ -168,7 +169,7 @@ fn always_satisfied() -> PolicyEntry {
     PolicyEntry { policy: Some(body), mod_policy: "Admins".to_owned(), ..PolicyEntry::default() }
 }
 
-/// Members of both maps, by name.
+/// The pairs of members that have the same name in both maps.
 fn pairs<'a, M>(
     changed: &'a mut BTreeMap<String, M>,
     present: &'a BTreeMap<String, M>,

@@ -24,7 +24,7 @@ pub struct SignedUpdate {
 /// Why bytes are not an update that can be signed.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SignedUpdateError {
-    /// The bytes are in none of the three accepted forms.
+    /// The bytes are neither a CONFIG_UPDATE envelope, a `ConfigUpdateEnvelope` nor a `ConfigUpdate`.
     #[error("neither a CONFIG_UPDATE envelope nor a ConfigUpdateEnvelope nor a ConfigUpdate")]
     NotAnUpdate,
     /// The envelope is not of type CONFIG_UPDATE.
@@ -75,8 +75,9 @@ impl SignedUpdate {
         Self::from_config_update(&content.config_update, content.signatures)
     }
 
-    /// A message is taken for an update if it has a write set and field 1 is text. The two outer forms have a message
-    /// in field 1, which begins with a control character. The channel name is validated later.
+    /// Parses a bare `ConfigUpdate`. The bytes count as one if they have a write set and field 1, the channel name, is
+    /// plain text. An `Envelope` or a `ConfigUpdateEnvelope` has a message in field 1, which begins with a control
+    /// character. The channel name is validated later.
     fn from_config_update(bytes: &Bytes, signatures: Vec<ConfigSignature>) -> Option<Self> {
         let (mut channel_id, mut read_set, mut write_set) = (String::new(), Group::default(), None);
         let mut decoder = Decoder::new(bytes);
@@ -120,7 +121,7 @@ impl SignedUpdate {
         &self.content
     }
 
-    /// What a signature under this `SignatureHeader` covers.
+    /// The bytes that an administrator signs: the marshalled `SignatureHeader`, followed by the update.
     #[must_use]
     pub fn preimage(&self, signature_header: &[u8]) -> Vec<u8> {
         [signature_header, &self.content.config_update].concat()

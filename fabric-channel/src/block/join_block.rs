@@ -32,8 +32,8 @@ pub enum JoinBlockError {
     NoApplication,
 }
 
-/// The configuration in a block that a channel may be joined with. [`crate::ChannelConfig::from_bundle`] checks whether
-/// this service can order the channel.
+/// Checks a block with which a node is to join a channel, and returns its configuration. Whether this service can order
+/// the channel is checked later, by [`crate::ChannelConfig::from_bundle`].
 pub fn read(block: &Block) -> Result<Bundle, JoinBlockError> {
     if !block.is_config() {
         return Err(JoinBlockError::NotAConfigBlock);

@@ -16,7 +16,7 @@ use crate::msp::identity::Identity;
 use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, Rule, SignaturePolicy};
 use crate::policy::principal::Principal;
 
-/// Where the policy of a channel and the quorums of its consenters differ.
+/// Where a channel's BlockValidation policy and the consensus quorums of its consenters differ.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PolicyFit {
     /// Ids of a smallest set of consenters that satisfies the policy and is not a quorum, if there is one.
@@ -25,25 +25,25 @@ pub struct PolicyFit {
     pub wanting: Option<Vec<u32>>,
 }
 
-/// Why the comparison is not possible.
+/// Why the BlockValidation policy cannot be compared with the consensus quorums.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum PolicyFitError {
     /// There are too many consenters to enumerate their subsets.
     #[error("{0} consenters are too many to tell ({CONSENTERS_COMPARED_MAX} at most)")]
     TooMany(usize),
-    /// The policy can be satisfied in too many ways.
+    /// The BlockValidation policy can be satisfied in too many ways to enumerate them.
     #[error("the policy has too many rules to tell")]
     TooComplex,
 }
 
-/// Compares the policy of a channel with its quorums. `is_quorum` is called with sets of consenters: bit `i` stands for
-/// the `i`-th in the order of [`ChannelConfig::consenters`].
+/// Compares a channel's BlockValidation policy with its consensus quorums. `is_quorum` is called with sets of
+/// consenters: bit `i` stands for the `i`-th in the order of [`ChannelConfig::consenters`].
 pub fn policy_fit(config: &ChannelConfig, is_quorum: impl Fn(u32) -> bool) -> Result<PolicyFit, PolicyFitError> {
     policy_fit_of(config, &|_| None, is_quorum)
 }
 
-/// Compares the policy of a channel with its quorums, like [`policy_fit`]. `known` gives the signing identities of
-/// those etcdraft consenters for which the caller knows them.
+/// Compares a channel's BlockValidation policy with its consensus quorums, like [`policy_fit`]. `known` gives the
+/// signing identities of those etcdraft consenters for which the caller knows them.
 pub fn policy_fit_of(
     config: &ChannelConfig,
     known: &dyn Fn(&Consenter) -> Option<Identity>,
@@ -52,9 +52,10 @@ pub fn policy_fit_of(
     fit(config, |it| known(it).map_or_else(|| Signer::of(it, config, usize::MAX), Signer::Known), is_quorum)
 }
 
-/// Compares policy and quorums exactly as released members do for an ordered update. Where several organizations share
-/// a TLS authority, those members attribute every consenter to the first organization. That may be wrong, so no block
-/// may be signed early on this result.
+/// Compares the BlockValidation policy with the quorums, to validate an ordered update. The result must equal that of
+/// earlier releases, which attribute a consenter to the first organization whose TLS CA has issued its certificate.
+/// Where organizations share a TLS CA that may be wrong, so do not use this result to decide whether to sign a block
+/// before it is decided.
 pub(crate) fn ordered_fit(
     config: &ChannelConfig,
     is_quorum: impl Fn(u32) -> bool,
@@ -124,7 +125,7 @@ impl<'a> Signer<'a> {
     }
 }
 
-/// A family of sets of consenters, as a bitmap that is indexed by each set's bit mask.
+/// A set of sets of consenters. Each inner set is a bit mask, which is used as an index into this bitmap.
 #[derive(Clone)]
 struct Sets(Vec<u32>);
 
@@ -156,7 +157,7 @@ impl Sets {
     /// These sets and all their supersets.
     fn with_supersets(&self, signers: usize) -> Self {
         let mut more = self.clone();
-        // A set without one of its members is a smaller number, so it has been visited.
+        // One ascending pass is enough: a subset has a smaller bit mask, so it has been visited before.
         for set in 0..1_u32 << signers {
             if bits(set).any(|bit| more.has(set & !bit)) {
                 more.add(set);
@@ -195,23 +196,24 @@ impl Search<'_> {
             }
             Rule::NOutOf { n, rules } => {
                 let part = |search: &mut Self, at: usize| search.sets_of_rule(policy, &rules[at]);
-                // One signer serves one leaf.
+                // In a signature policy one signer satisfies only one leaf, so only disjoint sets of signers combine.
                 self.some_of(usize::try_from(*n).unwrap_or(0), rules.len(), &part, |one, other| one & other == 0)
             }
         }
     }
 
-    /// In Fabric a threshold of zero is met only while no child is satisfied. That is no guarantee, so the empty set
-    /// counts as satisfying it here.
+    /// The sets of signers that satisfy an implicit meta policy. In Fabric a threshold of zero is met only while no
+    /// sub-policy is satisfied. That demands no signer, so here the empty set satisfies it.
     fn sets_of_children(&mut self, policy: &ImplicitMetaPolicy) -> Result<Sets, PolicyFitError> {
         let children: Vec<_> = policy.sub_policies().collect();
         let part = |search: &mut Self, at: usize| search.sets_of(children[at]);
-        // One signer may serve every child.
+        // One signer may satisfy the sub-policies of several child groups, so any sets of signers combine.
         self.some_of(policy.threshold(), children.len(), &part, |_, _| true)
     }
 
-    /// All unions of one set from each of `count` different parts, out of `parts`. The sets of a part take up to 8 KiB,
-    /// so `sets_of_part` makes them one part at a time.
+    /// The sets of signers that satisfy a threshold of `count` out of `parts` sub-rules: all unions of one set from
+    /// each of `count` different sub-rules. The sets of a sub-rule take up to 8 KiB, so `sets_of_part` computes them
+    /// for one at a time.
     fn some_of(
         &mut self,
         count: usize,
@@ -221,7 +223,8 @@ impl Search<'_> {
     ) -> Result<Sets, PolicyFitError> {
         let signers = self.signers.len();
         if count > parts {
-            // No set satisfies the threshold, but the parts are still evaluated so that their steps are counted.
+            // No set satisfies the threshold. The sub-rules are still evaluated, so that they count against the budget
+            // of steps.
             (0..parts).try_for_each(|at| sets_of_part(self, at).map(drop))?;
             return Ok(Sets::none(signers));
         }
@@ -248,7 +251,7 @@ impl Search<'_> {
     }
 }
 
-/// The bits of a set, one at a time.
+/// The set bits of a bit mask, each as a mask of its own.
 fn bits(set: u32) -> impl Iterator<Item = u32> {
     (0..u32::BITS - set.leading_zeros()).map(|at| 1 << at).filter(move |bit| set & bit != 0)
 }
@@ -265,8 +268,8 @@ pub fn name_consenters(ids: &[u32]) -> String {
     }
 }
 
-/// The most consenters that the comparison handles. They have 65,536 subsets.
+/// The most consenters for which a policy is compared with the quorums. They have 65,536 subsets.
 const CONSENTERS_COMPARED_MAX: usize = 16;
 
-/// The budget of search steps, which takes a second at most.
+/// The most steps that comparing a policy with the quorums may take, which is a second at most.
 const STEPS_MAX: u64 = 200_000_000;

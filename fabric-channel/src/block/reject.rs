@@ -20,7 +20,7 @@ pub enum Reject {
     /// The consenter mapping has no entry with this id and a readable identity.
     #[error("there is no consenter {0} with a readable identity")]
     UnknownConsenter(u32),
-    /// The creator cannot be read.
+    /// The signer's serialised identity cannot be read.
     #[error("the signer's identity is not accepted: {0}")]
     Identity(#[from] IdentityError),
     /// The signature value does not verify.
@@ -45,7 +45,7 @@ pub enum BlockReject {
     /// The block does not have the next number of the chain.
     #[error("block number {actual} where {expected} is expected")]
     WrongNumber {
-        /// The next number of the chain.
+        /// The number that the next block of the chain must have.
         expected: u64,
         /// The number in the header.
         actual: u64,
@@ -57,7 +57,7 @@ pub enum BlockReject {
     #[error("block {number}: {count} metadata slots, {SLOT_COUNT} are needed")]
     TooFewSlots {
         number: u64,
-        /// Slots present; none without metadata.
+        /// The number of metadata slots that the block has; 0 if it has no metadata.
         count: usize,
     },
     /// The entries are not well formed.

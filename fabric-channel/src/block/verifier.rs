@@ -29,12 +29,12 @@ use crate::limits::BLOCK_SIGNATURES_MAX;
 use crate::msp::identity::{self, Identity, IdentityKey};
 use crate::policy::block_validation::{BlockPolicy, VerifiedSigner};
 
-/// Verifies what one configuration of a channel governs. Cloning is cheap.
+/// Verifies the blocks that follow one configuration of a channel. Cloning is cheap.
 #[derive(Debug, Clone)]
 pub struct BlockVerifier {
     bundle: Arc<Bundle>,
     policy: BlockPolicy,
-    /// V3_0: a signature may name its signer by consenter id.
+    /// Whether a signature may name its signer by consenter id, which needs channel capability V3_0.
     accepts_identifiers: bool,
     consenters: Arc<Consenters>,
 }
@@ -44,7 +44,8 @@ pub struct BlockVerifier {
 struct Consenters {
     by_id: BTreeMap<u32, Identity>,
     by_key: BTreeMap<IdentityKey, u32>,
-    /// The identities by their serialised form, so that the usual creator is not parsed for every signature.
+    /// The consenters' identities by their serialised form, so that a consenter's certificate is not parsed for every
+    /// signature.
     by_creator: BTreeMap<Bytes, Identity>,
 }
 
@@ -60,7 +61,7 @@ impl BlockVerifier {
         }
     }
 
-    /// The policy that signatures have to satisfy together.
+    /// The BlockValidation policy, which a block's signatures have to satisfy together.
     #[must_use]
     pub fn policy(&self) -> &BlockPolicy {
         &self.policy
@@ -84,24 +85,25 @@ impl BlockVerifier {
     }
 
     fn verify_by(&self, identity: Identity, message: &[u8], signature: &[u8]) -> Result<VerifiedSigner, Reject> {
-        // Precomputed tables are not used here, because a quorum of these signatures makes a node or frontend trust a
-        // block.
+        // Verify with AWS-LC and not with this crate's faster precomputed tables, because a quorum of these signatures
+        // makes a node or frontend trust a block.
         identity.verify_unless_own(message, signature)?;
         let consenter = self.consenters.by_key.get(identity.key()).copied();
         Ok(VerifiedSigner { identity, consenter })
     }
 
-    /// The id of the consenter that made a signature, for counting distinct consenters. On type BFT every signer
-    /// that the usual policy counts has one. On etcdraft the configuration does not say by which identity a
-    /// consenter signs: signers have none.
+    /// The id of the consenter that made a signature, for counting distinct consenters. On type BFT, every signer that
+    /// counts for the derived BlockValidation policy has an id. On type etcdraft it is `None`, because the
+    /// configuration does not list the consenters' signing identities.
     #[must_use]
     pub fn signer_of(&self, signer: &VerifiedSigner) -> Option<u32> {
         signer.consenter
     }
 
-    /// Verifies a whole block: number, link, slots, form of the data, data hash, signatures.
+    /// Verifies a whole block: its number, previous hash, metadata slots, envelope encoding, data hash and signatures.
     ///
-    /// Without `previous_hash` the link is not checked, as when a chain is entered in the middle.
+    /// Without `previous_hash` the link to the previous block is not checked, as when a node starts in the middle of a
+    /// chain.
     ///
     /// # Errors
     /// [`BlockReject`], the first rule that is broken, in the order of a peer.
@@ -137,7 +139,8 @@ impl BlockVerifier {
         self.verify_signatures(header, metadata)
     }
 
-    /// Verifies only that the signatures satisfy the policy.
+    /// Verifies only that a block's signatures satisfy the BlockValidation policy. The block's data and its place in
+    /// the chain are not checked.
     pub fn verify_signatures(&self, header: &BlockHeader, metadata: &BlockMetadata) -> Result<(), BlockReject> {
         let number = header.number;
         let Metadata { value, signatures } =

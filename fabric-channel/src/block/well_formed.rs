@@ -27,7 +27,7 @@ pub enum DataError {
 /// Why peers refuse one entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum EntryError {
-    /// Not a protobuf message, or not one of this shape.
+    /// The entry does not parse as a protobuf message.
     #[error("does not parse")]
     Malformed,
     /// The payload is absent or empty.
@@ -44,8 +44,9 @@ pub enum EntryError {
     NotCanonical,
 }
 
-/// Checks all entries. A lone CONFIG envelope may lack its signature, as that of a genesis block does. It must still be
-/// canonical, or other entries with the same data hash could pass for it.
+/// Checks that peers accept the encoding of every envelope in a block. A lone CONFIG envelope may lack its signature,
+/// as that of a genesis block does. It must still be canonical, or other entries with the same data hash could pass for
+/// it.
 pub(crate) fn check_entries(entries: &[Bytes]) -> Result<(), DataError> {
     if entries.is_empty() {
         return Err(DataError::Empty);

@@ -2,15 +2,16 @@
 //!
 //! Only what can be far larger than its encoding is counted: elements, their paths, and the entries of lists. The
 //! weights are bytes at the peak of an evaluation, with all copies. They are literal numbers and not `size_of`, because
-//! all replicas must compute the same estimate, whatever their compiler. So they change only with a level.
+//! all replicas must compute the same estimate, whatever their compiler. So they may change only with a new level
+//! (version of the replicated rules).
 
 use fabric_proto::msp::msp_principal::Classification;
 
 use crate::config::config_tree::{ConfigTree, Group, contents, last_content as last, last_int32};
 use crate::limits::{CONSENTERS_MAX, GROUP_DEPTH_MAX, POLICY_DEPTH_MAX};
 
-/// The estimated cost of configuration groups. No term overflows: each is at most the product of two lengths in a
-/// message.
+/// The estimated memory and hashing that configuration groups cost. No term overflows: each is at most the product of
+/// two lengths in a message.
 #[derive(Debug, Default)]
 pub(super) struct Estimate {
     memory: u64,
@@ -48,7 +49,8 @@ impl Estimate {
         self.memory + self.msp_id_longest * CONSENTERS_MAX as u64
     }
 
-    /// The estimated number of hashed bytes. Each identity's chain is hashed, and may use the authorities in `other`.
+    /// The estimated number of bytes hashed to validate the certificates. Each identity's CA chain is hashed, and those
+    /// CAs may also come from the configuration that `other` estimates.
     pub(super) fn hashed(&self, other: &Self) -> u64 {
         self.hashed + self.identities * self.authorities_longest.max(other.authorities_longest)
     }
@@ -153,7 +155,8 @@ impl Estimate {
             Ok(Classification::Identity) => self.identities += 1,
             Ok(Classification::Combined) if depth < POLICY_DEPTH_MAX => {
                 let combined = last(principal, 2);
-                // The decoder copies each level of a combined principal if one of its fields has the wrong wire type.
+                // Count a copy of the combined principal: `go::decode` copies each level of it if a field has the wrong
+                // wire type.
                 self.memory += combined.len() as u64;
                 contents(combined, 1).for_each(|part| self.add_principal(part, depth + 1));
             }
@@ -180,12 +183,13 @@ const UNITS: u64 = 7;
 const TLS_ROOTS: u64 = 9;
 const TLS_INTERMEDIATES: u64 = 10;
 
-/// The least cost of a map. An evaluation holds several forms of a tree, and a `BTreeMap` of one has space for eleven.
+/// The least estimated memory of a non-empty map, in bytes. Evaluating an update holds several forms of the tree, and a
+/// `BTreeMap` with one entry allocates space for eleven.
 const MAP: u64 = 6_000;
 const MAP_ENTRY: u64 = 1_200;
 const ELEMENT: u64 = 256;
 const PATH_BYTE: u64 = 4;
-/// The cost of one entry in a list. While a vector grows, it holds three times what it needs.
+/// The estimated memory of one entry in a list, in bytes. While a vector grows, it holds three times what it needs.
 const LIST_ENTRY: u64 = 96;
 const NAMED_ENTRY: u64 = 192;
 const RULE: u64 = 128;

@@ -14,7 +14,8 @@ use thiserror::Error;
 
 use crate::config::go_duration::{self, DurationError};
 
-/// `smartbft.Options`. Counts and sizes of zero mean the default of the reader.
+/// The options of a channel of type BFT (`smartbft.Options`), parsed. A count or size of zero leaves the choice to the
+/// orderer that reads it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BftOptions {
     /// Maximum number of requests in a batch.
@@ -99,7 +100,7 @@ pub enum OptionsFlaw {
     /// Two options that contradict each other.
     #[error("option {smaller} must not be greater than {greater}")]
     Order {
-        /// The option that is too great.
+        /// The name of the option whose value is too great.
         smaller: &'static str,
         /// The option that is the upper bound of `smaller`.
         greater: &'static str,
@@ -147,7 +148,7 @@ pub(crate) fn check_like_fabric(options: &Options) -> Result<(), OptionsFlaw> {
             return Err(OptionsFlaw::Order { smaller, greater });
         }
     }
-    // Fabric compares with the default of `request_max_bytes`, whatever that option is set to.
+    // Compare with the default of `request_max_bytes`, as Fabric does, whatever that option is set to.
     if batch_bytes < REQUEST_BYTES_CHECKED {
         return Err(OptionsFlaw::BatchTooSmall);
     }
@@ -155,7 +156,7 @@ pub(crate) fn check_like_fabric(options: &Options) -> Result<(), OptionsFlaw> {
 }
 
 impl BftOptions {
-    /// Reads the metadata of the consensus type.
+    /// Parses the options from the `metadata` field of the value `ConsensusType`.
     ///
     /// # Errors
     /// [`BftOptionsError`] names the option.
@@ -186,7 +187,7 @@ impl BftOptions {
         })
     }
 
-    /// The metadata of the consensus type, as Fabric's tools write it.
+    /// Encodes the options for the `metadata` field of the value `ConsensusType`, as Fabric's tools write them.
     #[must_use]
     pub fn to_metadata(&self) -> Vec<u8> {
         let rotation = match self.leader_rotation {

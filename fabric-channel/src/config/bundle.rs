@@ -32,7 +32,7 @@ use crate::policy::tree::PolicyTree;
 pub struct Bundle {
     channel_id: ChannelId,
     tree: Arc<ConfigTree>,
-    /// The tree as a generated message. It is built on demand, and nodes never need it.
+    /// The configuration as a prost-generated `Config` message. It is built on demand, and nodes never need it.
     config: OnceLock<Config>,
     capabilities: ChannelCapabilities,
     orderer_addresses: Vec<String>,
@@ -45,13 +45,14 @@ pub struct Bundle {
     pub(crate) origin: Origin,
 }
 
-/// A leftover of system channels: MSP ID of each organization by group name, by name of the consortium.
+/// The consortiums of a legacy system channel: for each consortium's name, the MSP ID of each organization by its group
+/// name.
 pub(crate) type Consortiums = BTreeMap<String, BTreeMap<String, String>>;
 
 /// The application part of a channel.
 #[derive(Debug, Clone)]
 pub struct ApplicationGroup {
-    /// Capabilities of the peers' side.
+    /// The application capabilities, which only peers act on.
     pub capabilities: ApplicationCapabilities,
     /// MSP ID of each organization by group name.
     pub organizations: BTreeMap<String, String>,
@@ -148,7 +149,7 @@ impl Bundle {
         self.tree.sequence
     }
 
-    /// The configuration without loss: what updates work on.
+    /// The configuration tree with its unknown protobuf fields, which updates must preserve.
     #[must_use]
     pub fn tree(&self) -> &ConfigTree {
         &self.tree
@@ -166,7 +167,7 @@ impl Bundle {
         &self.capabilities
     }
 
-    /// Channel-wide orderer addresses, `host:port`; empty with V3_0.
+    /// Channel-wide orderer addresses, `host:port`. Empty under capability V3_0, which forbids them.
     #[must_use]
     pub fn orderer_addresses(&self) -> &[String] {
         &self.orderer_addresses
@@ -272,8 +273,8 @@ fn read_orderer_addresses(
     Ok(addresses)
 }
 
-/// The orderer group needs capabilities before any other group may have them, so that orderers can refuse what they do
-/// not support.
+/// Checks that the channel and application groups have capabilities only if the orderer group has some. Fabric demands
+/// this so that orderers can refuse what they do not support.
 fn check_capability_order(root: &Group) -> Result<(), BundleError> {
     let has_capabilities = |group: &Group| group.values.contains_key("Capabilities");
     let Some(orderer) = root.groups.get("Orderer") else {

@@ -61,13 +61,14 @@ pub enum BundleError {
     /// A hash function other than SHA256 and SHA3_256.
     #[error("/Channel/HashingAlgorithm: {0:?} is not known")]
     HashingAlgorithm(String),
-    /// Anything but a flat hash over the data.
+    /// `BlockDataHashingStructure` names another width than `u32::MAX`, which stands for one flat hash over a block's
+    /// data.
     #[error("/Channel/BlockDataHashingStructure: width {0} is not supported, only 4294967295 is")]
     BlockDataHashingWidth(u32),
-    /// Before V1_4_2 the channel has to name its orderers.
+    /// `OrdererAddresses` is empty, which needs channel capability V1_4_2 or later.
     #[error("/Channel/OrdererAddresses: at least one address is needed without capability V1_4_2 or later")]
     NoOrdererAddresses,
-    /// With V3_0 only organizations name endpoints.
+    /// `OrdererAddresses` is not empty, although under capability V3_0 only organizations may name endpoints.
     #[error(
         "/Channel/OrdererAddresses: not allowed with capability V3_0, use the Endpoints of each orderer organization"
     )]

@@ -29,7 +29,8 @@ pub struct ChannelCapabilities(BTreeSet<String>);
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct OrdererCapabilities {
     names: BTreeSet<String>,
-    /// The group marks that are written as policies, converted to the spelling of capabilities.
+    /// The group marks that are written as policy names (`MOD-SMART-…`), converted to their spelling as capabilities
+    /// (`MOD_SMART_…`).
     portable: BTreeSet<String>,
 }
 
@@ -69,19 +70,21 @@ impl ChannelCapabilities {
         }
     }
 
-    /// V3_0: type BFT, signatures by consenter id, Ed25519, endpoints only per organization.
+    /// Whether the channel has capability V3_0, which allows type BFT, signatures by consenter id and Ed25519, and
+    /// demands endpoints for each orderer organization.
     #[must_use]
     pub fn has_bft(&self) -> bool {
         self.0.contains("V3_0")
     }
 
-    /// From V1_4_2: orderer organizations may name their own endpoints.
+    /// Whether orderer organizations may name their own endpoints, as they may from capability V1_4_2 on.
     #[must_use]
     pub fn has_org_endpoints(&self) -> bool {
         has_any(&self.0, &["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
     }
 
-    /// From V1_4_2: the consensus type may change, step by step and in maintenance.
+    /// Whether the consensus type may change, step by step and in maintenance mode, as it may from capability V1_4_2
+    /// on.
     #[must_use]
     pub fn has_type_migration(&self) -> bool {
         has_any(&self.0, &["V1_4_2", "V1_4_3", "V2_0", "V3_0"])
@@ -89,9 +92,9 @@ impl ChannelCapabilities {
 }
 
 impl OrdererCapabilities {
-    /// Reads the capabilities, and the portable marks among the names of `policies`. Earlier releases accept any
-    /// policy, and members must agree on which configurations are valid. So a policy is ignored, and not refused, if it
-    /// is a malformed mark, or if a capability or an earlier policy is already a mark of its kind.
+    /// Reads the orderer capabilities, and the group marks that are written as names of `policies`. Earlier releases
+    /// accept any policy name, and all nodes must agree on which configurations are valid. So a policy is ignored, and
+    /// not refused, if it is a malformed mark, or if a capability or an earlier policy is already a mark of its kind.
     pub(crate) fn new<'a>(message: CapabilitiesMessage, policies: impl Iterator<Item = &'a String>) -> Self {
         let mut all = Self { names: message.capabilities.into_keys().collect(), portable: BTreeSet::new() };
         let lacks = |kind: &&str| !all.names().any(|name| name.starts_with(kind));
@@ -113,19 +116,22 @@ impl OrdererCapabilities {
         self.names.iter().map(String::as_str)
     }
 
-    /// Whether any group mark is written as a policy.
+    /// Whether any group mark (a name that selects the channel's ordering group) is written as a policy, the form that
+    /// Fabric's orderers accept.
     #[must_use]
     pub fn has_portable_marks(&self) -> bool {
         !self.portable.is_empty()
     }
 
-    /// Whether any group mark is written as a capability, which makes Fabric's orderers refuse the channel.
+    /// Whether any group mark (a name that selects the channel's ordering group) is written as a capability, which
+    /// makes Fabric's orderers refuse the channel.
     #[must_use]
     pub fn bars_fabric(&self) -> bool {
         self.names().any(|name| name.starts_with(MARK_PREFIX))
     }
 
-    /// The first capability that this service does not support. Marks of settings are left to [`Self::settings`].
+    /// The first capability that this service does not support. Names that begin with `MOD_SMART_SETTINGS_` pass here,
+    /// because [`Self::settings`] validates them.
     #[must_use]
     pub fn unknown(&self) -> Option<&str> {
         let incarnation = self.incarnation().map(Self::incarnation_mark);
@@ -133,7 +139,8 @@ impl OrdererCapabilities {
         self.names().find(|name| !known.contains(name) && !name.starts_with(NamedSettings::PREFIX))
     }
 
-    /// The shared settings that the marks name.
+    /// The consensus settings that a `MOD_SMART_SETTINGS_…` mark fixes for all nodes of the channel, if there is such a
+    /// mark.
     ///
     /// # Errors
     ///
@@ -146,29 +153,31 @@ impl OrdererCapabilities {
         }
     }
 
-    /// The group marks in sorted order. A configuration with other marks moves the channel to another group.
+    /// The group marks, sorted: the names `MOD_SMART_…` that, together with the consenters, select the channel's
+    /// ordering group. A configuration with other marks moves the channel to another group.
     pub fn group_marks(&self) -> impl Iterator<Item = &str> {
         self.names.union(&self.portable).map(String::as_str).filter(|name| name.starts_with(MARK_PREFIX))
     }
 
-    /// The incarnation that the marks name. [`Self::unknown`] reports a second one, or another spelling of the number.
+    /// The number in the mark `MOD_SMART_INCARNATION_<n>`, which is raised to give the channel a new ordering group.
+    /// [`Self::unknown`] reports a second such mark, or another spelling of the number.
     #[must_use]
     pub fn incarnation(&self) -> Option<NonZeroU32> {
         self.group_marks().find_map(|name| name.strip_prefix(INCARNATION_PREFIX)?.parse().ok())
     }
 
-    /// The mark that names this incarnation.
+    /// The capability name for this incarnation: `MOD_SMART_INCARNATION_<n>`.
     #[must_use]
     pub fn incarnation_mark(incarnation: NonZeroU32) -> String {
         format!("{INCARNATION_PREFIX}{incarnation}")
     }
 
-    /// From V1_1: envelopes with an expired creator certificate are refused.
+    /// Whether envelopes with an expired creator certificate are refused, as they are from orderer capability V1_1 on.
     pub(crate) fn has_expiry_check(&self) -> bool {
         has_any(&self.names, &["V1_1", "V1_4_2", "V2_0"])
     }
 
-    /// From V1_4_2: the channel may be put into maintenance.
+    /// Whether the channel may be put into maintenance mode, as it may from orderer capability V1_4_2 on.
     #[must_use]
     pub fn has_maintenance(&self) -> bool {
         has_any(&self.names, &["V1_4_2", "V2_0"])
@@ -185,7 +194,7 @@ impl ApplicationCapabilities {
         self.0.iter().map(String::as_str)
     }
 
-    /// From V1_2: the application group may carry access control lists.
+    /// Whether the application group may have access control lists, as it may from application capability V1_2 on.
     #[must_use]
     pub fn has_acls(&self) -> bool {
         has_any(&self.0, &["V1_2", "V1_3", "V1_4_2", "V2_0", "V2_5"])

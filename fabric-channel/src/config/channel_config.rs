@@ -29,7 +29,8 @@ use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
 
-/// The configuration of a channel that this service can order. Cloning is cheap enough for once per configuration.
+/// The configuration of a channel that this service can order. A clone copies the consenter list, so clone it once per
+/// configuration and not per envelope.
 #[derive(Debug, Clone)]
 pub struct ChannelConfig {
     bundle: Arc<Bundle>,
@@ -190,14 +191,14 @@ impl ChannelConfig {
         })
     }
 
-    /// The cached result of the CONFIG envelope with this digest. An envelope is validated at admission and again at
-    /// its turn in the order, with the same result.
+    /// The cached configuration that the CONFIG envelope with this digest leads to. The cache pays because an envelope
+    /// is validated at admission and again when it is ordered, with the same result.
     pub(crate) fn known_successor(&self, envelope: &[u8; 32]) -> Option<Arc<Self>> {
         self.successor.get().filter(|(known, _)| known == envelope).map(|(_, next)| Arc::clone(next))
     }
 
-    /// The configuration that the CONFIG envelope with this digest leads to, if it is in the cached chain of successors
-    /// of this one.
+    /// The configuration that the CONFIG envelope with this digest leads to, if it is cached as the successor of this
+    /// configuration, or of one of its cached successors.
     #[must_use]
     pub fn known_descendant(&self, envelope: &[u8; 32]) -> Option<Arc<Self>> {
         let mut known = self.successor.get();
@@ -210,7 +211,8 @@ impl ChannelConfig {
         None
     }
 
-    /// Caches a successor. Keeps the first one: a configuration rarely has two.
+    /// Caches `next` as the result of the CONFIG envelope with the digest `envelope`. Only the first successor is kept:
+    /// a configuration rarely has two.
     pub(crate) fn remember_successor(&self, envelope: [u8; 32], next: &Arc<Self>) {
         self.successor.get_or_init(|| (envelope, Arc::clone(next)));
     }
@@ -233,19 +235,21 @@ impl ChannelConfig {
         self.bundle.sequence()
     }
 
-    /// The capabilities of the orderer group, with the group marks.
+    /// The capabilities of the orderer group, including the group marks, which select the channel's ordering group.
     #[must_use]
     pub const fn orderer_capabilities(&self) -> &OrdererCapabilities {
         &self.capabilities
     }
 
-    /// The shared settings that the configuration names. They override those of nodes and frontends.
+    /// The consensus settings that the configuration fixes for all nodes, if it does. They override the local settings
+    /// of nodes and frontends.
     #[must_use]
     pub const fn named_settings(&self) -> Option<&NamedSettings> {
         self.named_settings.as_ref()
     }
 
-    /// Whether the configuration has a group mark, and so cannot be read by releases below level 4.
+    /// Whether the configuration has a group mark (`MOD_SMART_…`). Releases whose replicated rules end below level 4
+    /// cannot read such a configuration.
     #[must_use]
     pub fn has_group_marks(&self) -> bool {
         self.orderer.capabilities.group_marks().next().is_some()
@@ -265,14 +269,15 @@ impl ChannelConfig {
         self.msps().has_idemix_under_v3() || self.awaits_bft_capability()
     }
 
-    /// The marks that distinguish the channel's group from others with the same consenters: the group marks, and
-    /// [`Self::RELEASE_MARK`] if earlier releases cannot read the configuration. So those releases never compute the id
-    /// of a group whose channels they cannot read.
+    /// The names that distinguish the channel's ordering group from other groups with the same consenters: the
+    /// `MOD_SMART_…` marks, and [`Self::RELEASE_MARK`] if releases before 0.3.0 cannot read the configuration. So those
+    /// releases never compute the id of a group whose channels they cannot read.
     pub fn marks_of_group(&self) -> impl Iterator<Item = &str> {
         self.orderer.capabilities.group_marks().chain(self.bars_earlier_releases().then_some(Self::RELEASE_MARK))
     }
 
-    /// The extra mark of a configuration that releases before 0.3.0 cannot read. No capability can be mistaken for it.
+    /// A name that goes into the ordering group's id if releases before 0.3.0 cannot read the configuration. No
+    /// capability can be mistaken for it.
     pub const RELEASE_MARK: &'static str = "since 0.3";
 
     /// The limits by which blocks are cut.
@@ -287,7 +292,8 @@ impl ChannelConfig {
         self.orderer.batch_timeout
     }
 
-    /// The timeout by which blocks are cut (fabric-channel/CONTRACT.md#block-cutting).
+    /// The time after which a block is cut even if it is not full: the batch timeout, or on type BFT
+    /// `request_batch_max_interval` if that is shorter (fabric-channel/CONTRACT.md#block-cutting).
     #[must_use]
     pub fn cut_timeout(&self) -> Duration {
         let timeout = self.batch_timeout();
@@ -321,7 +327,7 @@ impl ChannelConfig {
         &self.orderer.organizations
     }
 
-    /// Channel-wide addresses for clients, `host:port`; empty with V3_0.
+    /// Channel-wide orderer addresses for clients, `host:port`. Empty under capability V3_0, which forbids them.
     #[must_use]
     pub fn orderer_addresses(&self) -> &[String] {
         self.bundle.orderer_addresses()

@@ -37,24 +37,24 @@ pub struct ConfigTree {
 /// The message `ConfigGroup`: an inner node of the tree.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Group {
-    /// Grows with each change of the group's own members, not of what they contain.
+    /// Grows when the group's list of members or its `mod_policy` changes, but not when the content of a member does.
     pub version: u64,
     pub groups: BTreeMap<String, Group>,
     pub values: BTreeMap<String, Value>,
     pub policies: BTreeMap<String, PolicyEntry>,
-    /// The policy that a change has to satisfy.
+    /// The name of the policy that an update must satisfy to change this group.
     pub mod_policy: String,
     pub unknown: UnknownFields,
 }
 
-/// A leaf whose bytes are a message chosen by its name.
+/// The message `ConfigValue`: a leaf that holds a marshalled message, whose type depends on the value's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Value {
-    /// Grows with each change.
+    /// Grows by one with each update that changes this value.
     pub version: u64,
     /// A marshalled message, never re-encoded.
     pub value: Bytes,
-    /// The policy that a change has to satisfy.
+    /// The name of the policy that an update must satisfy to change this value.
     pub mod_policy: String,
     pub unknown: UnknownFields,
 }
@@ -62,11 +62,11 @@ pub struct Value {
 /// A leaf that holds a policy.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PolicyEntry {
-    /// Grows with each change.
+    /// Grows by one with each update that changes this policy.
     pub version: u64,
     /// The policy, if present. An absent policy differs from an empty one.
     pub policy: Option<PolicyBody>,
-    /// The policy that a change has to satisfy.
+    /// The name of the policy that an update must satisfy to change this policy.
     pub mod_policy: String,
     pub unknown: UnknownFields,
 }
@@ -76,7 +76,7 @@ pub struct PolicyEntry {
 pub struct PolicyBody {
     /// SIGNATURE or IMPLICIT_META, as a number.
     pub kind: i32,
-    /// A marshalled message chosen by the kind, never re-encoded.
+    /// A marshalled `SignaturePolicyEnvelope` or `ImplicitMetaPolicy`, depending on `kind`. It is never re-encoded.
     pub value: Bytes,
     pub unknown: UnknownFields,
 }

@@ -111,7 +111,7 @@ impl Consenter {
     }
 }
 
-/// Reads the mapping of type BFT.
+/// Reads and validates the consenters of a BFT channel from its value `Orderers`, and sorts them by id.
 pub(crate) fn read_mapping(mapping: &Orderers, msps: &Msps, origin: Origin) -> Result<Vec<Consenter>, ConsentersError> {
     check_count(mapping.consenter_mapping.len())?;
     let mut by_id: BTreeMap<u32, Consenter> = BTreeMap::new();
@@ -125,7 +125,7 @@ pub(crate) fn read_mapping(mapping: &Orderers, msps: &Msps, origin: Origin) -> R
     Ok(by_id.into_values().collect())
 }
 
-/// Reads the metadata of type etcdraft.
+/// Reads and validates the consenters of an etcdraft channel from its consensus metadata, and numbers them from 1.
 pub(crate) fn read_raft(
     metadata: &ConfigMetadata,
     organizations: &BTreeMap<String, OrdererOrganization>,
@@ -207,8 +207,8 @@ fn read_port(id: u32, port: u32) -> Result<u16, ConsentersError> {
     u16::try_from(port).ok().filter(|port| *port > 0).ok_or(ConsentersError::Port { id, port })
 }
 
-/// Parses a consenter's certificate. In a stored configuration, a consenter with an unreadable certificate stays a
-/// member, but cannot authenticate with that key.
+/// Parses a consenter's certificate. An unreadable one is an error in a new configuration. In one that is already in a
+/// chain, the consenter stays a member, but cannot authenticate with that key.
 fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> Result<Certificate, ConsentersError> {
     Certificate::from_pem(pem).or_else(|why| match origin {
         Origin::New => Err(ConsentersError::Certificate { id, what, why }),
@@ -216,14 +216,14 @@ fn read_certificate(id: u32, what: &'static str, pem: &[u8], origin: Origin) -> 
     })
 }
 
-/// True if an encoded list has too many consenters to be used, and its entries are too short to hold a certificate.
-/// Each would take over a hundred bytes when decoded.
+/// True if an encoded list has far too many consenters, whose entries are on average too short to hold a certificate.
+/// Such a list should not be decoded, because each entry would then take over a hundred bytes.
 pub(crate) fn has_too_many_tiny_entries(list: &[u8]) -> bool {
     contents(list, 1).count() > (4 * CONSENTERS_MAX).max(list.len() / ENTRY_BYTES_MIN)
 }
 
 const ENTRY_BYTES_MIN: usize = 64;
 
-/// The longest MSP ID that is copied into etcdraft consenters. The configuration holds an ID once, but each gets a
-/// copy.
+/// The longest MSP ID that is copied into etcdraft consenters. The configuration holds an ID once, but each consenter
+/// gets a copy, which multiplies the memory.
 const COPIED_ID_BYTES_MAX: usize = 4 << 10;

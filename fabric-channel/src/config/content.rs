@@ -52,7 +52,8 @@ impl ConfigContent {
     }
 }
 
-/// [`ConfigContent::encode`] of borrowed parts.
+/// Encodes the data of a CONFIG payload, like [`ConfigContent::encode`], without having to own the configuration and
+/// the update.
 pub(crate) fn encode(config: Option<&ConfigTree>, last_update: Option<&Envelope>) -> Vec<u8> {
     let update = last_update.map(|update| canonical::encode(&update.payload, &update.signature));
     Encoder::run(&|out| {

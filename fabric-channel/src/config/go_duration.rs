@@ -94,7 +94,7 @@ fn split_sign(text: &str) -> (bool, &str) {
     if let Some(rest) = text.strip_prefix('-') { (true, rest) } else { (false, text.strip_prefix('+').unwrap_or(text)) }
 }
 
-/// The unsigned part: `"0"`, or one or more of (decimal number, unit).
+/// Parses a duration without its sign, into nanoseconds: `"0"`, or one or more decimal numbers that each have a unit.
 fn parse_magnitude(magnitude: &str, text: &str) -> Result<u64, DurationError> {
     if magnitude == "0" {
         return Ok(0);

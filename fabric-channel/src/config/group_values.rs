@@ -21,7 +21,8 @@ pub(crate) struct GroupValues<'a> {
 }
 
 impl<'a> GroupValues<'a> {
-    /// Refuses keys that are not in `allowed`. `path` is absolute: `/Channel/Orderer`.
+    /// Wraps a group for reading its values, and fails if it has a value whose key is not in `allowed`. `path` is
+    /// absolute, such as `/Channel/Orderer`.
     pub(crate) fn read(path: impl Into<String>, group: &'a Group, allowed: &[&str]) -> Result<Self, BundleError> {
         let path = path.into();
         let stranger = group.values.keys().find(|key| !allowed.contains(&key.as_str()));
@@ -31,7 +32,7 @@ impl<'a> GroupValues<'a> {
         Ok(Self { path, group })
     }
 
-    /// Refuses child groups.
+    /// Fails if the group has child groups.
     pub(crate) fn without_groups(self) -> Result<Self, BundleError> {
         if self.group.groups.is_empty() {
             return Ok(self);
@@ -43,7 +44,7 @@ impl<'a> GroupValues<'a> {
         self.group.values.contains_key(key)
     }
 
-    /// The message under `key`, or the empty message.
+    /// Decodes the group's value `key`. An absent value gives the empty message.
     pub(crate) fn message<M: Message + Default + Name>(&self, key: &str) -> Result<M, BundleError> {
         let Some(value) = self.group.values.get(key) else {
             return Ok(M::default());
@@ -74,8 +75,8 @@ impl<'a> GroupValues<'a> {
         self.decode(key, bytes.slice(..kept.map(|field| field.raw().len()).sum::<usize>()))
     }
 
-    /// The addresses in the `OrdererAddresses` under `key`. The vector is sized exactly, since two bytes may encode an
-    /// entry.
+    /// The addresses in the `OrdererAddresses` message under `key`. The vector is allocated without spare capacity,
+    /// because a hostile list can have an entry for every two bytes.
     pub(crate) fn addresses(&self, key: &str) -> Result<Vec<String>, BundleError> {
         self.check::<OrdererAddresses>(key)?;
         let bytes = self.bytes(key);

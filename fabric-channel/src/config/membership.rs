@@ -14,7 +14,8 @@ use crate::x509::certificate::Certificate;
 pub struct Member {
     /// The id of the consenter in the channel configuration.
     pub id: u32,
-    /// `SubjectPublicKeyInfo` in DER of the key it is recognised by; see [`Consenter::pinned_key`].
+    /// The public key by which the other members recognise this one, as `SubjectPublicKeyInfo` in DER. See
+    /// [`Consenter::pinned_key`].
     pub pinned_key: Bytes,
 }
 
@@ -42,7 +43,7 @@ impl ChannelConfig {
         })
     }
 
-    /// The consenter whose client or server TLS certificate has the public key of this one.
+    /// The consenter whose client or server TLS certificate has the same public key as `certificate`.
     #[must_use]
     pub fn consenter_by_tls_cert(&self, certificate: &Certificate) -> Option<&Consenter> {
         let key = certificate.spki_der();

@@ -1,4 +1,5 @@
-//! The group mark by which a configuration names the shared settings of its channel.
+//! The *settings mark*: a capability or policy name by which a channel's configuration fixes the consensus settings
+//! that all its nodes must share.
 //!
 //! ```text
 //! MOD_SMART_SETTINGS_FAULTS_BYZANTINE_DELTA_1_HEAVY_1_2_LEADERS_NONE_WINDOW_4_TENTATIVE_OFF_CHECKPOINT_150
@@ -13,20 +14,21 @@ use std::str::FromStr;
 use mod_smart::settings::{FaultModel, GroupSettings, SettingsFlaw, WrittenSettings};
 use thiserror::Error;
 
-/// Shared settings that a mark can name.
+/// The consensus settings that a channel's configuration can fix for all its nodes, by a name (*mark*)
+/// `MOD_SMART_SETTINGS_…`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NamedSettings {
     group: GroupSettings,
     checkpoint_interval: u64,
 }
 
-/// Why a mark names no settings.
+/// Why a name `MOD_SMART_SETTINGS_…` (a *mark*) does not encode valid settings.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SettingsMarkError {
     /// The mark is too long.
     #[error("the mark of the settings has {0} bytes, more than {MARK_BYTES_MAX}")]
     TooLong(usize),
-    /// A word is missing or wrong.
+    /// One of the `_`-separated words of the mark is missing or wrong.
     #[error("the mark of the settings has {found} where {expected} belongs; `orderer settings --propose` writes one")]
     Word {
         /// The word that belongs at this place in the mark.
@@ -49,10 +51,10 @@ pub enum SettingsMarkError {
 }
 
 impl NamedSettings {
-    /// What every mark of settings begins with.
+    /// The prefix of every capability name that encodes settings.
     pub const PREFIX: &'static str = "MOD_SMART_SETTINGS_";
 
-    /// The longest checkpoint interval that a mark may name.
+    /// The longest checkpoint interval, in decisions, that a channel's configuration may fix.
     pub const LONGEST_INTERVAL: u64 = CHECKPOINT_INTERVAL_MAX;
 
     /// # Errors
@@ -68,7 +70,8 @@ impl NamedSettings {
         Ok(named)
     }
 
-    /// Reads a mark. Fails unless `mark` is exactly what [`Self::mark`] writes for some settings.
+    /// Parses a name `MOD_SMART_SETTINGS_…`. Fails unless `mark` is exactly what [`Self::mark`] writes for some
+    /// settings.
     pub fn from_mark(mark: &str) -> Result<Self, SettingsMarkError> {
         check_length(mark)?;
         let mut words = Words(mark.split('_').peekable());
@@ -88,7 +91,7 @@ impl NamedSettings {
         if canonical == mark { Ok(named) } else { Err(SettingsMarkError::Spelling(canonical)) }
     }
 
-    /// The mark that names these settings, spelt as an orderer capability.
+    /// Encodes these settings as the name of an orderer capability, `MOD_SMART_SETTINGS_…`.
     #[must_use]
     pub fn mark(&self) -> String {
         let group = &self.group;
@@ -128,7 +131,7 @@ impl fmt::Display for NamedSettings {
     }
 }
 
-/// The unread words of a mark. Each method reads one key with its value.
+/// The unread `_`-separated words of a name `MOD_SMART_SETTINGS_…`. Its methods read one key with its value.
 struct Words<'a>(std::iter::Peekable<std::str::Split<'a, char>>);
 
 impl Words<'_> {
@@ -186,11 +189,12 @@ fn check_length(mark: &str) -> Result<(), SettingsMarkError> {
 
 const NONE: &str = "NONE";
 
-/// The longest mark. YAML, and so `configtx.yaml`, allows 1,024 characters in a plain key.
+/// The longest capability name that may encode settings. YAML, and so `configtx.yaml`, allows 1,024 characters in a
+/// plain key.
 const MARK_BYTES_MAX: usize = 1000;
 
-/// The interval is bounded because a journal is cut only at a checkpoint, and no single operator can change a named
-/// one.
+/// The longest checkpoint interval that a channel's configuration may fix. A node's journal is truncated only at a
+/// checkpoint, and no single operator can lower an interval that the configuration fixes.
 const CHECKPOINT_INTERVAL_MAX: u64 = 100_000;
 
 #[cfg(test)]

@@ -47,8 +47,8 @@ pub struct OrdererGroup {
     pub(crate) batch_timeout: Duration,
     pub(crate) consensus_type: ConsensusType,
     pub(crate) capabilities: OrdererCapabilities,
-    /// `None` if the configuration lacks the value. An overlong mapping is cut to one entry more than the limit, so
-    /// that it is still refused.
+    /// The value `Orderers`, which lists the BFT consenters, or `None` if it is absent. An overlong list is cut to
+    /// `CONSENTERS_MAX + 1` entries, which saves memory and is still refused later.
     pub(crate) consenter_mapping: Option<Orderers>,
     pub(crate) organizations: BTreeMap<String, OrdererOrganization>,
 }

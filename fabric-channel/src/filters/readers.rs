@@ -21,8 +21,8 @@ pub enum ReaderReject {
 /// Checks a reader's signature against `/Channel/Readers`, or `/Channel/Orderer/Readers` in maintenance. Expiry is not
 /// checked; see [`super::expires_at`]. See fabric-channel/CONTRACT.md#deliver.
 ///
-/// The signature is never verified with precomputed tables. If the tables wrongly accepted an envelope, peers would
-/// verify it again, but nobody checks an admitted reader again.
+/// The signature is verified by AWS-LC, never with this crate's faster precomputed tables. If a bug in those wrongly
+/// accepted an envelope, peers would verify it again, but nobody checks an admitted reader again.
 pub fn check_reader(config: &ChannelConfig, request: SignedData<'_>) -> Result<(), ReaderReject> {
     let path = if is_in_maintenance(config) { MAINTENANCE_READERS } else { READERS };
     let policy = config.bundle().policies().policy(path).ok_or(ReaderReject::NoReadersPolicy(path))?;

@@ -52,8 +52,8 @@ pub struct MspMaterial {
     pub tls_root_certs: Vec<Bytes>,
     /// Intermediate certificates for TLS.
     pub tls_intermediate_certs: Vec<Bytes>,
-    /// The authority that certifies the units `client`, `peer`, `admin` and `orderer`; without it there are no node
-    /// OUs.
+    /// The CA certificate that certifies the node OUs `client`, `peer`, `admin` and `orderer`. Without it, node OUs are
+    /// disabled.
     pub node_ou_certifier: Option<Bytes>,
 }
 
@@ -91,7 +91,7 @@ impl ApplicationOrganizationProfile {
 }
 
 impl MspMaterial {
-    /// The value MSP of an organization's group.
+    /// The MSP's definition, as it goes into the value `MSP` of the organization's group.
     #[must_use]
     pub fn definition(&self) -> MspConfig {
         let config = FabricMspConfig {
@@ -114,7 +114,7 @@ impl MspMaterial {
     }
 }
 
-/// A policy over the policies of the same kind in all child groups.
+/// An implicit meta policy: `rule` over the policies named `sub_policy` in all child groups.
 pub(crate) fn implicit_meta(rule: MetaRule, sub_policy: &str) -> Policy {
     let rule = match rule {
         MetaRule::Any => Rule::Any,

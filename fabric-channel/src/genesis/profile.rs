@@ -35,7 +35,7 @@ use crate::policy::block_validation::derived_bft_policy;
 #[derive(Debug, Clone)]
 pub struct GenesisProfile {
     pub channel_id: ChannelId,
-    /// Capability of each group.
+    /// The capabilities of the channel, orderer and application groups.
     pub capabilities: GenesisCapabilities,
     /// Organizations that run orderers; at least one, each with endpoints.
     pub orderer_organizations: Vec<OrdererOrganizationProfile>,
@@ -51,7 +51,7 @@ pub struct GenesisProfile {
     pub options: BftOptions,
 }
 
-/// One capability for each of the three groups.
+/// One capability each for the channel, orderer and application groups of a new channel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct GenesisCapabilities {
     /// The channel capability; type BFT needs V3_0.
@@ -94,7 +94,8 @@ impl GenesisProfile {
     pub fn block(&self, created_unix_s: i64, nonce: [u8; 24]) -> Result<Block, ConfigError> {
         let config = Config { sequence: 0, channel_group: Some(self.channel_group()) };
         let block = wrap(&self.channel_id, &config, created_unix_s, nonce);
-        // `bundle_of` reads leniently, as for a stored block, so validate the tree again as a new configuration.
+        // `bundle_of` tolerates unusable certificates, as it must for a block of an existing chain. So validate the
+        // configuration again by the stricter rules for new ones.
         let stored = bundle_of(&block)?;
         ChannelConfig::from_bundle(Bundle::from_tree(stored.channel_id().as_str(), stored.tree().clone())?)?;
         Ok(block)
@@ -251,14 +252,14 @@ fn wrap(channel_id: &ChannelId, config: &Config, created_unix_s: i64, nonce: [u8
     }
 }
 
-/// Hex of SHA-256 over nonce and creator; a genesis block has no creator.
+/// The transaction id as Fabric computes it: the SHA-256 of nonce and creator, in hex. A genesis block has no creator.
 fn transaction_id(nonce: &[u8]) -> String {
     let hash = digest::digest(&digest::SHA256, nonce);
     hash.as_ref().iter().map(|octet| format!("{octet:02x}")).collect()
 }
 
-/// One capability in the bytes that Fabric writes: the empty message under the name is encoded, which an ordinary map
-/// encoder omits.
+/// The value `Capabilities` with this one capability, encoded as Fabric does: the map entry includes its empty message,
+/// which an ordinary map encoder omits.
 fn capability(name: &str) -> CapabilityMap {
     CapabilityMap {
         entries: vec![CapabilityEntry { name: name.to_owned(), capability: Some(fabric_proto::common::Capability {}) }],

@@ -14,7 +14,8 @@ pub enum KeyAlgorithm {
     Ed25519,
     /// RSA, for certificate authorities and TLS only.
     Rsa,
-    /// The key of a stored certificate that this service cannot read. It verifies nothing.
+    /// The key of a certificate that is already in a chain's configuration and that this service cannot read. It
+    /// verifies nothing.
     Unknown,
 }
 
@@ -77,7 +78,7 @@ pub(crate) fn signature_algorithm_in_list(identifier: &[u8]) -> Option<Signature
     older_identifier(Elements::new(identifier)).map(|(oid, parameters)| signature_algorithm(oid, parameters))
 }
 
-/// An algorithm and its parameters, as Go's older parser reads them.
+/// Reads an algorithm identifier as Go's older parser `encoding/asn1` does. Returns its OID and its parameters.
 fn older_identifier(mut identifier: Elements<'_>) -> Option<(&[u8], Option<&[u8]>)> {
     let oid = identifier.oid()?;
     Some((oid, if identifier.is_empty() { None } else { Some(identifier.older_any()?) }))

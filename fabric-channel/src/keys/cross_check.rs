@@ -1,12 +1,13 @@
-//! Cross-checks of table-based verification against the library (aws-lc-rs).
+//! Cross-checks this crate's own P-256 verification, which uses precomputed tables, against AWS-LC.
 //!
-//! The table arithmetic was compared with the library's in millions of cases, which does not prove it correct. So the
-//! library verifies again every rejected signature, which slows only senders of wrong signatures, and one accepted
-//! signature in [`ACCEPTANCES_PER_CHECK`]. The first disagreement disables the tables.
+//! The table arithmetic was compared with AWS-LC's in millions of cases, which does not prove it correct. So AWS-LC
+//! verifies again every rejected signature, which slows only senders of wrong signatures, and one accepted signature in
+//! [`ACCEPTANCES_PER_CHECK`]. The first disagreement disables the tables.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The counters of the cross-checks in one process.
+/// Counts, for one process, how often verification with precomputed tables has accepted a signature or disagreed with
+/// AWS-LC.
 #[derive(Debug, Default)]
 pub(crate) struct CrossCheck {
     acceptances: AtomicU64,
@@ -23,14 +24,17 @@ impl CrossCheck {
         }
     }
 
-    /// True until the first disagreement, or [`switch_tables_off`].
+    /// Whether precomputed tables may be used: true until they first disagree with AWS-LC, or [`switch_tables_off`] is
+    /// called.
     pub(crate) fn allows_tables(&self) -> bool {
         self.disagreements.load(Ordering::Relaxed) == 0 && !self.is_switched_off.load(Ordering::Relaxed)
     }
 
-    /// The final verdict on a signature for which the tables gave `is_good`.
+    /// The final verdict on a signature for which the precomputed tables gave `is_good`. AWS-LC checks every rejection
+    /// and a sample of the acceptances, and its verdict wins.
     pub(crate) fn confirm(&self, is_good: bool, verify_by_library: impl FnOnce() -> bool) -> bool {
-        // Check the flag again, because signatures may still be pending from before a disagreement.
+        // Trust an acceptance only while the tables are still allowed: this signature may have been queued before they
+        // disagreed with AWS-LC on another.
         if is_good
             && self.allows_tables()
             && !self.acceptances.fetch_add(1, Ordering::Relaxed).is_multiple_of(ACCEPTANCES_PER_CHECK)
@@ -45,14 +49,15 @@ impl CrossCheck {
     }
 }
 
-/// How often table-based verification disagreed with the library, whose verdict was used. After the first time this
-/// process uses no tables. More than zero indicates a bug in this project or faulty hardware.
+/// How often P-256 verification with precomputed tables disagreed with AWS-LC, whose verdict was used. After the first
+/// time this process uses no tables. More than zero indicates a bug in this project or faulty hardware.
 #[must_use]
 pub fn table_disagreements() -> u64 {
     TABLES.disagreements.load(Ordering::Relaxed)
 }
 
-/// From now on the library verifies every P-256 signature in this process. That cannot be undone.
+/// Disables this crate's precomputed tables, so that AWS-LC verifies every later P-256 signature in this process. That
+/// cannot be undone.
 pub fn switch_tables_off() {
     TABLES.is_switched_off.store(true, Ordering::Relaxed);
 }

@@ -13,7 +13,7 @@ pub fn hashed_bytes() -> u64 {
     HASHED.get()
 }
 
-/// Adds the length of `bytes` to the counts of hashed bytes.
+/// Adds the length of `bytes` to this thread's and this process's counts of hashed bytes.
 pub(crate) fn count(bytes: &[u8]) {
     fabric_proto::hashed::count(bytes.len());
     HASHED.set(HASHED.get().wrapping_add(bytes.len() as u64));

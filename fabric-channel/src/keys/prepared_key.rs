@@ -5,7 +5,7 @@
 //! and cuts the time to a third, or to a tenth with vector instructions (`lanes`). That pays for a key that signs
 //! many envelopes. A narrow table has a third of the size, needs a quarter more additions, and uses no lanes.
 //!
-//! The verdict equals the library's for every signature. The tests compare the two, also in edge cases that random
+//! The verdict equals AWS-LC's for every signature. The tests compare the two, also in edge cases that random
 //! signatures never reach, and compare the arithmetic with formally verified code. All inputs are public, so nothing is
 //! constant-time.
 
@@ -26,7 +26,7 @@ use fabric_proto::ecdsa::EcdsaSignature;
 use self::multiples::{BaseMultiples, KeyMultiples, Multiples, NarrowMultiples};
 use self::point::{Abscissa, Point, Sum};
 
-/// A public key with multiples of its point.
+/// A P-256 public key with a precomputed table of multiples of its point, which speeds up verification.
 pub(crate) struct PreparedKey(Table);
 
 enum Table {
@@ -49,8 +49,8 @@ pub(crate) type KeyOctets = [u8; 65];
 type Scalar = ModInt256<{ ORDER[0] }, { ORDER[1] }, { ORDER[2] }, { ORDER[3] }>;
 
 impl PreparedKey {
-    /// Prepares a key that is known to be a point of the curve. Takes as long as a library needs for some fifteen
-    /// signatures.
+    /// Precomputes the wide table for a key that is known to be a point of the curve, for AVX-512 if the processor has
+    /// it. Takes as long as some fifteen verifications without a table.
     pub(crate) fn new(octets: &KeyOctets) -> Self {
         #[cfg(target_arch = "x86_64")]
         if let Some(key) = lanes::Key::new(point_of(octets)) {
@@ -72,7 +72,8 @@ impl PreparedKey {
 
 pub(crate) const NARROW_TABLE_BYTES: usize = NarrowMultiples::BYTES;
 
-/// True if this processor has the instructions with which [`PreparedKey::new`] differs from [`PreparedKey::portable`].
+/// True if this processor has the AVX-512 instructions that [`PreparedKey::new`] uses and [`PreparedKey::portable`]
+/// does not.
 pub(crate) fn has_lanes() -> bool {
     #[cfg(target_arch = "x86_64")]
     return fearless_simd::Level::new().as_avx512().is_some();
@@ -92,32 +93,34 @@ fn point_of(octets: &KeyOctets) -> Point {
 #[derive(Debug)]
 pub(crate) struct PendingSignature {
     key: Arc<PreparedKey>,
-    // The signature and the digest, modulo the order.
+    // The signature `(r, s)` and the message digest `e`, modulo the order of the curve.
     r: Scalar,
     s: Scalar,
     e: Scalar,
 }
 
 impl PendingSignature {
-    /// `digest` must have 32 octets. None unless `r` and `s` are in `1..n`.
+    /// Prepares a signature for verification. `digest` must have 32 octets. `None` unless `r` and `s` are in `1..n`,
+    /// where `n` is the order of the curve.
     pub(crate) fn new(key: Arc<PreparedKey>, digest: &Digest, signature: &EcdsaSignature<'_>) -> Option<Self> {
         let (mut r, mut s) = signature.padded::<32>()?;
         let mut e: [u8; 32] = digest.as_ref().try_into().ok()?;
         for octets in [&mut r, &mut s, &mut e] {
-            // To little-endian.
+            // The inputs are big-endian, and `Scalar` decodes little-endian.
             octets.reverse();
         }
         let scalar = |octets| Scalar::decode(octets).filter(|scalar| scalar.iszero() == 0);
         Some(Self { key, r: scalar(&r)?, s: scalar(&s)?, e: Scalar::decode_reduce(&e) })
     }
 
-    /// Verifies this signature alone. `None` if the tables give no verdict; see [`verify_all`].
+    /// Verifies this signature outside a batch. `None` in the rare case that the vector arithmetic cannot decide; see
+    /// [`verify_all`].
     pub(crate) fn verify(&self) -> Option<bool> {
         verify_all(&[self]).pop().flatten()
     }
 
-    /// True if `r` is this x coordinate modulo the order. The order is slightly below the prime, so x may be
-    /// r + n.
+    /// The final check of ECDSA: true if `r` equals the computed x coordinate modulo the curve's order `n`. That order
+    /// is slightly below the field's prime, so x may also be `r + n`.
     fn agrees_with(&self, x: Abscissa) -> bool {
         let r = limbs(&self.r.encode32());
         let has_x = |[a, b, c, d]: [u64; LIMBS]| x.is(FieldElement::from_w64le(a, b, c, d));
@@ -125,8 +128,8 @@ impl PendingSignature {
     }
 }
 
-/// Verifies signatures as a batch that shares its inversions. Needs 5 KiB of memory per signature. Gives no verdict on
-/// a signature whose summands coincide in a way that the lanes do not cover.
+/// Verifies signatures as a batch that shares its modular inversions. Needs 5 KiB of memory per signature. Gives `None`
+/// for a signature if the AVX-512 code would have to add two points with the same x, which its formulas do not cover.
 pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
     let mut s_inverses: Vec<Scalar> = batch.iter().map(|pending| pending.s).collect();
     Scalar::batch_invert(&mut s_inverses);
@@ -158,7 +161,7 @@ pub(crate) fn verify_all(batch: &[&PendingSignature]) -> Vec<Option<bool>> {
 fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: [[u64; LIMBS]; 2]) -> Vec<Point> {
     let mut entries = Vec::with_capacity(BaseMultiples::<Point>::ROWS + Multiples::<Point, BITS>::ROWS);
     BASE_POINT.summands(of_base).chain(key.summands(of_key)).for_each(|entry| entries.push(entry));
-    // The entries are read in a loop that does nothing else, so that many of their cache misses overlap.
+    // Copy the table entries in a loop that does nothing else, so that many of their cache misses overlap.
     let mut points: Vec<Point> = entries.iter().map(|(point, _)| **point).collect();
     points.iter_mut().zip(entries).for_each(|(point, (_, is_negated))| *point = point.negated_if(is_negated));
     points
@@ -184,13 +187,13 @@ fn plus_order(r: [u64; LIMBS]) -> Option<[u64; LIMBS]> {
     is_below_prime.then_some(sum)
 }
 
-/// The table of the base point.
+/// The precomputed multiples of the curve's base point `G`.
 static BASE_POINT: LazyLock<BaseMultiples<Point>> = LazyLock::new(|| BaseMultiples::new(GENERATOR));
 
-/// Limbs of 64 bits in 256.
+/// The number of 64-bit limbs in a 256-bit integer.
 const LIMBS: usize = 4;
 
-// SEC 2, 2.4.2, secp256r1. Least significant limb first.
+// The parameters of P-256 (secp256r1) from SEC 2, section 2.4.2. Least significant limb first.
 const PRIME: [u64; LIMBS] = [0xffff_ffff_ffff_ffff, 0x0000_0000_ffff_ffff, 0, 0xffff_ffff_0000_0001];
 const ORDER: [u64; LIMBS] =
     [0xf3b9_cac2_fc63_2551, 0xbce6_faad_a717_9e84, 0xffff_ffff_ffff_ffff, 0xffff_ffff_0000_0000];
@@ -219,7 +222,7 @@ mod tests {
         key.to_affine().to_sec1_point(false).as_bytes().try_into().ok()
     }
 
-    /// The verdict of all kinds of tables on a signature. Asserts that it equals the library's.
+    /// The verdict of all kinds of tables on a signature. Asserts that it equals AWS-LC's.
     fn verdict(key: &KeyOctets, [r, s, e]: [Scalar; 3]) -> bool {
         let integers = [r, s].map(|scalar| der::write_unsigned(der::strip_leading_zeros(&scalar.to_repr())));
         let encoded = der::write(der::SEQUENCE, &integers.concat());

@@ -31,13 +31,13 @@ struct Parts {
     spki_der: Bytes,
     /// Identifies the key in the cache of valid signatures.
     spki_digest: Digest,
-    /// The key in the library's format: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
+    /// The key in AWS-LC's format: an uncompressed point, a PKCS#1 RSA key, or 32 octets.
     key_octets: Bytes,
-    /// The key as the library has parsed it for Fabric signatures; absent for kinds of keys that make none.
+    /// The key as AWS-LC has parsed it for Fabric signatures; absent for kinds of keys that make none.
     fabric_key: Option<ParsedPublicKey>,
-    /// The parsed key if it is on P-224, which the library lacks.
+    /// The parsed key if it is on P-224, which AWS-LC lacks.
     p224: Option<P224Key>,
-    /// Counts signatures and finds the key's table; P-256 only.
+    /// For a P-256 key only: counts its signatures, and finds its precomputed table once it has one.
     p256: Option<FrequentKey>,
 }
 
@@ -51,7 +51,7 @@ impl PublicKey {
         let key_octets = parts.bits().ok_or(KeyError::Malformed)?.right_aligned().into_owned();
         let algorithm = key_algorithm_of(oid, parameters)?;
         let key_octets = match algorithm {
-            // Compressed points are legal for the library and refused by Go.
+            // Compressed points are legal for AWS-LC and refused by Go.
             KeyAlgorithm::Ecdsa(_) => (key_octets.first() == Some(&UNCOMPRESSED_POINT)).then_some(key_octets),
             KeyAlgorithm::Ed25519 => (key_octets.len() == 32).then_some(key_octets),
             KeyAlgorithm::Rsa => RsaKey::read(&key_octets).map(RsaKey::encode),
@@ -77,7 +77,8 @@ impl PublicKey {
         Ok(Self(Arc::new(Parts { algorithm, spki_der, spki_digest, key_octets, fabric_key, p224, p256 })))
     }
 
-    /// A key that verifies nothing. `name` is used as its encoding, and tells it apart from other keys.
+    /// A placeholder for a key that cannot be read. It verifies nothing. `name` is used as its encoding, and tells it
+    /// apart from other keys.
     pub(crate) fn unknown(name: &[u8]) -> Self {
         Self(Arc::new(Parts {
             algorithm: KeyAlgorithm::Unknown,
@@ -96,8 +97,9 @@ impl PublicKey {
         self.0.algorithm
     }
 
-    /// Verifies a statement of a consenter under the key that pins it: a Fabric signature, or RSA-PSS with SHA-256. A
-    /// channel of type etcdraft pins TLS keys, which may be RSA.
+    /// Verifies a consenter's signature on one of this service's own statements, under the key that identifies the
+    /// consenter. That is a Fabric signature, or RSA-PSS with SHA-256, because on type etcdraft consenters are
+    /// identified by TLS keys, which may be RSA.
     #[must_use]
     pub fn verifies_statement(&self, statement: &[u8], signature: &[u8]) -> bool {
         match self.0.algorithm {
@@ -106,7 +108,8 @@ impl PublicKey {
         }
     }
 
-    /// `SubjectPublicKeyInfo` in DER, byte for byte as the certificate holds it. This is what consenters are pinned by.
+    /// `SubjectPublicKeyInfo` in DER, byte for byte as the certificate holds it. Consenters recognise each other by
+    /// these bytes.
     #[must_use]
     pub fn spki_der(&self) -> &Bytes {
         &self.0.spki_der
@@ -131,7 +134,7 @@ impl fmt::Debug for PublicKey {
     }
 }
 
-/// The library's algorithm for Fabric signatures under a kind of key.
+/// AWS-LC's algorithm for Fabric signatures under a kind of key.
 fn fabric_verification_of(algorithm: KeyAlgorithm) -> Option<&'static dyn VerificationAlgorithm> {
     match algorithm {
         KeyAlgorithm::Ecdsa(Curve::P256) => Some(&signature::ECDSA_P256_SHA256_ASN1),

@@ -1,4 +1,4 @@
-//! RSA public keys. Go parses more keys than it verifies with, and accepts more encodings than the library does.
+//! RSA public keys. Go parses more keys than it verifies with, and accepts more encodings than AWS-LC does.
 
 use fabric_proto::der::{self, Elements, number};
 
@@ -19,7 +19,7 @@ impl<'a> RsaKey<'a> {
         are_positive.then(|| Self { modulus: der::strip_leading_zeros(modulus), exponent })
     }
 
-    /// Encodes the key in the only form that the library accepts.
+    /// Encodes the key in the only form that AWS-LC accepts.
     pub(crate) fn encode(self) -> Vec<u8> {
         der::write(der::SEQUENCE, &[self.modulus, &self.exponent.to_be_bytes()].map(der::write_unsigned).concat())
     }

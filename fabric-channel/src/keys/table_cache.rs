@@ -1,4 +1,4 @@
-//! The process-wide caches of precomputed tables for the keys of clients.
+//! The process-wide caches of precomputed tables, which speed up verifying the signatures of clients' P-256 keys.
 //!
 //! There are two sizes of table, each with a fixed budget of memory, whatever the number of channels. A key gets a
 //! narrow one first, and a wide one if it signs often. Until a budget has been spent once, tables are made early. After
@@ -14,10 +14,10 @@ use crate::keys::cross_check::TABLES;
 use crate::keys::prepared_key::{KeyOctets, NARROW_TABLE_BYTES, PreparedKey, has_lanes};
 use crate::limits::{NARROW_TABLES_BYTES_MAX, PREPARED_KEYS_MAX};
 
-/// A P-256 key that gets a table once it is used.
+/// A P-256 key with a count of its signatures, which decides when the key gets a precomputed table.
 pub(crate) struct FrequentKey {
     octets: KeyOctets,
-    /// The number of this key's signatures that were verified without a wide table.
+    /// The number of this key's signatures that were verified while it had no wide (large and fast) precomputed table.
     signatures: AtomicU32,
 }
 
@@ -27,7 +27,8 @@ impl FrequentKey {
         Self { octets, signatures: AtomicU32::new(0) }
     }
 
-    /// The table to verify the next signature with, if the key has one by now.
+    /// The precomputed table with which to verify this key's next signature. Counts the signature, and builds a table
+    /// if the key is due for one.
     pub(crate) fn prepared(&self) -> Option<Arc<PreparedKey>> {
         if TABLES.allows_tables() { self.prepared_in(&TIERS) } else { None }
     }
@@ -36,7 +37,7 @@ impl FrequentKey {
         if let Some(prepared) = wide.tables.get(&self.octets) {
             return Some(prepared);
         }
-        // Each count is seen by only one thread, so that few threads make the same table at once.
+        // `fetch_add` gives each count to only one thread, so that few threads build the same table at once.
         let count = self.signatures.fetch_add(1, Ordering::Relaxed).wrapping_add(1);
         if wide.admits(count) {
             let prepare = if IS_PORTABLE.load(Ordering::Relaxed) { PreparedKey::portable } else { PreparedKey::new };
@@ -55,18 +56,19 @@ struct Tiers {
 }
 
 impl Tiers {
-    /// Takes the capacities in tables. A narrow table costs as much as it saves in about 10 signatures, and a wide one
-    /// in 200 more. So with these intervals, a key whose table is always evicted costs at most a fifth more than
-    /// without one.
+    /// Creates the caches for `narrow` small and `wide` large tables. Building a narrow table costs as much as it saves
+    /// in about 10 signatures, and a wide one in 200 more. Once a cache has filled, a key gets a table only at every
+    /// 32nd or 1,024th signature. So a key whose table is always evicted costs at most a fifth more than without
+    /// tables.
     fn new(narrow: usize, wide: usize) -> Self {
         Self { narrow: Tier::new(narrow, 1, 32), wide: Tier::new(wide, 32, 1024) }
     }
 }
 
-/// The tables of one size.
+/// The cache of precomputed tables of one size, with the rule for when a key gets one.
 struct Tier {
     tables: Cache<KeyOctets, Arc<PreparedKey>>,
-    /// How many more tables may be made at the `early` interval.
+    /// How many more tables may be built after only `early` signatures. It starts at the cache's capacity.
     unspent: AtomicUsize,
     /// While `unspent` lasts, a key without a table gets one at each multiple of this many signatures.
     early: u32,
@@ -79,7 +81,7 @@ impl Tier {
         Self { tables: Cache::new(capacity), unspent: AtomicUsize::new(capacity), early, every }
     }
 
-    /// Whether a key without a table gets one with its signature number `count`.
+    /// Whether a key that has no table of this size gets one at its `count`-th signature.
     fn admits(&self, count: u32) -> bool {
         let spend = || self.unspent.try_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1));
         count.is_multiple_of(self.every) || (count.is_multiple_of(self.early) && spend().is_ok())
@@ -92,7 +94,8 @@ impl Tier {
     }
 }
 
-/// How the entries of P-256 tables are added. The verdicts are the same; time and memory are not.
+/// The instructions with which P-256 verification adds precomputed points. The verdicts are the same; time and memory
+/// are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Arithmetic {
     /// Works on every processor.
@@ -102,8 +105,8 @@ pub enum Arithmetic {
 }
 
 impl Arithmetic {
-    /// Drops all tables of the process and makes later wide ones for this arithmetic, so that a test can run each.
-    /// False if the processor lacks it.
+    /// For tests: drops all precomputed tables of the process, and makes later wide tables use this arithmetic. False
+    /// if the processor lacks it.
     #[must_use]
     pub fn select(self) -> bool {
         IS_PORTABLE.store(self == Self::Portable, Ordering::Relaxed);

@@ -5,7 +5,8 @@
 //! set: of a million entries, about five are evicted before 8,000 newer ones have come. `quick_cache` would evict the
 //! newest entries first, and those are the ones whose copies are in flight.
 //!
-//! Copies come by several paths, and one cache beneath all of them needs no coordination.
+//! Copies of an envelope reach a process by several paths. One cache at the level of signatures serves them all,
+//! without coordination between the paths.
 
 #![allow(clippy::disallowed_types, reason = "threads share the cache, and no verdict depends on it")]
 
@@ -22,16 +23,17 @@ pub(crate) struct Fingerprint([u8; 32]);
 /// What found a signature valid, in ascending order of trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum VerifiedBy {
-    /// The precomputed tables, whose verdict counts only for the admission of envelopes.
+    /// This crate's own P-256 code with precomputed tables, whose verdict counts only for the admission of envelopes.
     Tables = 1,
-    /// This process has made the signature. That counts for blocks too.
+    /// This process has made the signature itself. That counts for the admission of envelopes and for block signatures.
     Signer,
-    /// The library (aws-lc-rs), whose verdict counts everywhere.
+    /// AWS-LC, whose verdict counts everywhere.
     Library,
 }
 
 impl Fingerprint {
-    /// `key` is the digest of a `SubjectPublicKeyInfo`, which includes the algorithm. Both digests have 32 octets.
+    /// Hashes a key, a message and a signature into one cache key. `key` is the digest of a `SubjectPublicKeyInfo`,
+    /// which includes the algorithm. Both digests have 32 octets.
     pub(crate) fn new(key: &Digest, message: &Digest, signature: &[u8]) -> Self {
         let mut octets = [0; 32];
         octets.copy_from_slice(digest(&SHA256, &[key.as_ref(), message.as_ref(), signature].concat()).as_ref());
@@ -43,7 +45,7 @@ impl Fingerprint {
     }
 }
 
-/// A cache of [`VALID_SIGNATURES_MAX`] fingerprints, with a lock for each set.
+/// A set-associative cache of [`VALID_SIGNATURES_MAX`] valid signatures, with a lock for each set.
 pub(crate) struct ValidSignatures([Mutex<Set>; SETS]);
 
 impl ValidSignatures {
@@ -75,11 +77,12 @@ impl ValidSignatures {
     }
 }
 
-/// The small fields come first, next to the lock, so that a miss reads no fingerprint.
+/// One set of the set-associative cache. The small fields come first, next to the lock, so that a miss does not load
+/// the full fingerprints.
 #[repr(C)]
 struct Set {
     tags: [u16; WAYS],
-    /// What found each way's signature valid. None in a way that was never used.
+    /// For each slot (way) of the set, what has found its signature valid. `None` in a slot that was never used.
     verified_by: [Option<VerifiedBy>; WAYS],
     oldest: u8,
     fingerprints: [Fingerprint; WAYS],

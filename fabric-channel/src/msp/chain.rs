@@ -51,7 +51,7 @@ pub enum ChainError {
     /// The search reached its limit of signature checks.
     #[error("more than {CHAIN_SIGNATURE_CHECKS_MAX} signatures would have to be checked to find its chain")]
     TooManyChecks,
-    /// A possible issuer has a key with which Go verifies signatures and the library does not.
+    /// A possible issuer has a key with which Go verifies signatures and AWS-LC does not.
     #[error("a signature in its chain cannot be checked: use RSA keys of 2048 to 8192 bits, or canonical Ed25519 keys")]
     Unverifiable,
 }
@@ -67,7 +67,7 @@ pub(crate) struct CaTree {
 }
 
 impl CaTree {
-    /// Repeated certificates count once.
+    /// Builds the set of an MSP's CAs. Repeated certificates count once.
     pub(crate) fn new(roots: Vec<Certificate>, intermediates: Vec<Certificate>) -> Self {
         Self { roots: without_repeats(roots), intermediates: without_repeats(intermediates) }
     }
@@ -80,7 +80,7 @@ impl CaTree {
         &self.intermediates
     }
 
-    /// The one chain from `certificate` to a root.
+    /// The chain from `certificate` to a root. Fails unless there is exactly one, as Fabric demands.
     pub(crate) fn unique_chain(&self, certificate: &Certificate) -> Result<Chain, ChainError> {
         let now_unix_s = certificate.not_before_unix_s() + 1;
         if now_unix_s == NO_TIME_UNIX_S {
@@ -88,7 +88,8 @@ impl CaTree {
         }
         let mut search = Search::new(self, Some(now_unix_s));
         let mut chains = search.run(certificate)?;
-        // Peers, which can verify that signature, may find a second chain through it.
+        // A possible issuer's signature could not be checked here. Peers can check it and may find a second chain
+        // through it, so refuse the certificate.
         if search.has_unverifiable {
             return Err(ChainError::Unverifiable);
         }
@@ -101,7 +102,8 @@ impl CaTree {
         Ok(chain)
     }
 
-    /// The chain of one of the tree's authorities. `None` if key usage or path length forbid that authority to issue.
+    /// The chain from one of the MSP's CAs to its root. `None` if key usage or path length forbid that CA to issue
+    /// certificates.
     pub(crate) fn issuing_chain(&self, authority: &Certificate) -> Option<Chain> {
         let chain = self.unique_chain(authority).ok()?;
         let has_room = chain.iter().enumerate().all(|(below, link)| allows_path_length(link, below));
@@ -123,8 +125,8 @@ impl CaTree {
         keep_sound(&mut chains, check_client_usage)
     }
 
-    /// Rewrites the certificate's own signature to low-S. Only ECDSA-signed certificates are affected; those must have
-    /// a chain.
+    /// Rewrites the issuer's ECDSA signature on the certificate to its low-S form, in which Fabric compares identities.
+    /// An ECDSA-signed certificate must have a chain, which gives the curve. Other certificates are returned unchanged.
     pub(crate) fn sanitise(&self, certificate: &Certificate) -> Result<Certificate, SanitiseError> {
         if !certificate.is_ecdsa_signed() {
             return Ok(certificate.clone());
@@ -171,7 +173,7 @@ struct Search<'a> {
     /// The time at which certificates must be valid. If `None`, dates are not checked.
     now_unix_s: Option<i64>,
     checks: usize,
-    /// How many more times an intermediate may be tried.
+    /// How many more times the search may try an intermediate CA as an issuer.
     intermediates_left: usize,
     has_unverifiable: bool,
     chains: Vec<Chain>,
@@ -268,8 +270,8 @@ impl<'a> Search<'a> {
     }
 }
 
-/// The authorities with the name of the issuer, in the order in which Go tries them: first those whose key identifier
-/// is the one that the certificate names, then those where one of both has none.
+/// The CAs whose subject is the issuer of `child`, in the order in which Go tries them. First come those whose key
+/// identifier is the one that `child` names, then those where only one of the two has an identifier.
 fn likely_issuers<'a>(authorities: &'a [Certificate], child: &Certificate) -> Vec<&'a Certificate> {
     let named = authorities.iter().filter(|authority| authority.subject_der() == child.issuer_der());
     let mut named: Vec<_> = named.collect();
@@ -312,22 +314,23 @@ fn keep_sound(
     if chains.is_empty() { Err(refusal) } else { Ok(()) }
 }
 
-/// Every certificate of the chain may authenticate servers.
+/// Checks that the extended key usages of every certificate in the chain allow server authentication.
 fn check_server_usage(chain: &[Certificate]) -> Result<(), ChainError> {
     if chain.iter().all(Certificate::may_authenticate_servers) { Ok(()) } else { Err(ChainError::KeyUsage) }
 }
 
-/// Every certificate of the chain may authenticate servers, or every one may authenticate clients.
+/// Checks that the extended key usages allow server authentication throughout the chain, or client authentication
+/// throughout.
 fn check_tls_usage(chain: &[Certificate]) -> Result<(), ChainError> {
     check_client_usage(chain).or_else(|_| check_server_usage(chain))
 }
 
-/// Every certificate of the chain may authenticate clients.
+/// Checks that the extended key usages of every certificate in the chain allow client authentication.
 fn check_client_usage(chain: &[Certificate]) -> Result<(), ChainError> {
     if chain.iter().all(Certificate::may_authenticate_clients) { Ok(()) } else { Err(ChainError::KeyUsage) }
 }
 
-/// Every authority of the chain allows the names of the certificates below it.
+/// Checks that the name constraints of every CA in the chain allow the alternative names of the certificates below it.
 fn check_names(chain: &[Certificate]) -> Result<(), ChainError> {
     for (position, certificate) in chain.iter().enumerate() {
         let Some(names) = &certificate.extensions().alternative_names else {
@@ -369,8 +372,9 @@ fn is_host_name(text: &str) -> bool {
     !text.is_empty() && text.split('.').enumerate().all(is_label)
 }
 
-/// Equal subject, key and alternative names make two certificates the same link: cross-signed authorities cannot form a
-/// loop. As in Go, the first link with the same subject and key decides if only one of both has alternative names.
+/// True if `candidate` is already in the chain, so that cross-signed CAs cannot form a loop. Certificates count as the
+/// same if subject, key and alternative names are equal. As in Go, the search ends with false at a certificate with the
+/// same subject and key if only one of the two has alternative names.
 fn is_in_chain(chain: &[Certificate], candidate: &Certificate) -> bool {
     let names = |certificate: &Certificate| {
         let names = &certificate.extensions().alternative_names;

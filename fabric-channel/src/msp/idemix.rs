@@ -2,7 +2,7 @@
 //!
 //! Idemix identities are not read here, and validating an issuer's key needs pairings. Fabric's peers stop at a
 //! definition that they cannot set up. So a structurally wrong definition is refused, and a definition that is new on a
-//! channel is not ordered (`update/config_change.rs`).
+//! channel is not ordered (`allowlist/msp.rs`).
 
 use bytes::Bytes;
 use prost::Message;
@@ -36,7 +36,8 @@ struct Definition {
     revocation_key: Bytes,
 }
 
-/// The issuer key's two lists, declared as single values. They parse alike that way, and take no memory for each entry.
+/// Two repeated fields of an Idemix issuer's public key, declared as single values. The same bytes parse that way, and
+/// take no memory for each entry.
 #[derive(Clone, PartialEq, Message)]
 struct IssuerKey {
     #[prost(string, tag = "1")]
@@ -45,5 +46,5 @@ struct IssuerKey {
     attribute_point: Bytes,
 }
 
-/// The attributes of Fabric's credentials, in the order that it requires.
+/// The attributes of an Idemix credential, in the order that Fabric requires.
 const ATTRIBUTES: [&str; 4] = ["OU", "Role", "EnrollmentID", "RevocationHandle"];

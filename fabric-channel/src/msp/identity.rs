@@ -17,7 +17,8 @@ use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::node_ous::OuIdentifier;
 use crate::x509::certificate::Certificate;
 
-/// An identity. Cloning is cheap; equality is equality of MSP and sanitised certificate.
+/// An X.509 identity of a channel, with the result of its validation. Cloning is cheap. Two identities are equal if
+/// they have the same MSP and the same certificate, once its signature is normalised to low-S.
 #[derive(Clone)]
 pub struct Identity(Arc<Parts>);
 
@@ -30,7 +31,7 @@ struct Parts {
     signing_hash: SigningHash,
 }
 
-/// What tells identities apart: the MSP and the hash of the sanitised certificate.
+/// What tells identities apart: the MSP ID, and the hash of the certificate with its signature normalised to low-S.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct IdentityKey {
     msp_id: String,
@@ -79,7 +80,7 @@ impl Identity {
         &self.0.key.msp_id
     }
 
-    /// The sanitised certificate.
+    /// The identity's certificate, sanitised as in Fabric: an ECDSA signature on it is normalised to low-S.
     #[must_use]
     pub fn certificate(&self) -> &Certificate {
         &self.0.certificate
@@ -113,8 +114,9 @@ impl Identity {
         self.roles().peer || self.is_orderer().is_none()
     }
 
-    /// Whether [`Self::verify`] can accept what a node or a tool signs with this key. Those sign over SHA-256, whatever
-    /// hash the MSP names. Ed25519 uses no separate hash.
+    /// Whether [`Self::verify`] can accept the signatures that a node or a tool makes with this identity's key. Nodes
+    /// and tools always sign over SHA-256, so this is false for an ECDSA key whose MSP names another hash. Ed25519 uses
+    /// no separate hash.
     #[must_use]
     pub fn verifies_usual_signatures(&self) -> bool {
         self.0.signing_hash == SigningHash::Sha256
@@ -135,10 +137,11 @@ impl Identity {
         self.0.certificate.public_key().verify_unless_own(self.0.signing_hash, message, signature)
     }
 
-    /// Starts to verify a signature with precomputed tables, and defers the costly part for batching. Only for
-    /// decisions that are local to one process.
+    /// Starts to verify a signature with precomputed tables, and defers the curve arithmetic for batching. Use it only
+    /// for decisions that replicas need not agree on, such as the admission of an envelope.
     pub(crate) fn begin_verifying(&self, message: &[u8], signature: &[u8]) -> Verification {
-        // Use no tables for an invalid identity: anybody can make those, and could use up the budget for tables.
+        // Build no precomputed table for an invalid identity: anybody can make such identities, and could fill the
+        // tables' memory with them.
         if self.0.validity.is_err() {
             return Verification::Done(self.verify(message, signature));
         }
@@ -207,8 +210,9 @@ pub fn serialise(msp_id: &str, certificate_pem: &[u8]) -> Bytes {
     message.encode_to_vec().into()
 }
 
-/// A certificate is stored whole, again in parts, and with its names, units and extensions as strings.
+/// For estimating an identity's memory: how many times it holds its certificate. That is once whole, again in parts,
+/// and once more with names, OUs and extensions as strings.
 const COPIES_OF_DER: usize = 3;
-/// The parsed key and the fixed overhead of the structures.
+/// For estimating an identity's memory: the bytes of its parsed key and the fixed overhead of its structures.
 const PARSED_BYTES: usize = 2048;
 const IDENTIFIER_OCTETS_SHOWN: usize = 8;

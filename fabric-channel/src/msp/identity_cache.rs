@@ -1,5 +1,5 @@
-//! A cache of validated identities, keyed by their bytes. The process-wide instance also has the definition of their
-//! MSP in the key.
+//! A cache of validated identities, keyed by their serialised bytes. In the instance that all channels of a process
+//! share, the key also includes a digest of the MSP's definition.
 //!
 //! An identity depends only on these bytes and the MSPs, so neither a hit nor an eviction changes a verdict. Only valid
 //! identities are cached: certificates that no authority of the channel has issued take no space. One valid certificate
@@ -39,7 +39,7 @@ impl KnownIdentities {
         self.0.as_ref().map_or(0, |cache| cache.len())
     }
 
-    /// Caches an identity, if it is valid and of usual length.
+    /// Caches an identity under its serialised bytes, unless it is invalid or those exceed `KNOWN_IDENTITY_BYTES_MAX`.
     pub(crate) fn keep(&self, serialised: &[u8], identity: &Identity) {
         if let Some(cache) = &self.0
             && serialised.len() <= KNOWN_IDENTITY_BYTES_MAX

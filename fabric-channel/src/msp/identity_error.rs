@@ -35,10 +35,10 @@ pub enum InvalidIdentity {
     /// The certificate is that of a certificate authority.
     #[error("a certificate authority cannot be an identity")]
     CertificateAuthority,
-    /// There is no single chain.
+    /// The certificate has no valid chain to a root of the MSP, or more than one.
     #[error(transparent)]
     Chain(#[from] ChainError),
-    /// The identity's issuer has also issued another certificate authority.
+    /// The identity's issuer has also issued an intermediate CA. In Fabric only the lowest CAs may issue identities.
     #[error("its issuer also issues certificate authorities and may not issue identities")]
     IssuerIsInternal,
     /// Listed in a revocation list of its issuer.
@@ -59,7 +59,8 @@ pub enum InvalidIdentity {
     /// More than one organizational unit marks a role.
     #[error("it has more than one organizational unit that marks a role")]
     SeveralRoles,
-    /// The unit that marks the role is certified by another chain than the MSP requires.
+    /// The organizational unit that marks the identity's role was issued under another CA chain than the MSP requires
+    /// for it.
     #[error("another certificate authority must vouch for its role")]
     CertifierMismatch,
     /// Listed as a certificate authority without being one.
@@ -68,7 +69,7 @@ pub enum InvalidIdentity {
     /// A certificate authority without subject key identifier.
     #[error("it has no subject key identifier")]
     NoSubjectKeyId,
-    /// An admin certificate with the wrong role unit.
+    /// The MSP lists an admin certificate whose organizational unit marks neither a client nor an admin.
     #[error("it is neither a client nor an admin by its organizational unit")]
     AdminWithoutRole,
 }

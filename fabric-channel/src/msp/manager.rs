@@ -38,9 +38,9 @@ pub struct Msps {
 #[derive(Debug, Clone)]
 struct Member {
     definition: Definition,
-    /// Absent for Idemix, whose identities are not read here.
+    /// The MSP as set up from its definition. `None` for Idemix, whose identities this service does not read.
     msp: Option<Msp>,
-    /// The digest of all that `msp` was set up from.
+    /// The digest of the MSP's version and definition, for keys of the process-wide cache of identities.
     fingerprint: OnceLock<Vec<u8>>,
 }
 
@@ -52,10 +52,12 @@ impl Member {
     }
 }
 
-/// The process-wide cache of identities. It pays because channels share organisations, and most updates keep an MSP.
+/// The cache of identities that all channels and configurations of a process share. It saves work because channels
+/// share organisations, and most updates leave an MSP unchanged.
 static PROCESS_CACHE: LazyLock<KnownIdentities> = LazyLock::new(KnownIdentities::default);
 
-/// A definition with its unknown fields, by field number. Go compares both.
+/// An MSP definition with its unknown protobuf fields, sorted by field number. Go compares both parts when an MSP ID
+/// occurs twice.
 #[derive(Debug, Clone, PartialEq)]
 struct Definition {
     known: MspConfig,
@@ -84,7 +86,7 @@ pub enum MspsError {
     /// Two different definitions under one ID.
     #[error("two different definitions of MSP {0:?}")]
     Conflict(String),
-    /// An update brings Idemix and capability V3_0 together.
+    /// An update would give a channel both an Idemix MSP and capability V3_0, at which peers up to Fabric 3.1.5 stop.
     #[error(
         "no update may bring an Idemix MSP and capability V3_0 together, because peers of Fabric 3.1.5 and earlier would \
          stop at it; remove that MSP, or stay below V3_0"
@@ -99,7 +101,7 @@ impl Msps {
         Self { version, members: BTreeMap::new(), known: KnownIdentities::default() }
     }
 
-    /// The behaviour level all MSPs of the channel share.
+    /// The version of MSP behaviour, which the channel capabilities select for all MSPs of the channel.
     #[must_use]
     pub fn version(&self) -> MspVersion {
         self.version
@@ -138,7 +140,8 @@ impl Msps {
                 return Err(MspsError::Conflict(id));
             }
         } else {
-            // The set now differs from that of any clone, so it needs its own cache.
+            // Adding an MSP changes which identities are valid, so stop sharing the cache of identities with clones of
+            // this set.
             self.known = KnownIdentities::default();
             self.members.insert(id.clone(), member);
         }
@@ -149,7 +152,7 @@ impl Msps {
     }
 
     /// Whether there is an Idemix MSP under capability V3_0. Only a Fabric later than 3.1.5 makes such a configuration,
-    /// and no earlier release of this service reads it.
+    /// and releases of this service before 0.3.0 cannot read it.
     pub(crate) fn has_idemix_under_v3(&self) -> bool {
         self.version >= MspVersion::V3_0 && self.has_idemix()
     }
@@ -231,7 +234,8 @@ impl Msps {
     }
 
     /// The identities with a valid signature, each once, for a caller that builds the signed bytes only when they are
-    /// needed. Each claim comes with its serialised identity, and `verifies` checks one.
+    /// needed. Each item of `claims` is a serialised identity with the caller's data for its signature, and `verifies`
+    /// checks that signature.
     pub fn distinct_verified<'a, C>(
         &self,
         claims: impl IntoIterator<Item = (&'a [u8], C)>,
@@ -252,11 +256,13 @@ impl Msps {
     }
 }
 
-/// Collects the MSPs of a configuration. One that an earlier configuration defines in the same way is not set up again.
+/// Collects the MSPs of a configuration. An MSP that the previous configuration defines in the same way is reused and
+/// not set up again.
 pub(crate) struct MspsBuilder<'a> {
     msps: Msps,
     earlier: Option<&'a Msps>,
-    /// Whether Idemix MSPs are refused: this update leads to V3_0 from a configuration that lacked V3_0 or Idemix.
+    /// Whether Idemix MSPs are refused. That is so if an update leads to capability V3_0 and the previous configuration
+    /// did not already combine V3_0 with Idemix.
     bars_idemix: bool,
     origin: Origin,
 }

@@ -26,7 +26,8 @@ impl OuIdentifier {
         &self.name
     }
 
-    /// Hash over the certificates of the certifying chain; empty in a node OU means that any chain will do.
+    /// The hash over the CA chain that certifies this unit. In an MSP's node OU it may be empty, and then any chain
+    /// will do.
     #[must_use]
     pub fn certifiers(&self) -> &Bytes {
         &self.certifiers
@@ -43,7 +44,7 @@ pub struct NodeOus {
     orderer: Option<OuIdentifier>,
 }
 
-/// Which node OUs an identity carries by name.
+/// One flag for each role that a node OU can mark.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct MarkedRoles {
     pub(crate) client: bool,
@@ -53,7 +54,7 @@ pub(crate) struct MarkedRoles {
 }
 
 impl NodeOus {
-    /// Node OUs without any unit are disabled, regardless of `enable`.
+    /// Builds an MSP's node OUs. If no role has a unit, node OUs are disabled regardless of `enable`.
     pub(crate) fn new(
         enable: bool,
         client: Option<OuIdentifier>,
@@ -76,18 +77,18 @@ impl NodeOus {
         self.is_enabled && self.admin.is_some()
     }
 
-    /// The name of the unit that makes an admin; none while node OUs are off.
+    /// The name of the organizational unit that marks admins. `None` if node OUs are disabled.
     pub(crate) fn admin_name(&self) -> Option<&str> {
         self.admin.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
     }
 
-    /// The name of the unit that makes a peer; none while node OUs are off.
+    /// The name of the organizational unit that marks peers. `None` if node OUs are disabled.
     #[must_use]
     pub fn peer_name(&self) -> Option<&str> {
         self.peer.as_ref().filter(|_| self.is_enabled).map(OuIdentifier::name)
     }
 
-    /// The roles for which there is a unit; none while node OUs are off.
+    /// The roles for which the MSP defines an organizational unit. No role is set if node OUs are disabled.
     pub(crate) fn marked(&self) -> MarkedRoles {
         let is_marked = |role: &Option<OuIdentifier>| self.is_enabled && role.is_some();
         MarkedRoles {
@@ -98,7 +99,8 @@ impl NodeOus {
         }
     }
 
-    /// The roles that units stand for, by name alone; none while node OUs are off.
+    /// The roles that an identity's organizational units mark, judged by their names and not by their CA chains. No
+    /// role is set if node OUs are disabled.
     pub(crate) fn roles(&self, units: &[OuIdentifier]) -> MarkedRoles {
         let carries = |role: &Option<OuIdentifier>| {
             self.is_enabled && role.as_ref().is_some_and(|role| units.iter().any(|unit| unit.name == role.name))
@@ -111,7 +113,8 @@ impl NodeOus {
         }
     }
 
-    /// Exactly one unit has to mark a role, with a matching chain.
+    /// Checks that exactly one of an identity's organizational units marks a role, and that the required CA chain
+    /// certifies it. Passes if node OUs are disabled.
     pub(crate) fn check(&self, units: &[OuIdentifier], version: MspVersion) -> Result<(), InvalidIdentity> {
         if !self.is_enabled {
             return Ok(());
@@ -135,8 +138,8 @@ impl NodeOus {
         Ok(())
     }
 
-    /// The role unit with this name. If several share it, MSP versions before 1.4.3 take the first and later ones the
-    /// last.
+    /// The node OU with this name. If several roles share the name, MSP versions before 1.4.3 take the first and later
+    /// ones the last.
     fn role_named(&self, name: &str, version: MspVersion) -> Option<&OuIdentifier> {
         let in_order = [&self.client, &self.peer, &self.admin, &self.orderer];
         let mut named = in_order.into_iter().flatten().filter(|role| role.name == name);

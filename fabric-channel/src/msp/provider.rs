@@ -30,7 +30,7 @@ pub struct Msp {
     pub(crate) id: String,
     pub(crate) version: MspVersion,
     pub(crate) authorities: CaTree,
-    /// Certificates that have issued another certificate authority: they may not issue identities as well.
+    /// The DER of the CAs that have issued an intermediate CA. Fabric does not let them issue identities as well.
     pub(crate) internal_authorities: BTreeSet<Bytes>,
     pub(crate) revocation_lists: Vec<RevocationList>,
     pub(crate) identifier_hash: &'static digest::Algorithm,
@@ -40,12 +40,14 @@ pub struct Msp {
     pub(crate) admins: Vec<Certificate>,
     pub(crate) tls_authorities: CaTree,
     pub(crate) has_mislabelled_tls_authority: bool,
-    /// For a stored definition from which certificates were left out: why the first of them was.
+    /// Why the first unusable certificate was left out of the MSP, if one was. That happens only for a definition that
+    /// is already in a chain.
     pub(crate) unreadable: Option<String>,
-    /// The roots and intermediates of a stored definition that were left out because this service cannot use them.
+    /// The root and intermediate CAs that were left out because this service cannot use them. Only a definition that is
+    /// already in a chain can have such CAs.
     pub(crate) ignored_authorities: Vec<Certificate>,
-    /// Whether an authority could issue an admin. Cached: it takes a search per authority, and every status report
-    /// asks.
+    /// Whether one of the MSP's CAs could issue an admin certificate. Cached, because it takes a chain search for each
+    /// CA, and every status report needs it.
     pub(crate) issues_admins: OnceLock<bool>,
 }
 
@@ -62,31 +64,33 @@ impl Msp {
         self.version
     }
 
-    /// Why this service ignores a certificate of the MSP, if it does. Only a stored definition can have one.
+    /// Why this service ignores a certificate of the MSP, if it does. Only a definition that is already in a chain can
+    /// have such a certificate; a new one is refused.
     #[must_use]
     pub fn unreadable(&self) -> Option<&str> {
         self.unreadable.as_deref()
     }
 
-    /// Root certificates, sanitised.
+    /// The root CA certificates, with ECDSA signatures normalised to low-S.
     #[must_use]
     pub fn roots(&self) -> &[Certificate] {
         self.authorities.roots()
     }
 
-    /// Intermediate certificates, sanitised.
+    /// The intermediate CA certificates, with ECDSA signatures normalised to low-S.
     #[must_use]
     pub fn intermediates(&self) -> &[Certificate] {
         self.authorities.intermediates()
     }
 
-    /// Certificates listed as administrators, sanitised.
+    /// The certificates that are listed as administrators, with ECDSA signatures normalised to low-S.
     #[must_use]
     pub fn admins(&self) -> &[Certificate] {
         &self.admins
     }
 
-    /// Is an administrator listed, or could an authority issue one? A listed one has that role even if it is invalid.
+    /// Whether the MSP lists an administrator, or one of its CAs could issue one. A listed administrator has that role
+    /// even if its certificate is invalid.
     #[must_use]
     pub fn can_have_admin(&self) -> bool {
         let issuers = self.roots().iter().chain(self.intermediates()).filter(|it| !self.is_internal(it));
@@ -95,7 +99,8 @@ impl Msp {
             || *self.issues_admins.get_or_init(|| chains.any(|chain| self.admits_admin_under(&chain)))
     }
 
-    /// Whether some choice of units makes an administrator of a certificate below these authorities.
+    /// Whether a certificate that is issued under this CA chain can be an administrator, given the right organizational
+    /// units.
     fn admits_admin_under(&self, authorities: &[Certificate]) -> bool {
         let Some(admin) = self.node_ous.admin_name() else { return false };
         let certifiers = Bytes::copy_from_slice(certifiers_identifier(authorities, self.identifier_hash).as_ref());
@@ -106,7 +111,8 @@ impl Msp {
         passes(&[unit(admin)]) || self.ou_identifiers.keys().any(|listed| passes(&[unit(admin), unit(listed)]))
     }
 
-    /// Does a revocation list lack the authority key identifier? Then no identity is valid.
+    /// Whether one of the MSP's revocation lists lacks the authority key identifier. Then no identity of the MSP is
+    /// valid.
     #[must_use]
     pub fn has_unusable_revocation_list(&self) -> bool {
         !self.revocation_lists.iter().all(RevocationList::names_authority)
@@ -216,8 +222,8 @@ impl Msp {
         }
     }
 
-    /// The chain of a certificate that is to be an identity: not an authority itself, and issued by a leaf of the tree
-    /// of authorities.
+    /// The CA chain of a certificate that is to be an identity. The certificate must not be a CA, and its issuer must
+    /// not have issued an intermediate CA.
     pub(crate) fn identity_chain(&self, certificate: &Certificate) -> Result<Chain, InvalidIdentity> {
         if certificate.is_ca() {
             return Err(InvalidIdentity::CertificateAuthority);

@@ -3,8 +3,9 @@
 //! Applies the checks by which Fabric refuses a definition, in Fabric's order: certificate authorities, revocation
 //! lists, TLS authorities, organizational units, node OUs, admins. See fabric-channel/CONTRACT.md#channel-msps.
 //!
-//! Some release of Fabric has accepted a stored definition, perhaps with certificates that this service cannot read or
-//! validate. Those are left out, so they certify nobody, and the chain stays readable.
+//! A *stored* definition is one that is already in a chain. Some release of Fabric has accepted it, perhaps with
+//! certificates that this service cannot read or validate. Those certificates are left out, so they certify nobody, and
+//! the chain stays readable.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::OnceLock;
@@ -46,7 +47,7 @@ pub enum MspError {
     #[error("MSP {msp}: {what}: {why}")]
     Certificate {
         msp: String,
-        /// The list that holds the certificate, with the certificate's subject or position.
+        /// Which of the MSP's lists holds the certificate, followed by the certificate's subject or position.
         what: String,
         why: String,
     },
@@ -79,21 +80,22 @@ pub enum MspError {
 /// Where an MSP definition comes from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Origin {
-    /// An update or a file. Each certificate must be readable and valid.
+    /// The definition comes from an update or a file. Each certificate must be readable and valid.
     New,
-    /// A block of a chain.
+    /// The definition is already in a block of a chain. Certificates that this service cannot use are left out.
     Stored,
 }
 
-/// Handles certificates that cannot be used: an error in a new definition, and left out of a stored one.
+/// Handles certificates that cannot be used. In a new MSP definition they are an error; from one that is already in a
+/// chain they are left out.
 struct Failures {
     origin: Origin,
     first: Option<MspError>,
 }
 
 impl Failures {
-    /// Passes `outcome` on, but turns a failure in a stored definition into `None`, so that the certificate is left
-    /// out.
+    /// Passes `outcome` on. If the definition is already in a chain, a failure is recorded and becomes `None`, so that
+    /// the certificate is left out.
     fn tolerate<T>(&mut self, outcome: Result<T, MspError>) -> Result<Option<T>, MspError> {
         match (outcome, self.origin) {
             (Ok(value), _) => Ok(Some(value)),
@@ -105,7 +107,8 @@ impl Failures {
         }
     }
 
-    /// The certificates that are not left out.
+    /// Collects the usable certificates. An unusable one is an error in a new definition, and is left out of one that
+    /// is already in a chain.
     fn keep(&mut self, all: impl Iterator<Item = Result<Certificate, MspError>>) -> Result<Vec<Certificate>, MspError> {
         all.filter_map(|outcome| self.tolerate(outcome).transpose()).collect()
     }
@@ -167,7 +170,8 @@ impl Msp {
         Ok(built)
     }
 
-    /// Each listed authority must be a CA certificate, carry a key identifier, chain to a root and not be revoked.
+    /// Validates the listed CAs, and returns those that are kept. Each must be a CA certificate, carry a subject key
+    /// identifier, chain to a root and not be revoked.
     fn valid_authorities(&self, listed: &CaTree, what: &str, failures: &mut Failures) -> Result<CaTree, MspError> {
         let check = |authority: &Certificate| match self.check_authority(authority, listed) {
             Ok(()) => Ok(authority.clone()),
@@ -257,7 +261,8 @@ impl Msp {
         let Some(unit) = unit else {
             return Ok(None);
         };
-        // Without a certificate any chain of this MSP may certify the unit.
+        // A node OU that names no CA certificate gets an empty chain identifier, which lets any CA of this MSP certify
+        // it.
         let certifiers = match unit.certificate.is_empty() {
             true => Bytes::new(),
             false => failures.tolerate(self.certifiers_of(&unit.certificate))?.unwrap_or(NO_CERTIFIERS),
@@ -266,7 +271,8 @@ impl Msp {
         Ok(Some(OuIdentifier::new(name, &certifiers)))
     }
 
-    /// The identifier of the chain that begins with a listed certificate authority.
+    /// The hash that identifies the chain from this CA, which the MSP must list, up to its root. An organizational unit
+    /// is tied to its CA by that hash.
     fn certifiers_of(&self, pem: &[u8]) -> Result<Bytes, MspError> {
         let what = "certificate of an organizational unit";
         let certificate = read_certificate(pem, &self.id, what, 0)?;
@@ -332,7 +338,8 @@ impl Msp {
     }
 }
 
-/// Roots and intermediates, each sanitised under the certificates as they are listed.
+/// Parses the MSP's root and intermediate CAs, and normalises their signatures to low-S. The issuer of each is looked
+/// up among the certificates as they are listed.
 fn read_authorities(config: &FabricMspConfig, failures: &mut Failures) -> Result<CaTree, MspError> {
     let msp = config.name.as_str();
     if config.root_certs.is_empty() {
@@ -406,12 +413,14 @@ fn crypto_config(config: &FabricMspConfig) -> FabricCryptoConfig {
     config.crypto_config.clone().unwrap_or_default()
 }
 
-/// The certifiers of a unit whose authority was left out. No chain has this identifier, which is too short for a hash.
+/// The chain identifier for an organizational unit whose CA was left out as unusable. It is too short for a hash, so no
+/// identity matches it.
 const NO_CERTIFIERS: Bytes = Bytes::from_static(b"none");
 const TYPE_X509: i32 = 0;
 /// The repeated fields of `FabricMSPConfig`. Each entry must hold a certificate or a revocation list.
 const LISTS: [u64; 7] = [2, 3, 4, 5, 7, 9, 10];
-/// No certificate or revocation list is shorter: a time alone has 13 bytes.
+/// A lower bound on the size of a certificate or revocation list, in which one timestamp alone has 13 bytes. A
+/// definition with many shorter entries is refused before it is decoded.
 const ENTRY_BYTES_MIN: usize = 16;
 /// A definition with at most this many entries is always decoded, so that the error can name the one at fault.
 const ENTRIES_UNCOUNTED_MAX: usize = 1024;

@@ -1,4 +1,5 @@
-//! Tells people which signatures of a set count, and why the others do not. Policies use [`Msps::distinct_signers`].
+//! Explains to administrators which signatures of a set count, and why the others do not. Policy evaluation uses
+//! [`Msps::distinct_signers`] instead.
 
 use std::collections::BTreeSet;
 
@@ -28,7 +29,8 @@ impl<'a> SignatureVerdicts<'a> {
         Self { msps, counted: BTreeSet::new() }
     }
 
-    /// A signature counts if it verifies, its identity is valid, and no earlier one of that identity has counted.
+    /// Examines the next signature of the set. It counts if it verifies, its identity is valid, and no earlier
+    /// signature of that identity has counted.
     pub fn examine(&mut self, entry: &SignedData<'_>) -> SignatureVerdict {
         match self.msps.deserialise(entry.identity) {
             Ok(signer) => SignatureVerdict { flaw: self.count(&signer, entry).err(), signer: Some(signer) },

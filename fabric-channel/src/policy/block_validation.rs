@@ -28,7 +28,8 @@ impl BlockPolicy {
     /// True if blocks signed by these signers are valid. The signers may repeat; their order is that of the
     /// signatures in the block.
     ///
-    /// A collector calls this after each arriving signature. It verifies no signature, so each is verified only once.
+    /// Code that collects signatures calls this after each one that arrives. This function verifies no signature, so
+    /// each is verified only once.
     #[must_use]
     pub fn is_satisfied(&self, signers: &[VerifiedSigner]) -> bool {
         let mut keys: BTreeSet<&IdentityKey> = BTreeSet::new();
@@ -93,7 +94,7 @@ pub fn derived_bft_policy<'a>(consenters: impl IntoIterator<Item = (&'a str, &'a
     signature_policy(n_out_of(quorum, rules), identities)
 }
 
-/// [`derived_bft_policy`] of the value Orderers.
+/// The BlockValidation policy that Fabric derives from the consenter mapping in the value `Orderers`.
 pub(crate) fn policy_of_mapping(mapping: &Orderers) -> PolicyMessage {
     derived_bft_policy(mapping.consenter_mapping.iter().map(|entry| (entry.msp_id.as_str(), &entry.identity[..])))
 }

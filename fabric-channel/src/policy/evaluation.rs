@@ -56,7 +56,7 @@ pub enum PolicyError {
     /// Rules are nested deeper than [`POLICY_DEPTH_MAX`].
     #[error("the policy is nested deeper than {POLICY_DEPTH_MAX} rules")]
     TooDeep,
-    /// No policy under the key.
+    /// The configuration has an entry for the policy, but the entry holds no policy.
     #[error("the policy is empty")]
     Missing,
     /// Neither SIGNATURE nor IMPLICIT_META.
@@ -78,12 +78,14 @@ impl Policy {
         }
     }
 
-    /// Whether the signers satisfy the policy in the stricter releases of Fabric too. Those treat an oversized
-    /// principal and an unknown rule as unsatisfied, and may not find a sub-policy by an absolute name.
+    /// Whether the signers satisfy the policy in the stricter releases of Fabric too. Those treat a combined principal
+    /// with too many parts or levels, and an unknown implicit meta rule, as unsatisfied. They may also not find a
+    /// sub-policy by an absolute name.
     pub(crate) fn is_satisfied_in_every_release(&self, signers: &[Identity]) -> bool {
         match self {
             Self::Signature(policy) => {
-                // Evaluation is greedy, so a principal that fails can make the policy pass as well as fail.
+                // Evaluate both with and without the oversized principals. Evaluation is greedy, so a principal that
+                // stops matching can make the policy pass as well as fail.
                 let passes_strictly =
                     || policy.evaluate(&policy.rule, signers, &policy.oversized, &mut vec![false; signers.len()]);
                 policy.is_satisfied_by(signers) && (policy.oversized.is_empty() || passes_strictly())
@@ -114,18 +116,19 @@ pub struct SignaturePolicy {
     rule: Rule,
     /// The principals that at least one leaf refers to.
     principals: Vec<Principal>,
-    /// For each principal, the most identities that the MSPs allow to satisfy it.
+    /// For each principal, an upper bound on how many distinct identities can satisfy it under the channel's MSPs.
     holders_max: Vec<usize>,
-    /// The indices of the principals that Fabric 3.1.6 and later find too large.
+    /// The indices of the combined principals that Fabric 3.1.6 and later treat as unsatisfied, because they have too
+    /// many parts or levels.
     oversized: BTreeSet<usize>,
 }
 
-/// A node of the tree.
+/// A node in the rule tree of a signature policy.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// Index into the principals.
+    /// A leaf: a signer must satisfy the principal with this index in the policy's list.
     SignedBy(usize),
-    /// A threshold over rules; below 1 it is always met.
+    /// At least `n` of the rules must be satisfied. Always met if `n` is below 1.
     NOutOf { n: i32, rules: Vec<Rule> },
 }
 
@@ -141,7 +144,8 @@ impl SignaturePolicy {
         Self::read(&envelope.encode_to_vec(), msps)
     }
 
-    /// The most identities that the MSPs allow to satisfy the principal with this index.
+    /// An upper bound on how many distinct identities can satisfy the principal with this index, under the channel's
+    /// MSPs.
     pub(crate) fn holders_max(&self, principal: usize) -> usize {
         self.holders_max[principal]
     }
@@ -165,8 +169,9 @@ impl SignaturePolicy {
         }
     }
 
-    /// Each leaf takes the first unused signer that fits; each threshold tries all its rules and keeps what succeeded.
-    /// No signer fits a principal whose index is in `barred`.
+    /// Evaluates a rule greedily, as Fabric does. Each leaf takes the first matching signer that is not marked in
+    /// `used`. Each threshold tries all its rules, and the signers of those that succeed stay used. No signer matches a
+    /// principal whose index is in `barred`.
     fn evaluate(&self, rule: &Rule, signers: &[Identity], barred: &BTreeSet<usize>, used: &mut [bool]) -> bool {
         match rule {
             Rule::SignedBy(index) if barred.contains(index) => false,
@@ -184,7 +189,8 @@ impl SignaturePolicy {
             Rule::NOutOf { n, rules } => {
                 let mut satisfied = 0;
                 for rule in rules {
-                    // Only a threshold needs a snapshot to roll back to. A leaf that fails has taken no signer.
+                    // Save `used` only before a nested threshold, which may take signers and then fail. A leaf that
+                    // fails has taken no signer.
                     let before = matches!(rule, Rule::NOutOf { .. }).then(|| used.to_vec());
                     if self.evaluate(rule, signers, barred, used) {
                         satisfied += 1;
@@ -243,8 +249,8 @@ pub struct ImplicitMetaPolicy {
     children: Children,
 }
 
-/// The child groups with their sub-policies of one name. The policies of a group share both lists, or many policies
-/// over many children would take the product of their numbers.
+/// The child groups that an implicit meta policy ranges over, with their sub-policies. Both lists are shared between
+/// the policies of a group. Otherwise memory would grow with the number of policies times the number of children.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Children {
     pub(crate) names: Arc<[String]>,
@@ -268,7 +274,8 @@ impl ImplicitMetaPolicy {
             Ok(MetaRule::Any) => 1,
             Ok(MetaRule::All) => children.names.len(),
             Ok(MetaRule::Majority) => children.names.len() / 2 + 1,
-            // Fabric up to 3.1.6 leaves the threshold of an unknown rule at zero, which is met only if no child is satisfied.
+            // Fabric up to 3.1.6 leaves the threshold of an unknown rule at zero, which is met only if no child is
+            // satisfied.
             Err(_) => 0,
         };
         Ok(Self { sub_policy: message.sub_policy, threshold, is_rule_known: rule.is_ok(), children })

@@ -91,7 +91,8 @@ impl Principal {
         compiled.unwrap_or(Self::Never)
     }
 
-    /// The most identities that can satisfy this principal, whatever the authorities issue. `raw` is its source.
+    /// An upper bound on how many distinct identities can satisfy this principal, whatever certificates the CAs issue.
+    /// `raw` is the principal before it was compiled.
     pub(super) fn holders_max(&self, raw: RawPrincipal<'_>, msps: &Msps) -> usize {
         match self {
             Self::Identity(_) => msps.deserialise(raw.bytes).is_ok_and(|named| named.roles().member).into(),
@@ -238,7 +239,8 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
         return None;
     }
     go::decode::<CombinedForm>(bytes).ok()?;
-    // Keep only one empty part of each classification. Such a part costs its sender two bytes, and repeats add nothing.
+    // Keep only one empty sub-principal of each classification, to bound memory. An empty one costs its sender only two
+    // bytes, and repeats change no verdict.
     let distinct = || {
         let mut seen = BTreeSet::new();
         let parts = contents(bytes, 1).map(RawPrincipal::read);
@@ -249,8 +251,8 @@ fn compile_combined(bytes: &[u8], msps: &Msps, depth: usize) -> Option<Principal
     (!parts.is_empty()).then_some(Principal::All(parts))
 }
 
-/// True if an encoded `MSPPrincipal` combines more levels or parts than Fabric 3.1.6 looks at. That release finds such a
-/// principal unsatisfied, and earlier ones evaluate it.
+/// True if an encoded `MSPPrincipal` combines more levels or parts than Fabric 3.1.6 looks at. That release finds such
+/// a principal unsatisfied, and earlier ones evaluate it.
 pub(crate) fn is_oversized(encoded: &[u8]) -> bool {
     fn fits(raw: RawPrincipal<'_>, levels_left: usize, parts_left: &mut usize) -> bool {
         if raw.classification != i32::from(Classification::Combined) {
@@ -277,7 +279,8 @@ impl<'a> RawPrincipal<'a> {
     }
 }
 
-/// Parses exactly if a `CombinedPrincipal` does, and merges its list into one entry.
+/// A stand-in for `CombinedPrincipal` that checks whether the bytes parse. It merges the list of principals into one
+/// entry, and so takes no memory for each.
 #[derive(Clone, PartialEq, Message)]
 struct CombinedForm {
     #[prost(message, optional, tag = "1")]

@@ -1,7 +1,7 @@
 //! Whether further signers, who have not signed yet, could satisfy a policy.
 //!
-//! The answers err towards yes, so a no is certain. From level 5 on they decide whether an update is executed, and all
-//! members must agree on that. So any change to the answers needs a new level.
+//! The answers err towards yes, so a no is certain. From level 5 of the replicated rules on, they decide whether an
+//! update is executed, and all replicas must agree on that. So any change to the answers needs a new level.
 
 use std::collections::BTreeMap;
 
@@ -26,7 +26,8 @@ impl Policy {
                 let children = policy.sub_policies();
                 let mut lacking: Vec<_> = children.filter_map(|it| it.signers_lacking(signers, is_among)).collect();
                 lacking.sort_unstable();
-                // One signer may serve every child.
+                // One added signer may count for every child group. So the bound is the largest need among the
+                // `threshold` children that lack least, and not their sum.
                 lacking.get(policy.threshold().checked_sub(1)?).copied()
             }
         };
@@ -89,12 +90,13 @@ fn lacking(
     }
 }
 
-/// The rules without those that ask for a principal more often than it has holders. A signer counts once.
+/// The rules of a threshold, without the leaves that name an identity or an MSP's admins more often than there are such
+/// identities. A signer counts only once, so those leaves cannot be satisfied.
 fn within_holders<'a>(policy: &'a SignaturePolicy, rules: &'a [Rule]) -> impl Iterator<Item = &'a Rule> {
     let mut asked = BTreeMap::new();
     rules.iter().filter(move |rule| {
         let Rule::SignedBy(index) = rule else { return true };
-        // A policy may list one principal many times.
+        // Count by the MSP or the identity and not by index, because a policy may list one principal many times.
         let (msp_id, identity) = match &policy.principals()[*index] {
             Principal::Role { msp_id, role: Role::Admin } => (Some(msp_id), None),
             Principal::Identity(key) => (None, Some(key)),

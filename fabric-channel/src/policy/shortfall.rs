@@ -9,9 +9,9 @@ use crate::policy::evaluation::{ImplicitMetaPolicy, Policy, SignaturePolicy};
 /// Why signers do not satisfy a policy. `Display` gives a predicate to follow the policy's name, such as `needs ...`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Shortfall {
-    /// A rule over principals, in words.
+    /// A signature policy is not satisfied. The text is its rule, in words.
     Rule(String),
-    /// A threshold over child groups.
+    /// An implicit meta policy is satisfied in too few child groups.
     SubPolicies {
         /// The name of the policy that is evaluated in each group.
         sub_policy: String,
@@ -40,7 +40,8 @@ impl Policy {
     }
 }
 
-/// Explains policies within one budget of bytes for all of them, since each may list every organization of the channel.
+/// Explains why policies are not satisfied, within one budget of bytes for all explanations together, since each may
+/// list every organization of the channel.
 pub(crate) struct Explainer {
     bytes_left: usize,
 }
@@ -149,5 +150,6 @@ impl fmt::Display for SubShortfall {
 
 const GROUPS_SHOWN_MAX: usize = 16;
 const EXPLANATION_BYTES_MAX: usize = 1 << 20;
-/// About the size of a [`SubShortfall`].
+/// What each child group in an explanation counts against the budget of bytes, beside its name: about the size of a
+/// [`SubShortfall`].
 const GROUP_BYTES: usize = 128;

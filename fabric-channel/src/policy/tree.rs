@@ -110,7 +110,8 @@ impl PolicyTree {
         if self.children.0.is_empty() {
             return self.policies.get(relative);
         }
-        // Search only the head for a separator: no name is longer, and each child would scan a long path again.
+        // Look for the separator only in the first bytes of the path. No group name is longer, and every child group
+        // would otherwise scan a very long path again.
         let head = &relative.as_bytes()[..relative.len().min(CHILD_NAME_BYTES_MAX)];
         let below = |at: usize| self.child(&relative[..at])?.descend(&relative[at + 1..]);
         memchr::memchr(b'/', head).and_then(below).or_else(|| self.policies.get(relative))
@@ -139,13 +140,14 @@ impl PolicyTree {
     }
 }
 
-/// True for a relative name, and for an absolute one that begins with the root group and a separator. Releases of Fabric
-/// differ on other absolute names, and some panic at `/Channel`.
+/// True for a relative name, and for an absolute one that begins with the root group and a separator. Releases of
+/// Fabric differ on other absolute names, and some panic at `/Channel`.
 pub(crate) fn is_plain_reference(name: &[u8]) -> bool {
     !name.starts_with(b"/") || name.starts_with(b"/Channel/")
 }
 
-/// Finds sub-policies among the children of one group, once for each name.
+/// Finds the sub-policy of an implicit meta policy in each child of one group, and caches the result by the
+/// sub-policy's name.
 struct Resolver<'a> {
     groups: &'a ByName<PolicyTree>,
     names: Arc<[String]>,

@@ -12,7 +12,7 @@ use crate::config::bundle::Bundle;
 use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::illegal_part;
 
-/// Present elements with the changed ones of an authorised update on top.
+/// A view of the present configuration with the changed elements of an authorised update laid over it.
 pub(super) struct Overlay<'a> {
     present: Option<&'a Group>,
     delta: Elements<'a>,
@@ -93,7 +93,8 @@ fn check_mod_policy(place: &Place<'_>, mod_policy: &str) -> Result<(), UpdateErr
     Ok(())
 }
 
-/// Versions count up from zero and wrap around, as in Go.
+/// Checks that a new element has version 0, and a changed one its present version plus 1. Versions wrap around, as in
+/// Go.
 fn check_version(place: &Place<'_>, version: u64, current: Option<u64>) -> Result<(), UpdateError> {
     match current {
         None if version != 0 => Err(UpdateError::NewElementVersion { element: place.key(), version }),
@@ -107,7 +108,8 @@ fn check_version(place: &Place<'_>, version: u64, current: Option<u64>) -> Resul
 impl<'a> Overlay<'a> {
     fn new(present: Option<&'a Group>, delta: Elements<'a>) -> Self {
         let mut overlay = Self { present, delta, default_mod_policy: "", disputed: None };
-        // Like peers, this searches all elements, including one that the update removes from its group.
+        // If the orderer group has capabilities, elements without a `mod_policy` get `Admins`. As on peers, the value
+        // `Capabilities` counts even if this update removes it from its group.
         let capabilities = Place::ROOT.member(ElementKind::Group, "Orderer").member(ElementKind::Value, "Capabilities");
         if overlay.get(&capabilities).is_some() {
             overlay.default_mod_policy = "Admins";
@@ -127,7 +129,7 @@ impl<'a> Overlay<'a> {
         self.delta.keys().next().filter(|_| !has_effect).map(Place::key)
     }
 
-    /// The root group of the next configuration.
+    /// Builds the root group of the configuration that the update leads to.
     pub(super) fn rebuild(&self) -> Group {
         match self.get(&Place::ROOT) {
             Some(Element::Group(root)) => self.rebuild_group(&Place::ROOT, root),
@@ -135,8 +137,8 @@ impl<'a> Overlay<'a> {
         }
     }
 
-    /// The group with the members it lists, each as the overlay has it. A listed member is always there: it is part
-    /// of the present configuration, or new and therefore in the delta.
+    /// Builds a group of the next configuration with the members that `listed` names, each in its updated form if the
+    /// update changes it. A named member always exists: in the present configuration or, if it is new, in the update.
     fn rebuild_group(&self, at: &Place<'a>, listed: &'a Group) -> Group {
         Group {
             version: listed.version,

@@ -62,7 +62,7 @@ pub(super) fn check(
     Err(UpdateError::NotAuthorised(Box::new(Unauthorised { elements, more, signatures: shown, more_signatures })))
 }
 
-/// A changed element with its present `mod_policy`, as written and as found.
+/// A changed element, with the name in its present `mod_policy` and the policy that this name resolves to.
 type Governed<'a> = (&'a Place<'a>, &'a str, &'a Arc<Policy>);
 
 fn find_policies<'a>(current: &'a Bundle, delta: &'a Elements<'a>) -> Result<Vec<Governed<'a>>, UpdateError> {
@@ -70,7 +70,8 @@ fn find_policies<'a>(current: &'a Bundle, delta: &'a Elements<'a>) -> Result<Vec
     existing.map(|(place, element)| find_policy(current, place, element.mod_policy())).collect()
 }
 
-/// An absolute path is looked up from the root, a relative one from the element's group.
+/// Resolves an element's `mod_policy`. An absolute path is looked up from the root, a relative one from the element's
+/// group.
 fn find_policy<'a>(
     current: &'a Bundle,
     place: &'a Place<'a>,

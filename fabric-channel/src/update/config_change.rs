@@ -42,7 +42,8 @@ use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 pub struct ConfigChange {
     proposed: ProposedConfig,
     next: Arc<Bundle>,
-    /// The allowlist's verdict on the signers and on what the update changes.
+    /// Whether all releases of Fabric agree on the update's signers and on what it changes, according to the
+    /// [`allowlist`].
     listed: Result<(), Unlisted>,
 }
 
@@ -92,7 +93,7 @@ pub enum OrderableError {
     /// The update would change nothing but the sequence.
     #[error("the update has no effect: no group lists {0}, which it adds")]
     NoEffect(ElementKey),
-    /// Orderers would halt, or peers of an older version stop.
+    /// Fabric's orderers would halt at the resulting configuration, or peers of an older version would stop.
     #[error("no orderer could go on with the configuration that the update leads to: {0}")]
     Config(#[from] ConfigError),
     /// The channel changes to type BFT with a configuration that breaks the rules for updates of BFT channels.
@@ -185,15 +186,16 @@ impl ConfigChange {
         if self.proposed.encode() == content[..] { Ok(self) } else { Err(RecomputeError::Mismatch) }
     }
 
-    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that it
-    /// is on the [`allowlist`].
+    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that
+    /// it is on the [`allowlist`].
     pub fn check_orderable(&self) -> Result<ChannelConfig, OrderableError> {
         let next = self.check_result()?;
         self.check_allowlist()?;
         Ok(next)
     }
 
-    /// Checks the allowlist. This applies only before ordering, because earlier releases have ordered unlisted changes.
+    /// Checks that all releases of Fabric read the change alike. This applies only before ordering, because earlier
+    /// releases of this service have ordered changes that fail the check.
     pub(crate) fn check_allowlist(&self) -> Result<(), Unlisted> {
         self.listed.clone()
     }
@@ -213,7 +215,7 @@ impl ConfigChange {
         Ok(config)
     }
 
-    /// The result with the update it came from.
+    /// The resulting configuration tree, with the update that it came from.
     #[must_use]
     pub fn proposed(&self) -> &ProposedConfig {
         &self.proposed

@@ -124,9 +124,9 @@ pub fn verify(current: &ChannelConfig, envelope: &Envelope) -> Result<Arc<Channe
     Ok(next)
 }
 
-/// Verifies a CONFIG envelope that has been ordered. Unlike [`verify`], it accepts what is not on the [`allowlist`].
-/// Replicas of an earlier release make a block of such an envelope, and may have done so before this release replays
-/// the journal.
+/// Verifies a CONFIG envelope that has already been ordered. Unlike [`verify`], it accepts what is not on the
+/// [`allowlist`]. Replicas of an earlier release make a block of such an envelope, and this node may have done so
+/// itself before it was upgraded and replays its journal.
 ///
 /// # Errors
 /// [`ConfigTransactionReject`], the first check that fails.
@@ -139,7 +139,8 @@ pub fn verify_ordered(
         return Ok(next);
     }
     let (change, next) = recompute(current, envelope)?;
-    // `verify` uses the same cache, so only a result that it would accept may enter.
+    // Cache the result only if it passes the allowlist, because `verify` reads the same cache and would otherwise skip
+    // that check.
     if check_allowlist(current, envelope, &change).is_ok() {
         current.remember_successor(digest, &next);
     }
@@ -191,7 +192,8 @@ fn check_form(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Config
     Ok(())
 }
 
-/// Checks the config sequence. It has an error of its own, because correct frontends fail it when two updates race.
+/// Checks that the envelope's configuration has the next sequence number. This has an error of its own, because correct
+/// frontends fail it when two updates race.
 fn check_sequence(current: &ChannelConfig, envelope: &Envelope) -> Result<(), ConfigTransactionReject> {
     let content = ConfigContent::outline(envelope.data())?;
     let found = content.config.map_or(0, |config| config.sequence);
@@ -202,7 +204,7 @@ fn check_sequence(current: &ChannelConfig, envelope: &Envelope) -> Result<(), Co
     Ok(())
 }
 
-/// The only payload that a CONFIG envelope may have.
+/// Builds the payload of a CONFIG envelope in the only encoding that replicas accept.
 fn payload(channel: &str, seconds: i64, signature_header: &SignatureHeader, data: Bytes) -> Vec<u8> {
     let channel_header = ChannelHeader {
         r#type: HeaderType::Config.into(),

@@ -43,13 +43,14 @@ pub enum MoveError {
         /// The number of signers that the policy needs; none if it cannot be satisfied.
         needed: Option<usize>,
     },
-    /// The group marks may not follow the present ones.
+    /// The update changes the marks that select the channel's ordering group (`MOD_SMART_…`) in a way that is not
+    /// allowed.
     #[error(transparent)]
     Marks(#[from] MarkError),
 }
 
-/// True if one group orders under both configurations: they have the same consensus type, the same consenter ids with
-/// the same pinned keys, and the same group marks.
+/// True if the same ordering group serves both configurations. That needs the same consensus type, the same consenter
+/// ids with the same identifying keys, and the same `MOD_SMART_…` marks.
 #[must_use]
 pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     let members = |config: &ChannelConfig| -> Vec<_> {
@@ -60,7 +61,8 @@ pub fn is_same(current: &ChannelConfig, next: &ChannelConfig) -> bool {
 }
 
 /// Checks that the consenters of `next` can take over from those of `current`. They must include a quorum of the
-/// present ones, or one of two, and be enough for the policy BlockValidation. This includes [`group_marks::check`].
+/// present consenters (or one, if there are only two), and be enough for the BlockValidation policy. This includes
+/// [`group_marks::check`].
 pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
     let (now, then) = (current.consenters(), next.consenters());
     for (at, second) in then.iter().enumerate() {
@@ -76,8 +78,8 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveEr
     Ok(group_marks::check(current, next)?)
 }
 
-/// Checks that a quorum of the present consenters stays, even if there are only two. Levels below 5 demand that. So
-/// does a recovery, in which the second consenter might go on ordering.
+/// Checks that a quorum of the present consenters stays, which for two consenters means both. The replicated rules
+/// below level 5 demand that. So does a disaster recovery, in which the second consenter might go on ordering.
 pub fn check_quorum_stays(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MoveError> {
     check_kept(current, next, bft_quorum(current.consenters().len()))
 }
@@ -100,8 +102,9 @@ fn is_kept(member: &Consenter, current: &ChannelConfig, next: &ChannelConfig) ->
     next.consenters().iter().any(|then| is_same_node(member, then, current, next))
 }
 
-/// True if both are the same node. On type etcdraft ids are only positions, so keys are compared. When the type
-/// changes, the keys of the server TLS certificates are compared.
+/// True if consenter `now` of `current` and consenter `then` of `next` are the same node. On type BFT, id and key must
+/// be equal. On type etcdraft ids are only positions, so only keys are compared. When the type changes, the keys of the
+/// server TLS certificates are compared.
 fn is_same_node(now: &Consenter, then: &Consenter, current: &ChannelConfig, next: &ChannelConfig) -> bool {
     match (is_bft(current), is_bft(next)) {
         (true, true) => now.id == then.id && now.pinned_key() == then.pinned_key(),

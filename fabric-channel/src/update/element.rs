@@ -134,7 +134,8 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The path from this name on, as far as it can decide a comparison with another name.
+    /// The bytes of the name at index `at`, followed by `/` if the path goes on. Comparing these orders two places as
+    /// their full paths would.
     fn path_at(&self, at: usize) -> impl Iterator<Item = u8> {
         self.names[at].bytes().chain((at + 1 < self.names.len()).then_some(b'/'))
     }

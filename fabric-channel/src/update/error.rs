@@ -34,7 +34,7 @@ pub enum UpdateError {
     /// A name that no element may have.
     #[error("the {set} has a {kind} with the name {name:?} in {group}: names are made of a-z, A-Z, 0-9, '.' and '-'")]
     IllegalName {
-        /// The set that holds the element.
+        /// Whether the element is in the read set or the write set.
         set: UpdateSet,
         kind: ElementKind,
         /// Path of the group that holds the element.

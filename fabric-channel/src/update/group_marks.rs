@@ -1,4 +1,5 @@
-//! The rules for changing the group marks of a channel (docs/internals/membership.md#group-marks).
+//! The rules for changing a channel's group marks: the names `MOD_SMART_…` that fix its consensus settings and its
+//! incarnation, and so select its ordering group (docs/internals/membership.md#group-marks).
 //!
 //! These rules are part of an update's validity, so they depend on the two configurations alone.
 
@@ -13,36 +14,40 @@ use crate::block::policy_fit::{PolicyFitError, name_consenters, ordered_fit};
 use crate::config::channel_config::ChannelConfig;
 use crate::config::named_settings::NamedSettings;
 
-/// Why the marks of a configuration cannot follow the present ones.
+/// Why the group marks (`MOD_SMART_…`) of a configuration cannot follow the present ones.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum MarkError {
-    /// The mark of the settings is removed. The nodes would fall back on their files, which need not agree.
+    /// The update removes the mark that fixes the shared consensus settings. The nodes would fall back on their local
+    /// settings files, which need not agree.
     #[error("the channel names its shared settings: they can be changed, but their mark cannot be removed")]
     SettingsRemoved,
-    /// The incarnation of the present configuration is removed or lowered.
+    /// The update removes or lowers the incarnation number. The variant holds the present number.
     #[error("the mark of incarnation {0} cannot be removed or lowered")]
     IncarnationLowered(NonZeroU32),
-    /// The new weights are not made for the consenters.
+    /// The voting weights in the new settings do not fit the channel's consenters.
     #[error("the weights do not fit the consenters: {0}")]
     Weights(#[from] Misfit),
-    /// A new leader is not a consenter.
+    /// The new settings name a leader that is not a consenter.
     #[error("leaders names consenter {0}, which the channel does not have")]
     Leader(u32),
     /// The consenters cannot form a group.
     #[error(transparent)]
     View(#[from] ViewError),
-    /// These consenters satisfy BlockValidation and are no quorum under the new settings.
+    /// The new settings let nodes sign blocks before they are decided. That is unsafe, because these consenters satisfy
+    /// BlockValidation and are no quorum.
     #[error(
         "tentative blocks would be unsafe: the signatures of {} satisfy the policy BlockValidation, and they are no quorum \
          under these settings; turn tentative off, or change the policy or the weights", name_consenters(.0)
     )]
     Tentative(Vec<u32>),
-    /// It is unknown whether only quorums satisfy BlockValidation.
+    /// The new settings let nodes sign blocks before they are decided, and it cannot be determined whether only quorums
+    /// satisfy BlockValidation.
     #[error("tentative blocks need a policy BlockValidation that only quorums satisfy, and {0}; turn tentative off")]
     TentativeUnknown(#[from] PolicyFitError),
 }
 
-/// Checks that the marks of `next` may follow those of `current`.
+/// Checks that the group marks (`MOD_SMART_…`) of `next` may follow those of `current`: the incarnation does not fall,
+/// settings are not removed, and new settings fit the consenters.
 pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MarkError> {
     if let Some(present) = current.orderer_capabilities().incarnation()
         && next.orderer_capabilities().incarnation() < Some(present)
@@ -52,19 +57,21 @@ pub fn check(current: &ChannelConfig, next: &ChannelConfig) -> Result<(), MarkEr
     match (current.named_settings(), next.named_settings()) {
         (Some(_), None) => Err(MarkError::SettingsRemoved),
         (present, Some(named)) if present != Some(named) => check_fit(named, next),
-        // Unchanged settings are not checked, so that they never block a change of consenters. What does not fit
-        // lapses.
+        // Unchanged settings are not checked against the consenters, so that they never block a change of consenters. A
+        // setting that does not fit the new consenters has no effect.
         _ => Ok(()),
     }
 }
 
-/// Whether `next` is the first configuration of its channel that releases below level 4 refuse for a mark.
+/// Whether `next` adds a group mark (`MOD_SMART_…`) to a channel that has none. Releases whose replicated rules end
+/// below level 4 refuse such a configuration.
 #[must_use]
 pub fn is_first(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     next.has_group_marks() && !current.has_group_marks()
 }
 
-/// Whether `next` is the first configuration of its channel with a mark that releases below level 5 do not see.
+/// Whether `next` adds a group mark in the form of a policy to a channel that has none in that form. Releases whose
+/// replicated rules end below level 5 do not see such a mark.
 #[must_use]
 pub fn is_first_portable(current: &ChannelConfig, next: &ChannelConfig) -> bool {
     next.orderer_capabilities().has_portable_marks() && !current.orderer_capabilities().has_portable_marks()

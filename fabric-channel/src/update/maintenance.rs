@@ -21,7 +21,7 @@ pub enum MaintenanceError {
     /// The orderer capabilities do not support maintenance.
     #[error("the consensus {what} cannot change without orderer capability V1_4_2 or later")]
     Capability {
-        /// `state` or `type`.
+        /// What the update changes: `state` or `type`.
         what: &'static str,
     },
     /// Something else changes together with the state.
@@ -70,7 +70,7 @@ pub enum MaintenanceError {
         /// Consenters in the metadata.
         raft: usize,
     },
-    /// One consenter has no counterpart.
+    /// An etcdraft consenter has no BFT consenter with the same address and TLS certificates.
     #[error(
         "/Channel/Orderer/Orderers: no consenter has address and TLS certificates of the etcdraft consenter at \
          {address}"
@@ -81,7 +81,7 @@ pub enum MaintenanceError {
     },
 }
 
-/// Checks a change of the orderer group that an update with this write set makes.
+/// Checks the rules of maintenance mode for an update that changes the orderer group from `current` to `next`.
 pub(crate) fn check(
     current: &OrdererGroup,
     next: &OrdererGroup,
@@ -127,7 +127,8 @@ fn check_state_change(
     Err(MaintenanceError::OtherChange { from: state_name(current.state), to: state_name(next.state), what })
 }
 
-/// What a write set mentions beside the value ConsensusType.
+/// Describes, for an error, how a write set differs from one that mentions only the value `ConsensusType`. `None` if it
+/// does not.
 fn other_change(write_set: Option<&Group>) -> Option<&'static str> {
     let root = write_set?;
     if !root.values.is_empty() {

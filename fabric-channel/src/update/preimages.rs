@@ -1,11 +1,11 @@
 //! The bytes that the signatures of an update cover: each signature's own header, followed by the update.
 
-/// Puts the signed bytes together for one signature at a time. All share one copy of the update, so that many
-/// signatures over a long update do not take the product of both.
+/// Builds the signed bytes of an update's signatures, one signature at a time. All share one copy of the update, so
+/// that memory does not grow with the number of signatures times the update's length.
 #[derive(Debug)]
 pub struct Preimages<'a> {
     update: &'a [u8],
-    /// Space for a header, then the update. Empty until it is needed.
+    /// Room for a signature header, followed by a copy of the update. Empty until it is needed.
     buffer: Vec<u8>,
 }
 

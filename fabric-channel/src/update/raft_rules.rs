@@ -24,7 +24,8 @@ use crate::x509::error::CertificateError;
 /// Whether a new consenter's certificate may have expired.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ExpiryCheck {
-    /// Expiry is not checked: recomputation has to give the same result at any time, on every replica.
+    /// Expiry is not checked. Replicas use this when they recompute an update, because all must get the same result at
+    /// any time.
     Skip,
     /// The certificate must be valid now. For the admission of an update, which one frontend decides once.
     At {
@@ -51,7 +52,7 @@ pub enum RaftMetadataError {
     /// The options are absent.
     #[error("the options are missing")]
     NoOptions,
-    /// A tick or a window of zero.
+    /// `heartbeat_tick`, `election_tick` or `max_inflight_blocks` is zero.
     #[error("option {0} must not be 0")]
     OptionZero(&'static str),
     /// The election timeout is too short.
@@ -73,7 +74,7 @@ pub enum RaftMetadataError {
     Certificate {
         /// The consenter's `host:port`.
         address: String,
-        /// `client` or `server`.
+        /// Which TLS certificate: `client` or `server`.
         what: &'static str,
         why: CertificateError,
     },
@@ -82,7 +83,7 @@ pub enum RaftMetadataError {
     Issuer {
         /// The consenter's `host:port`.
         address: String,
-        /// `client` or `server`.
+        /// Which TLS certificate: `client` or `server`.
         what: &'static str,
         /// Why the certificate has no valid chain.
         why: ChainError,
@@ -92,7 +93,7 @@ pub enum RaftMetadataError {
     Expired {
         /// The consenter's `host:port`.
         address: String,
-        /// `client` or `server`.
+        /// Which TLS certificate: `client` or `server`.
         what: &'static str,
     },
     /// Two consenters with one certificate.
@@ -113,7 +114,8 @@ pub enum RaftMetadataError {
     },
 }
 
-/// Checks the consensus metadata that is to follow that of a channel of type etcdraft. `msps` are the next ones.
+/// Checks how an update changes the consensus metadata of a channel of type etcdraft. `msps` are those of the next
+/// configuration.
 pub(crate) fn check(
     current: &OrdererGroup,
     next: &OrdererGroup,
@@ -143,7 +145,8 @@ pub(crate) fn check(
     }
 }
 
-/// Applies the rules that need no predecessor to a configuration that no update has led to. Type BFT passes.
+/// Checks the etcdraft options and consenters of a configuration on its own, for one that no update has led to, such as
+/// a genesis block. A configuration of type BFT passes.
 ///
 /// # Errors
 ///

@@ -91,7 +91,7 @@ impl Signatures<'_> {
     }
 }
 
-/// An entry of the unused map `isolated_data`; it only has to parse.
+/// Checks that an entry of an update's map `isolated_data` parses. Its content is not used.
 fn check_isolated_data(entry: &[u8]) -> Result<(), TreeError> {
     for field in wire::fields(entry) {
         let field: Field<'_> = field?;

@@ -50,13 +50,13 @@ impl ProposedConfig {
         &self.config
     }
 
-    /// The content of the CONFIG payload.
+    /// The data of the CONFIG envelope for this update: the next configuration, and the update itself.
     #[must_use]
     pub fn to_content(&self) -> ConfigContent {
         ConfigContent { config: Some(self.config().clone()), last_update: Some(self.last_update.clone()) }
     }
 
-    /// The content of the CONFIG payload, encoded.
+    /// The encoded data of the CONFIG envelope for this update.
     pub(crate) fn encode(&self) -> Vec<u8> {
         content::encode(Some(&self.config), Some(&self.last_update))
     }

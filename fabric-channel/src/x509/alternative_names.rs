@@ -9,7 +9,8 @@ use crate::x509::uri::host_of;
 /// size.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AlternativeNames {
-    /// The value of the extension: two certificates with equal subject, key and names count as one in a chain.
+    /// The encoded value of the extension. Chain building compares it to detect loops: certificates with equal subject,
+    /// key and alternative names count as the same.
     pub(crate) raw: Bytes,
 }
 
@@ -36,7 +37,7 @@ impl AlternativeNames {
         ![DNS, EMAIL, URI, ADDRESS].into_iter().any(|kind| self.has(kind))
     }
 
-    /// True if there is a name with this tag.
+    /// True if there is an alternative name of the kind with this `GeneralName` tag.
     pub(super) fn has(&self, kind: u8) -> bool {
         self.of_kind(kind).next().is_some()
     }
@@ -68,7 +69,8 @@ pub(crate) fn ascii(content: &[u8]) -> Option<&str> {
     std::str::from_utf8(content).ok().filter(|text| text.is_ascii())
 }
 
-/// True for labels of visible characters, none of them empty. The empty text passes too.
+/// True for a domain whose dot-separated labels are not empty and have only visible ASCII characters. The empty text
+/// passes too.
 pub(crate) fn is_domain(text: &str) -> bool {
     let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic());
     text.is_empty() || text.split('.').all(is_label)

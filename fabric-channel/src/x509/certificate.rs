@@ -105,8 +105,9 @@ impl Certificate {
         })))
     }
 
-    /// Stands in for a stored certificate that [`Self::from_pem`] refuses. It has no validity and an unknown key, so it
-    /// certifies nobody and verifies nothing. Its two names are kept if they can be found.
+    /// A placeholder for a certificate that is already in a chain's configuration and that [`Self::from_pem`] refuses.
+    /// It has no validity and an unknown key, so it certifies nobody and verifies nothing. Its subject and issuer are
+    /// kept if they can be found.
     pub(crate) fn unreadable(pem: &[u8]) -> Self {
         let der = pem::first_block(pem).unwrap_or_else(|| pem.to_vec());
         let names = || {
@@ -136,7 +137,7 @@ impl Certificate {
         }))
     }
 
-    /// The certificate as it was read, or as sanitising rewrote it.
+    /// The certificate's DER as it was read, or with its signature rewritten to low-S if an MSP has sanitised it.
     #[must_use]
     pub fn der(&self) -> &Bytes {
         &self.0.der
@@ -172,7 +173,7 @@ impl Certificate {
         self.0.issuer.to_string()
     }
 
-    /// `SubjectPublicKeyInfo` in DER: what a consenter is pinned by.
+    /// The certificate's `SubjectPublicKeyInfo` in DER, by which consenters recognise each other.
     #[must_use]
     pub fn spki_der(&self) -> &Bytes {
         self.0.public_key.spki_der()
@@ -196,8 +197,8 @@ impl Certificate {
         self.0.not_before_unix_s
     }
 
-    /// End of validity in seconds since the Unix epoch. Expiry never decides about a block
-    /// (fabric-channel/CONTRACT.md#validation-at-ordering).
+    /// End of validity in seconds since the Unix epoch. Replicas never check expiry when they order or verify a block,
+    /// because their clocks differ (fabric-channel/CONTRACT.md#validation-at-ordering).
     #[must_use]
     pub fn not_after_unix_s(&self) -> i64 {
         self.0.not_after_unix_s
@@ -262,16 +263,17 @@ impl fmt::Debug for Certificate {
     }
 }
 
-/// The version as X.509 counts, from zero. None if there is no such version.
+/// Reads the certificate's version as X.509 encodes it, where 0 means version 1. `None` if the version is invalid.
 fn read_version(fields: &mut Elements<'_>) -> Option<i64> {
     let Some(mut explicit) = fields.optional(EXPLICIT_0)? else { return Some(0) };
     let version = number(explicit.integer()?)?;
-    // Go adds one to the version, which overflows at the maximum and passes its range check.
+    // Accept `i64::MAX` as Go does: it adds one to the version, which overflows and then passes its range check.
     let version = if version == i64::MAX { 0 } else { version };
     (explicit.is_empty() && (0..=VERSION_3).contains(&version)).then_some(version)
 }
 
-/// Versions before 3 have no extensions; whatever is in their place is ignored.
+/// Reads the fields after the certificate's key, and returns its extensions. X.509 versions before 3 have no
+/// extensions; whatever is in their place is ignored.
 fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions, CertificateError> {
     if version == 0 {
         return Ok(Extensions::default());
@@ -288,7 +290,7 @@ fn read_extensions(version: i64, fields: &mut Elements<'_>) -> Result<Extensions
     }
 }
 
-/// Version 3 as X.509 counts, from zero.
+/// The encoded value of X.509 version 3, since versions are counted from zero.
 const VERSION_3: i64 = 2;
 
 const EXPLICIT_0: u8 = 0xa0;

@@ -11,8 +11,8 @@ pub(crate) struct CertificatePolicies {
     pub(crate) named: BTreeSet<Bytes>,
     /// The policy mappings, kept encoded because a parsed list could take many times their size.
     mappings: Bytes,
-    /// The numbers of certificates after which a policy is required, mappings are inhibited, and `anyPolicy` is
-    /// inhibited.
+    /// This field and the next two give the number of further certificates in a chain after which a policy is required,
+    /// mappings are inhibited, and `anyPolicy` is inhibited.
     pub(crate) explicit_after: Option<i64>,
     pub(crate) unmapped_after: Option<i64>,
     pub(crate) no_any_after: Option<i64>,

@@ -26,7 +26,8 @@ pub(crate) struct RevocationList {
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
     signature: Bytes,
-    /// Identifies the list in the cache of signature checks. A prefix keeps it apart from certificates.
+    /// Identifies the list in the cache of signature checks: its digest, with a prefix that keeps it apart from the
+    /// digests of certificates.
     name: Vec<u8>,
 }
 
@@ -42,7 +43,7 @@ pub enum CrlError {
 }
 
 impl RevocationList {
-    /// Reads a list from DER or, if it starts like one, from a PEM block.
+    /// Parses a revocation list, from PEM if the bytes begin with its PEM header, and otherwise from DER.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, CrlError> {
         if bytes.starts_with(PEM_PREFIX)
             && let Some(der) = pem::first_block_labelled(bytes, LIST_LABEL)
@@ -62,7 +63,7 @@ impl RevocationList {
         let to_be_signed = parts.tagged(der::SEQUENCE)?;
         let signature_algorithm = signature_algorithm_in_list(parts.tagged(der::SEQUENCE)?.content)?;
         let signature = parts.bits()?.right_aligned();
-        // Fabric re-encodes the two integers, so trailing bytes are ignored.
+        // Re-encode an ECDSA signature from `r` and `s`, as Fabric does, so that trailing bytes are ignored.
         let signature = match signature_algorithm {
             SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse_lenient(&signature)?.encode(),
             _ => signature.into_owned(),
@@ -119,7 +120,7 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     while !revoked.is_empty() {
         let mut entry = revoked.inside(der::SEQUENCE)?;
         let serial = entry.integer()?;
-        // No certificate has a negative serial number.
+        // Skip a negative serial number, because no certificate that parses has one.
         if serial[0] & 0x80 == 0 {
             serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(serial)));
         }
@@ -151,8 +152,8 @@ fn key_identifier_of(value: &[u8]) -> Option<Bytes> {
     let mut identifier = Elements::new(value).inside(der::SEQUENCE)?;
     let id = identifier.older_optional(KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);
     identifier.older_optional(ISSUER)?;
-    // Fabric declares the serial number as a structure that cannot be filled: a primitive one is skipped, a constructed
-    // one fails.
+    // Fabric declares the issuer's serial number as a Go structure that its parser cannot fill. So a serial number with
+    // a primitive tag is skipped, and one with a constructed tag is an error.
     identifier.older_optional(CONSTRUCTED_SERIAL)?.is_none().then(|| Bytes::copy_from_slice(id))
 }
 

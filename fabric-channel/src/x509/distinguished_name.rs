@@ -41,7 +41,7 @@ impl DirectoryName {
         Self { der: Bytes::copy_from_slice(der), common_name: None }
     }
 
-    /// The last common name.
+    /// The name's common name (CN), or the last one if it has several.
     pub(crate) fn common_name(&self) -> Option<&str> {
         self.common_name.as_deref()
     }
@@ -64,7 +64,7 @@ impl DirectoryName {
     }
 }
 
-/// For display only.
+/// The name as `CN=…, O=…`, for messages only. Names are compared by their DER.
 impl fmt::Display for DirectoryName {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (at, (kind, value)) in self.attributes().enumerate() {
@@ -78,8 +78,8 @@ impl fmt::Display for DirectoryName {
     }
 }
 
-/// True if Go would parse this name in a revocation list. Its older parser is used there, which accepts values of every
-/// type and checks those that it knows.
+/// True if Go would parse this distinguished name in a revocation list. There Go uses its older parser `encoding/asn1`,
+/// which accepts attribute values of every type, and checks those of the types that it knows.
 pub(crate) fn is_legible_in_list(mut name: Elements<'_>) -> bool {
     let mut read = || {
         while !name.is_empty() {
@@ -111,7 +111,8 @@ fn check_value(mut attribute: Elements<'_>) -> Option<()> {
     }
 }
 
-/// The text of a string of any kind that occurs in names.
+/// Decodes an ASN.1 string of any type that Go allows in a distinguished name. `None` for another tag or invalid
+/// content.
 pub(crate) fn text(tag: u8, content: &[u8]) -> Option<String> {
     let ascii = |is_allowed: fn(&u8) -> bool| {
         let is_text = content.iter().all(is_allowed);

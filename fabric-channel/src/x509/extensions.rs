@@ -24,14 +24,17 @@ pub(crate) struct Extensions {
     pub(crate) may_sign_certificates: bool,
     pub(crate) subject_key_id: Option<Bytes>,
     pub(crate) authority_key_id: Option<Bytes>,
-    /// False only if an extended key usage extension names others, and neither server authentication nor any.
+    /// False only if the extended key usage extension lists usages, and neither `serverAuth` nor `anyExtendedKeyUsage`
+    /// is among them.
     pub(crate) may_authenticate_servers: bool,
-    /// False only if an extended key usage extension names others, and neither client authentication nor any.
+    /// False only if the extended key usage extension lists usages, and neither `clientAuth` nor `anyExtendedKeyUsage`
+    /// is among them.
     pub(crate) may_authenticate_clients: bool,
     pub(crate) alternative_names: Option<AlternativeNames>,
     pub(crate) name_constraints: Option<NameConstraints>,
     pub(crate) policies: CertificatePolicies,
-    /// A critical extension that is not evaluated here.
+    /// Whether the certificate has a critical extension that is not evaluated here, which makes every chain through it
+    /// invalid.
     pub(crate) has_unhandled_critical: bool,
 }
 

@@ -1,10 +1,11 @@
 //! The IP networks of a name constraint, searched as Go 1.26 searches them.
 //!
 //! Go 1.26 sorts networks by their addresses as written, and tests only the neighbour of the address in question. So it
-//! may miss a network whose address has bits outside of its mask. This code keeps that flaw, because members must go on
-//! reaching the same verdicts on ordered envelopes. The allowlist keeps such networks from deciding about an update.
+//! may miss a network whose address has bits outside of its mask. This code keeps that flaw, because replicas of all
+//! releases must reach the same verdicts on ordered envelopes. The allowlist refuses an update whose validity could
+//! depend on such a network.
 
-/// Sorted networks, none contained in its predecessor.
+/// The IP networks of a name constraint, sorted. A network that lies within the one before it is dropped.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Networks {
     version_4: Vec<Network>,
@@ -61,7 +62,7 @@ impl Network {
     }
 }
 
-/// True for ones followed by zeros.
+/// True for a valid network mask: one bits followed by zero bits.
 fn is_mask(mask: &[u8]) -> bool {
     let mut rest = mask.iter().skip_while(|octet| **octet == 0xff);
     rest.next().is_none_or(|octet| octet.leading_ones() + octet.trailing_zeros() >= 8) && rest.all(|octet| *octet == 0)

@@ -58,8 +58,9 @@ pub(crate) fn certificate_block(der: &[u8]) -> String {
     text
 }
 
-/// Parses one block, or gives `Some(None)` if it is bad. `text` begins just after `-----BEGIN `; `label_at` is the
-/// offset just after `\n-----END `. None ends the whole search, because headers have led beyond the end of the block.
+/// Parses one PEM block into its label and content, or gives `Some(None)` if the block is bad and the search should go
+/// on. `text` begins just after `-----BEGIN `; `label_at` is the offset just after `\n-----END `. `None` ends the whole
+/// search, as in Go, because header lines have led beyond the end of the block.
 #[allow(clippy::option_option, reason = "what follows a bad block is looked at, what follows such headers is not")]
 fn block_between(text: &[u8], label_at: usize) -> Option<Option<(&[u8], Vec<u8>)>> {
     let (begin_line, body) = line_at(text, 0);

@@ -11,8 +11,8 @@ use quick_cache::sync::Cache;
 use crate::keys::hashed;
 use crate::limits::KNOWN_SIGNATURES_MAX;
 
-/// The verdict on a key and a signed object, each named by a digest; calls `verify` on a cache miss. `verify` must depend
-/// on nothing else.
+/// Whether a key has signed a certificate or revocation list, from the cache or else by calling `verify`. `key` and
+/// `signed` are digests that identify the two, and `verify` must depend on nothing else.
 pub(crate) fn verdict([key, signed]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());

@@ -1,4 +1,4 @@
-//! Times in X.509, as Go parses them: in one form each, with an offset or `Z`.
+//! The timestamps of X.509, as Go parses them: a UTCTime or a GeneralizedTime that ends with `Z` or an offset.
 
 use fabric_proto::der::Elements;
 use time::{Date, Month};
@@ -54,7 +54,7 @@ fn moment(year: i64, text: &str, has_seconds: bool) -> Option<i64> {
     let (hour, rest) = digits(rest, 2)?;
     let (minute, rest) = digits(rest, 2)?;
     let (second, zone) = if has_seconds { digits(rest, 2)? } else { (0, rest) };
-    // Two digits fit a byte.
+    // The casts to `u8` lose nothing, because each number has two decimal digits.
     let date = Date::from_calendar_date(year.try_into().ok()?, Month::try_from(month as u8).ok()?, day as u8).ok()?;
     let local = date.with_hms(hour as u8, minute as u8, second as u8).ok()?;
     Some(local.assume_utc().unix_timestamp() - offset(zone)?)

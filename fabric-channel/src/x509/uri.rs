@@ -55,7 +55,8 @@ fn checked_host(scheme: &str, host: &str) -> Option<String> {
     let port = match host.rfind('[') {
         Some(0) => host[1..].rsplit_once(']').filter(|(address, _)| is_address_in_brackets(address))?.1,
         Some(_) => return None,
-        // In a host name only `%` and non-ASCII bytes may be escaped, and no valid domain has the latter.
+        // Refuse every percent escape but `%25`. Go allows only that one and escapes of non-ASCII bytes in a host name,
+        // and no valid domain has the latter.
         None if !host.split('%').skip(1).all(|escape| escape.starts_with("25")) => return None,
         None => {
             let is_http = ["http", "https"].iter().any(|it| scheme.eq_ignore_ascii_case(it));

@@ -2,9 +2,9 @@
 //!
 //! The result is checked in, because the compiler of `.proto` files takes longer to build than most of our crates.
 //!
-//! Every bytes field becomes `bytes::Bytes`, so that decoding shares the received buffer, and
-//! every map becomes a `BTreeMap`, so that encoding is equal on every replica. Beside the messages stands a table of
-//! the forms that their fields have on the wire, for `go.rs`.
+//! Every bytes field becomes `bytes::Bytes`, so that decoding shares the received buffer, and every map becomes a
+//! `BTreeMap`, so that encoding is equal on every replica. It also writes `shapes.rs`, a table of each field's wire
+//! type, with which `go.rs` decodes as Go does.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "a generator writes files")]
 
 use std::error::Error;
@@ -91,7 +91,7 @@ fn has_maps(at: usize, messages: &[Listed<'_>], find: &impl Fn(&str) -> Option<u
 }
 
 fn form(field: &FieldDescriptorProto, find: impl Fn(&str) -> Option<usize>) -> Result<String, Box<dyn Error>> {
-    // The wire types of protobuf.
+    // The numbers are protobuf's wire types: 0 is a varint, 1 has 64 bits, and 5 has 32 bits.
     let number = match field.r#type() {
         Type::Message => {
             let inner = find(field.type_name()).ok_or("a message that is not there")?;

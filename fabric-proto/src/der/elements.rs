@@ -64,7 +64,8 @@ impl<'a> Elements<'a> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }
     }
 
-    /// Reads the next element with its header. Its tag may have several octets.
+    /// Reads the next element, header included, as Go's older parser `encoding/asn1` does. Its tag may have several
+    /// octets.
     pub fn older_any(&mut self) -> Option<&'a [u8]> {
         let (length, behind) = older_header(self.0)?;
         let (raw, rest) = self.0.split_at_checked(self.0.len() - behind.len() + length)?;
@@ -72,7 +73,8 @@ impl<'a> Elements<'a> {
         Some(raw)
     }
 
-    /// Reads an optional element with this tag. The next header must parse even if it has another tag.
+    /// Reads an optional element with this tag, as Go's older parser `encoding/asn1` does: the next header must parse
+    /// even if it has another tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if !self.is_empty() {
@@ -81,8 +83,9 @@ impl<'a> Elements<'a> {
         self.optional(tag)
     }
 
-    /// The content of an optional element with tag `inner` under the explicit tag `outer`. The outer length only has to
-    /// be positive. The input must not end right after a header, whatever its tag.
+    /// Reads an optional element with tag `inner` under the explicit tag `outer`, as Go's older parser `encoding/asn1`
+    /// does, and returns its content. The outer length only has to be positive. The input must not end right after a
+    /// header, whatever its tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
         let Some(&tag) = self.0.first() else { return Some(None) };
@@ -101,7 +104,7 @@ impl<'a> Elements<'a> {
         Some(found)
     }
 
-    /// The octets of an integer in its shortest form.
+    /// Reads an INTEGER, which must be in its shortest form, and returns its octets.
     pub fn integer(&mut self) -> Option<&'a [u8]> {
         shortest(self.tagged(der::INTEGER)?.content)
     }
@@ -120,7 +123,7 @@ impl<'a> Elements<'a> {
         Bits::read(self.tagged(der::BIT_STRING)?.content)
     }
 
-    /// The content of an object identifier.
+    /// Reads an OBJECT IDENTIFIER, which must be valid, and returns its octets.
     pub fn oid(&mut self) -> Option<&'a [u8]> {
         Some(self.tagged(OBJECT_IDENTIFIER)?.content).filter(|oid| is_oid(oid))
     }
@@ -154,7 +157,8 @@ impl<'a> Bits<'a> {
     }
 }
 
-/// The length in a header, and the bytes after the header.
+/// Reads the tag and length of an element as Go's older parser `encoding/asn1` does. Returns the length and the bytes
+/// after the header.
 fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
     let (tag, mut rest) = input.split_first()?;
     if tag & 0x1f == 0x1f {

@@ -1,7 +1,8 @@
 //! A fast path for envelopes as encoders write them: known fields, each at most once, in ascending order.
 //!
 //! A node reads each envelope two or three times. The generated decoder clones and drops the buffer for each layer,
-//! which changes an atomic count that all envelopes of a request share. This decoder clones it only for what is kept.
+//! which changes an atomic reference count that all envelopes of a request share. This decoder clones it only for what
+//! is kept.
 //!
 //! The fast path gives either the generated decoder's result or `None`. It never rejects an envelope by itself.
 
@@ -16,16 +17,17 @@ use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
 /// The fields needed to check an envelope's form and to cut blocks. Reading them allocates nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EnvelopeOutline<'a> {
-    /// See [`Envelope::header_type`].
+    /// The type in the channel header, as a number. See [`Envelope::header_type`].
     pub header_type: i32,
-    /// See [`Envelope::channel_id`].
+    /// The channel's name as written in the header, not checked.
     pub channel_id: &'a str,
-    /// See [`Envelope::size`].
+    /// The bytes of payload and signature, which is the size that Fabric's batch limits count.
     pub size: usize,
 }
 
 impl<'a> EnvelopeOutline<'a> {
-    /// `Some` only if the envelope decodes and is canonical. `None` proves nothing.
+    /// Reads the outline by the fast path. `Some` only if the envelope decodes and is canonical. After `None` the
+    /// envelope may still be valid, and needs [`Envelope::decode`].
     #[must_use]
     pub fn of(bytes: &'a [u8]) -> Option<Self> {
         let Plain { payload, signature, header, .. } = Plain::read(bytes)?;
@@ -92,7 +94,8 @@ impl<'a> Plain<'a> {
     }
 }
 
-/// A message of the length-delimited fields 1 and 2. An absent one is empty.
+/// Reads a message that has only the length-delimited fields 1 and 2, and returns their contents. An absent field is
+/// empty.
 fn pair(message: &[u8]) -> Option<(&[u8], &[u8])> {
     let mut fields = Fields(message);
     let pair = (fields.content(1)?, fields.content(2)?);
@@ -150,7 +153,8 @@ impl<'a> Fields<'a> {
         Some(value)
     }
 
-    /// Returns `read` only if no field is left, since a later field could replace an earlier one.
+    /// Returns the decoded value `read` only if the message has no unread field, since in protobuf a later field can
+    /// replace an earlier one.
     fn end<T>(self, read: T) -> Option<T> {
         self.0.is_empty().then_some(read)
     }

@@ -24,7 +24,7 @@ pub fn set_acl(tree: &mut ConfigTree, resource: &str, policy: &str) -> Result<()
     })
 }
 
-/// Removes the entry of a resource, so that peers use their default policy for it.
+/// Removes the ACL entry of a resource, so that peers use their default policy for it.
 ///
 /// # Errors
 /// [`EditError`] if the list has no entry for it, or does not parse.
@@ -39,7 +39,7 @@ pub fn unset_acl(tree: &mut ConfigTree, resource: &str) -> Result<(), EditError>
     })
 }
 
-/// The encoded entries of the list, by resource.
+/// The entries of the value `ACLs`: each resource's name with its encoded map entry.
 type Entries = Vec<(String, Vec<u8>)>;
 
 fn edit_entries(

@@ -3,7 +3,7 @@
 use super::{EditError, edit_value, group_mut};
 use crate::config::config_tree::ConfigTree;
 
-/// New limits; an absent field keeps its value.
+/// New values for a channel's batch size and batch timeout. A field that is `None` keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct BatchEdit {
     /// Maximum number of envelopes in a block.

@@ -47,9 +47,9 @@ pub struct ConsenterEdit {
 /// Selects one consenter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ConsenterSelector {
-    /// By its id; on type etcdraft by its position, counted from 1.
+    /// The consenter with this id. On type etcdraft, the id is the position in the list, counted from 1.
     Id(u32),
-    /// By `host:port`.
+    /// The consenter with this address, `host:port`.
     Address(String),
 }
 

@@ -1,4 +1,6 @@
-//! Edits of the group marks of the orderer group.
+//! Edits of group marks: names in `/Channel/Orderer` that, together with the consenters, select a channel's ordering
+//! group. A mark is written as a capability, or in its *portable* form, which Fabric's orderers accept, as the name of
+//! a policy.
 
 use std::num::NonZeroU32;
 
@@ -11,7 +13,8 @@ use crate::config::capabilities::{INCARNATION_PREFIX, MARK_PREFIX, OrdererCapabi
 use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
 use crate::config::named_settings::NamedSettings;
 
-/// Lets the configuration name these shared settings, in place of any that it names.
+/// Writes into the configuration the group mark that fixes these shared settings for all nodes, in place of any earlier
+/// one.
 ///
 /// # Errors
 /// [`EditError`] if there is no orderer group, or its capabilities do not parse.
@@ -19,7 +22,8 @@ pub fn set_settings(tree: &mut ConfigTree, settings: &NamedSettings) -> Result<(
     set_group_mark(tree, NamedSettings::PREFIX, Some(&settings.mark()))
 }
 
-/// Lets the configuration name this incarnation, in place of any that it names.
+/// Writes this incarnation into the configuration, in place of any earlier one. An incarnation is a number that serves
+/// only to give the channel a new ordering group.
 ///
 /// # Errors
 /// [`EditError`] if there is no orderer group, or its capabilities do not parse.
@@ -27,7 +31,8 @@ pub fn set_incarnation(tree: &mut ConfigTree, incarnation: NonZeroU32) -> Result
     set_group_mark(tree, INCARNATION_PREFIX, Some(&OrdererCapabilities::incarnation_mark(incarnation)))
 }
 
-/// Replaces the marks that begin with `prefix` by `mark`, which is portable if any mark was. It does not check the mark.
+/// Replaces the group marks that begin with `prefix` by `mark`, which is not validated. It is written as a policy if
+/// the configuration has any mark in that form, and otherwise as a capability.
 ///
 /// # Errors
 /// [`EditError`] if there is no orderer group, or its capabilities do not parse.
@@ -41,7 +46,8 @@ pub fn set_group_mark(tree: &mut ConfigTree, prefix: &str, mark: Option<&str>) -
     replace_capabilities(orderer, prefix, mark.filter(|_| !is_portable)).map(drop)
 }
 
-/// Gives all marks the form that Fabric's orderers accept. The channel stays in its group.
+/// Rewrites all group marks from capabilities, which Fabric's orderers refuse, to policy names, which they accept. The
+/// channel stays in its ordering group.
 pub fn make_marks_portable(tree: &mut ConfigTree) -> Result<(), EditError> {
     let orderer = group_mut(tree, &["Orderer"])?;
     for mark in replace_capabilities(orderer, MARK_PREFIX, None)? {
@@ -50,8 +56,8 @@ pub fn make_marks_portable(tree: &mut ConfigTree) -> Result<(), EditError> {
     Ok(())
 }
 
-/// Adds `mark` in its portable form, a policy, and returns the policy's name. Nothing refers to that policy, so its
-/// rule, ANY Admins, grants nothing.
+/// Adds a group mark as a policy, the form that Fabric's orderers accept, and returns the policy's name. Nothing refers
+/// to that policy, so its rule, ANY Admins, grants nothing.
 fn add_portable(orderer: &mut Group, mark: &str) -> String {
     let (name, mut rule) = (mark.replace('_', "-"), Vec::new());
     push_content(&mut rule, 1, b"Admins");
@@ -85,7 +91,7 @@ fn replace_capabilities(orderer: &mut Group, prefix: &str, mark: Option<&str>) -
     Ok(replaced)
 }
 
-/// A map entry whose value is an empty message.
+/// An encoded entry of the `Capabilities` map: the name, with an empty message as its value.
 fn entry(name: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
     push_content(&mut bytes, 1, name.as_bytes());

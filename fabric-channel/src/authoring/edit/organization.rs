@@ -11,7 +11,7 @@ use super::{ADMINS, EditError, edit_value, group_mut, path_of};
 use crate::config::config_tree::{ConfigTree, Group};
 use crate::genesis::organization::{self, ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 
-/// The group that an organization belongs to. One organization may be in both.
+/// The configuration group that an organization belongs to. One organization may be in both.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum OrganizationSide {
     /// `/Channel/Application`: it runs peers.
@@ -32,7 +32,7 @@ impl OrganizationSide {
 /// Adds an organization under a name.
 ///
 /// # Errors
-/// [`EditError`] if the name is taken or there is no such side.
+/// [`EditError`] if the name is taken, or the configuration lacks the group for `side`.
 pub fn add_organization(
     tree: &mut ConfigTree,
     side: OrganizationSide,
@@ -50,7 +50,7 @@ pub fn add_organization(
 /// Removes an organization.
 ///
 /// # Errors
-/// [`EditError`] if it is not there.
+/// [`EditError`] if the group for `side` has no such organization.
 pub fn remove_organization(tree: &mut ConfigTree, side: OrganizationSide, name: &str) -> Result<(), EditError> {
     let organizations = &mut group_mut(tree, &[side.group()])?.groups;
     let missing = || EditError::Missing(path_of(&[side.group(), name]));

@@ -26,7 +26,7 @@ impl From<Malformed> for TreeError {
     }
 }
 
-/// Reads parts of one buffer; byte fields share it.
+/// Decodes configuration trees from slices of one buffer. The bytes fields of the result share that buffer.
 pub(crate) struct Decoder<'a> {
     source: &'a Bytes,
     elements_left: usize,
@@ -44,7 +44,7 @@ impl<'a> Decoder<'a> {
         Self { keeps_members: false, ..Self::new(source) }
     }
 
-    /// Merges the content of a `Config` message, which has to lie in the buffer.
+    /// Merges a marshalled `Config` into `tree`. `content` must be a slice of the decoder's buffer.
     pub(crate) fn merge_tree(&mut self, tree: &mut ConfigTree, content: &'a [u8]) -> Result<(), TreeError> {
         for field in wire::fields(content) {
             let field = field?;
@@ -57,7 +57,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Merges the content of a root group.
+    /// Merges a marshalled root `ConfigGroup` into `group`.
     pub(crate) fn merge_root(&mut self, group: &mut Group, content: &'a [u8]) -> Result<(), TreeError> {
         self.merge_group(group, content, 0)
     }
@@ -134,7 +134,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// A map entry: its key, and the parts of its message, which are merged. All else in it is dropped.
+    /// Reads a protobuf map entry. Returns its key and each occurrence of its value, which the caller merges. Other
+    /// fields in the entry are dropped.
     fn read_entry(&mut self, entry: &'a [u8]) -> Result<(String, impl Iterator<Item = &'a [u8]> + use<'a>), TreeError> {
         self.elements_left = self.elements_left.checked_sub(1).ok_or(TreeError::TooManyElements)?;
         let mut key = String::new();

@@ -60,7 +60,7 @@ impl PolicyEntry {
 
 impl PolicyBody {
     fn write(&self, out: &mut Encoder) {
-        // A negative number of 32 bits is written with its sign extended.
+        // Protobuf encodes a negative `int32` sign-extended to 64 bits.
         out.number(1, i64::from(self.kind) as u64);
         out.bytes(2, &self.value);
         out.raw(self.unknown.as_bytes());

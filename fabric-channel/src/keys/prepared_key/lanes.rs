@@ -1,4 +1,4 @@
-//! Sums of table entries in the eight lanes of AVX-512 IFMA, where the processor has it.
+//! The point additions of P-256 verification, in the eight SIMD lanes of AVX-512 IFMA, where the processor has it.
 //!
 //! Each lane adds up an eighth of the summands of one signature. Then neighbouring lanes are added three times, for up
 //! to eight signatures at once. The formulas (madd-2008-s and add-2008-s, in the coordinates of [`super::point`]) do
@@ -18,13 +18,13 @@ use super::multiples::{BaseMultiples, KeyMultiples};
 use super::point::{Abscissa, Point};
 use super::{GENERATOR, LIMBS};
 
-/// The table of a key, in the form that the lanes read.
+/// The precomputed multiples of a public key, in the form that the AVX-512 code reads.
 pub(super) struct Key {
     processor: Avx512,
     multiples: KeyMultiples<Entry>,
 }
 
-/// A key `Q` with the factors of `G` and `Q`.
+/// One sum `u1 G + u2 Q` to compute for ECDSA: the public key `Q`, and the scalars `[u1, u2]`.
 pub(super) type Products<'a> = (&'a Key, [[u64; LIMBS]; 2]);
 
 /// The coordinates of a point in Montgomery form. Fills one cache line.
@@ -39,13 +39,13 @@ impl From<Point> for Entry {
 }
 
 impl Key {
-    /// None on a processor without the instructions.
+    /// Precomputes the multiples of a public key. `None` on a processor without AVX-512.
     pub(super) fn new(point: Point) -> Option<Self> {
         Some(Self { processor: Level::new().as_avx512()?, multiples: KeyMultiples::new(point) })
     }
 }
 
-/// The x coordinate of each sum of products, if it is known.
+/// The x coordinate of each sum `u1 G + u2 Q` in the batch. `None` where the vector formulas cannot compute it.
 pub(super) fn abscissas(batch: &[Products<'_>]) -> impl Iterator<Item = Option<Abscissa>> {
     batch.chunks(LANES).flat_map(|eight| sum_eight(eight[0].0.processor, eight).into_iter().take(eight.len()))
 }
@@ -59,7 +59,8 @@ fearless_simd::kernel!(
         for _ in 0..LANES.ilog2() {
             let pairs = sums.len().div_ceil(2);
             for at in 0..pairs {
-                // The last sum may have no partner. It is then folded with itself, and the upper lanes are ignored.
+                // With an odd number of signatures, the last one's vector has no partner. It is then folded with
+                // itself, and the upper lanes of the result are ignored.
                 sums[at] = sums[2 * at].fold(sums.get(2 * at + 1).unwrap_or(&sums[2 * at]));
             }
             sums.truncate(pairs);
@@ -74,7 +75,8 @@ fearless_simd::kernel!(
     }
 );
 
-/// The entries that one signature selects. All are read before any is added, so that their cache misses overlap.
+/// The precomputed points whose sum verifies one signature. All are read from the tables before any is added, so that
+/// their cache misses overlap.
 struct Summands {
     entries: [[Entry; LANES]; ROUNDS],
     count: usize,
@@ -96,11 +98,11 @@ impl Summands {
         all
     }
 
-    /// Eight points with the same sum as the entries.
+    /// Adds up the entries in eight lanes, which gives eight partial sums.
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn sums(&self) -> Sums {
         let (x, y) = self.points(0);
-        // A lane without any entry makes the sum unknown.
+        // A lane without any entry gets a `zz` of zero, which makes the whole sum count as unknown.
         let one = Elements::zero().replaced(self.occupied(0), &Elements::one());
         let mut sums = Sums { x, y, zz: one, zzz: one };
         for round in 1..self.count.div_ceil(LANES) {
@@ -110,7 +112,7 @@ impl Summands {
         sums
     }
 
-    /// A bit for each lane that has an entry in this round.
+    /// A mask of the lanes that have a point to add in this round. Each round adds up to eight entries.
     fn occupied(&self, round: usize) -> u8 {
         ((1_u16 << (self.count - round * LANES).min(LANES)) - 1) as u8
     }
@@ -151,7 +153,8 @@ impl Sums {
         Self { x, y: r.times(&q.minus([&x])).minus([&lower]), zz, zzz }
     }
 
-    /// The sums of neighbouring lanes: those of `self` in the lower half, those of `upper` in the other.
+    /// Adds neighbouring lanes in pairs. The four sums from `self` go into the lower lanes, and those from `upper` into
+    /// the upper ones.
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn fold(&self, upper: &Self) -> Self {
         let ((x, other_x), (y, other_y)) = (self.x.unzip(&upper.x), self.y.unzip(&upper.y));

@@ -7,12 +7,13 @@
 use super::LIMBS;
 use super::point::{Point, Sum};
 
-/// The table of one point. An entry `T` is a point in the form in which it is added.
+/// The precomputed multiples of one point, for scalars cut into digits of `BITS` bits. An entry `T` is a point in the
+/// form in which it is added.
 pub(super) struct Multiples<T, const BITS: usize>(Box<[T]>);
 
-/// A key's narrow table, of 52 KiB.
+/// The smaller table of multiples of a public key, with 5-bit digits: 52 KiB.
 pub(super) type NarrowMultiples = Multiples<Point, 5>;
-/// A key's wide table, of 148 KiB.
+/// The larger and faster table of multiples of a public key, with 7-bit digits: 148 KiB.
 pub(super) type KeyMultiples<T> = Multiples<T, 7>;
 /// The table of the base point, of 832 KiB.
 pub(super) type BaseMultiples<T> = Multiples<T, 10>;
@@ -44,10 +45,11 @@ impl<T: From<Point>, const BITS: usize> Multiples<T, BITS> {
     pub(super) fn summands(&self, factor: [u64; LIMBS]) -> impl Iterator<Item = (&T, bool)> {
         let mut is_negated = false;
         self.0.chunks(Self::ROW_LENGTH).enumerate().filter_map(move |(row, multiples)| {
-            // A negative digit carries into the next.
+            // Recode into signed digits: a digit above half its range becomes negative, and carries 1 into the next
+            // digit.
             let digit = bits_from(&factor, row * BITS) % (2 * Self::ROW_LENGTH) + usize::from(is_negated);
             is_negated = digit > Self::ROW_LENGTH;
-            // Zero has no entry.
+            // A zero digit adds nothing and has no table entry, so it is skipped.
             let at = digit.min(2 * Self::ROW_LENGTH - digit).checked_sub(1)?;
             Some((&multiples[at], is_negated))
         })

@@ -34,7 +34,7 @@ pub(super) struct Abscissa {
 }
 
 impl Abscissa {
-    /// None if the denominator is zero.
+    /// The x coordinate `numerator / denominator`. `None` if the denominator is zero.
     pub(super) fn new(numerator: FieldElement, denominator: FieldElement) -> Option<Self> {
         (!is_zero(denominator)).then_some(Self { numerator, denominator })
     }
@@ -115,7 +115,8 @@ pub(super) fn add_neighbours(sums: &mut [Vec<Point>]) {
             for (at, inverse) in (0..neighbours).zip(&mut inverses) {
                 let (one, other) = (points[2 * at], points[2 * at + 1]);
                 if is_zero(inverse) {
-                    // Equal x coordinates. Both points are kept; `Sum` handles this case later.
+                    // The two points have the same x, so the slope is undefined. Keep both: `Sum` handles this case
+                    // later.
                     [points[kept], points[kept + 1]] = [one, other];
                     kept += 2;
                 } else {
@@ -137,7 +138,8 @@ impl AddAssign<Point> for Sum {
         let p = point.x * self.zz - self.x;
         let r = point.y * self.zzz - self.y;
         if is_zero(p) {
-            // The same x: the same point, or its opposite.
+            // The point has the same x as the sum. So it equals the sum, which doubles, or is its opposite, which gives
+            // infinity.
             *self = if is_zero(r) { self.doubled() } else { Self::EMPTY };
             return;
         }
@@ -167,7 +169,9 @@ fn is_zero(element: FieldElement) -> bool {
     element.iszero() != 0
 }
 
-/// The fewest pairs for which a round of [`add_neighbours`] pays. Its one division costs 130 multiplications.
+/// The fewest pairs of points for which a round of [`add_neighbours`] saves time. A round needs one inversion, which
+/// costs 130 multiplications.
 const NEIGHBOURS_MIN: usize = 50;
-/// More rounds of [`add_neighbours`] do not pay. The bound also ends the loop for points that always have the same x.
+/// The most rounds of [`add_neighbours`]; more save no time. The bound also ends the loop if pairs of points always
+/// have the same x.
 const ROUNDS_MAX: usize = 3;

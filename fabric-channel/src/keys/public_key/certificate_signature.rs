@@ -13,7 +13,8 @@ use crate::keys::hashed;
 use crate::keys::rsa_key::RsaKey;
 
 impl PublicKey {
-    /// True if Go would check this signature over a certificate or a revocation list, and the library will not.
+    /// True if Go would verify this signature over a certificate or a revocation list, but AWS-LC refuses the key.
+    /// Peers may then accept what this service cannot check.
     pub(crate) fn cannot_verify(&self, algorithm: SignatureAlgorithm, signature: &[u8]) -> bool {
         let bits_min = match (self.0.algorithm, algorithm) {
             (KeyAlgorithm::Ed25519, SignatureAlgorithm::Ed25519) => return is_non_canonical_point(&self.0.key_octets),
@@ -30,7 +31,8 @@ impl PublicKey {
         hashed::count(to_be_signed);
         if let (Some(key), SignatureAlgorithm::Ecdsa(hash)) = (&self.0.p224, algorithm) {
             let digest = digest::digest(hash.algorithm(), to_be_signed);
-            // Unlike in Fabric's own signatures, nothing may follow the two integers.
+            // Parse strictly: in a certificate's signature nothing may follow `r` and `s`, unlike in the signatures of
+            // Fabric's identities.
             let parsed = EcdsaSignature::parse_strict(signature);
             return parsed.is_some_and(|parsed| key.verifies(digest.as_ref(), &parsed));
         }
@@ -38,8 +40,8 @@ impl PublicKey {
         if let (KeyAlgorithm::Ecdsa(_), SignatureAlgorithm::Ecdsa(Hash::Sha1), Some(key)) =
             (kind, algorithm, &self.0.fabric_key)
         {
-            // The library supports SHA-1 for some curves only. ECDSA treats a digest as a number, which leading zeros
-            // do not change.
+            // Pad the SHA-1 digest to the length of SHA-256, because AWS-LC supports SHA-1 for some curves only. ECDSA
+            // treats a digest as a number, which leading zeros do not change.
             let padded = [&[0; 12], digest::digest(Hash::Sha1.algorithm(), to_be_signed).as_ref()].concat();
             let digest = Digest::import_less_safe(&padded, &digest::SHA256);
             return digest.is_ok_and(|digest| key.verify_digest_sig(&digest, signature).is_ok());
@@ -61,7 +63,7 @@ impl PublicKey {
 }
 
 /// True for a non-canonical Ed25519 point: `y` is not below 2^255 - 19, or `x` is zero and has a sign. Go accepts
-/// these, the library does not.
+/// these, AWS-LC does not.
 fn is_non_canonical_point(octets: &[u8]) -> bool {
     match octets {
         [0xed..=0xff, between @ .., 0x7f | 0xff] | [0xec, between @ .., 0xff] => between == [0xff; 30],
@@ -70,7 +72,7 @@ fn is_non_canonical_point(octets: &[u8]) -> bool {
     }
 }
 
-/// The library's algorithm for a certificate's signature; `None` if key and signature do not belong together or are not
+/// AWS-LC's algorithm for a certificate's signature; `None` if key and signature do not belong together or are not
 /// supported.
 fn certificate_verification_of(
     key: KeyAlgorithm,

@@ -54,8 +54,9 @@ impl PublicKey {
         self.verify_over(SigningHash::Sha256, message, signature)
     }
 
-    /// Verifies a Fabric signature over the hash of the signer's MSP, which Ed25519 ignores. Trusts only the library:
-    /// replicas must reach the same verdict, and tables depend on what a process has verified before.
+    /// Verifies a Fabric signature. `hash` is the one that the signer's MSP names, which Ed25519 ignores. Only a
+    /// verdict of AWS-LC counts, not one of the precomputed tables: replicas must all reach the same verdict, and which
+    /// tables a process has depends on what it has verified before.
     pub(crate) fn verify_over(
         &self,
         hash: SigningHash,
@@ -66,7 +67,7 @@ impl PublicKey {
         good_or_wrong(VALID.contains(&check.fingerprint, VerifiedBy::Library) || check.verify_by_library())
     }
 
-    /// Verifies a Fabric signature with the library, unless this process has made the signature itself.
+    /// Verifies a Fabric signature with AWS-LC, unless this process has made the signature itself.
     pub(crate) fn verify_unless_own(
         &self,
         hash: SigningHash,
@@ -77,7 +78,8 @@ impl PublicKey {
         good_or_wrong(VALID.contains(&check.fingerprint, VerifiedBy::Signer) || check.verify_by_library())
     }
 
-    /// Starts a verification. If the key has a table, the costly part is deferred so that it can be batched.
+    /// Starts verifying a Fabric signature. If the key has a precomputed table, the curve arithmetic is deferred so
+    /// that it can be batched.
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
         match SignatureCheck::new(self, hash, message, signature) {
             Err(error) => Verification::Done(Err(error)),
@@ -89,16 +91,16 @@ impl PublicKey {
         }
     }
 
-    /// Notes that this process has just made a signature with the private half of this key, so that
-    /// [`crate::BlockVerifier`] need not verify it. Never call it for a signature from elsewhere, a token included.
-    /// [`Self::verify`] is not affected.
+    /// Records that this process has just made a signature with the private half of this key, so that
+    /// [`crate::BlockVerifier`] need not verify it. Never call it for a signature that was made elsewhere, not even by
+    /// an HSM. [`Self::verify`] is not affected.
     pub fn note_own_signature(&self, message: &[u8], signature: &[u8]) {
         if let Ok(check) = SignatureCheck::new(self, SigningHash::Sha256, message, signature) {
             VALID.insert(&check.fingerprint, VerifiedBy::Signer);
         }
     }
 
-    /// The library's verdict on an ECDSA signature.
+    /// AWS-LC's verdict on an ECDSA signature.
     fn has_signed_digest(&self, digest: &Digest, signature: &EcdsaSignature<'_>) -> bool {
         match (&self.0.p224, &self.0.fabric_key) {
             (Some(key), _) => key.verifies(digest.as_ref(), signature),
@@ -127,7 +129,8 @@ impl<'a> SignatureCheck<'a> {
     ) -> Result<Self, SignatureError> {
         let (ecdsa, digest) = match key.0.algorithm {
             KeyAlgorithm::Rsa | KeyAlgorithm::Unknown => return Err(SignatureError::Unsupported),
-            // Ed25519 signs the message itself, so this digest is needed only for the fingerprint.
+            // Ed25519 signs the message itself, so this digest serves only for the key in the cache of valid
+            // signatures.
             KeyAlgorithm::Ed25519 => (None, digest::digest(&digest::SHA256, message)),
             KeyAlgorithm::Ecdsa(curve) => {
                 let parsed = EcdsaSignature::parse_lenient(signature).ok_or(SignatureError::Malformed)?;
@@ -142,7 +145,7 @@ impl<'a> SignatureCheck<'a> {
         Ok(Self { key, message, digest, signature, ecdsa, fingerprint })
     }
 
-    /// Verifies the signature, and remembers it if it is valid.
+    /// Verifies the signature with AWS-LC, and adds it to the cache of valid signatures if it is valid.
     fn verify_by_library(&self) -> bool {
         let is_good = match (&self.ecdsa, &self.key.0.fabric_key) {
             (Some(signature), _) => self.key.has_signed_digest(&self.digest, signature),
@@ -157,7 +160,7 @@ impl<'a> SignatureCheck<'a> {
         is_good
     }
 
-    /// Prepares the signature for verification by tables. None unless the key has a table.
+    /// Prepares the signature for batch verification with the key's precomputed table. `None` if the key has no table.
     fn defer(&self) -> Option<Deferred> {
         let signature = self.ecdsa.as_ref()?;
         let pending = PendingSignature::new(self.key.0.p256.as_ref()?.prepared()?, &self.digest, signature)?;
@@ -170,8 +173,8 @@ impl SigningHash {
     fn digest(self, message: &[u8]) -> Option<Digest> {
         match self {
             Self::Sha256 => Some(digest::digest(&digest::SHA256, message)),
-            // The library supports these curves with SHA-2 only. ECDSA does not depend on which function made a digest,
-            // so this one is imported as SHA-256, which has the same length.
+            // AWS-LC supports these curves with SHA-2 only. ECDSA does not depend on which function made a digest, so
+            // this one is imported as SHA-256, which has the same length.
             Self::Sha3 => {
                 Digest::import_less_safe(digest::digest(&digest::SHA3_256, message).as_ref(), &digest::SHA256).ok()
             }
@@ -188,7 +191,8 @@ pub(crate) enum Verification {
     Pending(Box<Deferred>),
 }
 
-/// A signature that waits for the tables, with the inputs from which the library cross-checks it.
+/// A signature that waits for verification with precomputed tables, with the inputs that AWS-LC needs to cross-check
+/// the result.
 #[derive(Debug)]
 pub(crate) struct Deferred {
     pending: PendingSignature,
@@ -199,7 +203,8 @@ pub(crate) struct Deferred {
 }
 
 impl Deferred {
-    /// The final verdict, given that of the tables if they have one. Remembers a valid signature.
+    /// The final verdict on the signature. `by_tables` is the result from the precomputed tables, which may be
+    /// cross-checked; without one, AWS-LC decides. A valid signature is cached.
     fn conclude(&self, by_tables: Option<bool>) -> bool {
         let by_library = || {
             let (r, s) = &self.signature;
@@ -214,14 +219,15 @@ impl Deferred {
 }
 
 impl Verification {
-    /// Verifies all pending signatures as one batch, and equal ones once.
+    /// Verifies all pending signatures as one batch. Copies of one signature are verified only once.
     pub(crate) fn finish_all<'a>(verifications: impl Iterator<Item = &'a mut Self>) {
         let mut distinct: Vec<Box<Deferred>> = Vec::new();
         let mut waiting: Vec<(&mut Self, usize)> = Vec::new();
         for verification in verifications {
             match mem::replace(verification, Self::Done(Err(SignatureError::Wrong))) {
                 done @ Self::Done(_) => *verification = done,
-                // Another thread may have verified a copy in the meantime.
+                // Look in the cache again: another thread may have verified the same signature since this one was
+                // deferred.
                 Self::Pending(deferred) if is_known_here(&deferred.fingerprint) => *verification = Self::Done(Ok(())),
                 Self::Pending(deferred) => {
                     let equal = distinct.iter().position(|other| other.fingerprint == deferred.fingerprint);
@@ -246,7 +252,8 @@ impl Verification {
     }
 }
 
-/// True if the signature is known to be valid, for a decision that is local to this process.
+/// True if the cache holds the signature as valid. While the precomputed tables are in use, their verdicts count too,
+/// so use this only for decisions that replicas need not agree on.
 fn is_known_here(fingerprint: &Fingerprint) -> bool {
     VALID.contains(fingerprint, if TABLES.allows_tables() { VerifiedBy::Tables } else { VerifiedBy::Library })
 }

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use crate::x509::certificate::Certificate;
 use crate::x509::certificate_policies::CertificatePolicies;
 
-/// The number of certificates until a constraint takes effect.
+/// The number of further certificates in a chain after which an X.509 policy constraint takes effect.
 struct Countdown(i64);
 
 impl Countdown {
@@ -31,7 +31,8 @@ pub(super) fn are_valid(chain: &[Certificate]) -> bool {
     let Some((_, below_root)) = chain.split_last().filter(|(_, below)| !below.is_empty()) else { return true };
     let length = below_root.len() as i64 + 1;
     let (mut explicit, mut unmapped, mut no_any) = (Countdown(length), Countdown(length), Countdown(length));
-    // Each valid policy with the identifiers that it maps to below. `None` once a certificate has listed no policy.
+    // Each certificate policy that is valid so far, with the identifiers that it maps to in the next certificate.
+    // `None` once a certificate has listed no policy.
     let mut valid = Some(Valid::from([(ANY_POLICY, ANY_POLICY)]));
     for (position, certificate) in below_root.iter().enumerate().rev() {
         let policies = &certificate.extensions().policies;
@@ -97,5 +98,5 @@ impl CertificatePolicies {
     }
 }
 
-/// 2.5.29.32.0
+/// 2.5.29.32.0, the OID of `anyPolicy`.
 const ANY_POLICY: &[u8] = &[0x55, 0x1d, 32, 0];

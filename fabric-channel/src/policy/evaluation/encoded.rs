@@ -46,7 +46,8 @@ impl SignaturePolicy {
     }
 }
 
-/// Numbers the principals in the order in which leaves first point at them.
+/// Compiles the rules of a signature policy, and renumbers its principals in the order in which leaves first refer to
+/// them.
 struct Leaves {
     /// The new number of each principal, by its index in the policy. `None` if no leaf has referred to it yet.
     slots: Vec<Option<u32>>,
@@ -58,7 +59,8 @@ impl Leaves {
         if depth >= POLICY_DEPTH_MAX {
             return Err(PolicyError::TooDeep);
         }
-        // A rule is a `oneof`: a leaf replaces all earlier fields. Later thresholds replace the leaf, and are merged.
+        // A rule is a protobuf `oneof`, so skip to after its last `signed_by`, which replaces all earlier fields. Any
+        // `n_out_of` fields after that replace it in turn, and are merged.
         let (mut rest, mut read) = (rule, 0);
         for field in wire::fields(rule).flatten() {
             read += field.raw().len();

@@ -42,7 +42,8 @@ impl Certificate {
         let mut bit_string = Vec::with_capacity(signature.len() + 1);
         bit_string.push(0);
         bit_string.extend_from_slice(signature);
-        // Fabric re-encodes the identifier and its parameters, and drops what follows them.
+        // Keep only the OID and the parameters of the signature algorithm, because Fabric re-encodes these two and
+        // drops what follows them.
         let mut identifier = Elements::new(algorithm.content);
         let written: Vec<u8> =
             [identifier.any(), identifier.any()].into_iter().flatten().flat_map(|it| it.raw).copied().collect();
@@ -52,8 +53,8 @@ impl Certificate {
     }
 }
 
-/// Checks the fields after the key. To sanitise a certificate, Fabric parses it again with Go's older parser, which
-/// reads those fields in every X.509 version.
+/// Checks that the certificate's fields after the key parse with Go's older parser `encoding/asn1`. Fabric parses a
+/// certificate again with it to rewrite the signature, and it reads those fields in every X.509 version.
 fn check_for_older_parser(mut fields: Elements<'_>) -> Option<()> {
     fields.optional(EXPLICIT_0)?;
     for _ in 0..FIELDS_FROM_SERIAL_TO_KEY {

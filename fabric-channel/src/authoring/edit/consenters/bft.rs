@@ -113,7 +113,7 @@ fn edit_mapping(
     let derived = derived_bft_policy(identities.iter().map(|(msp_id, identity)| (msp_id.as_str(), &identity[..])));
     let created = || PolicyEntry { mod_policy: ADMINS.to_owned(), ..PolicyEntry::default() };
     let policy = orderer.policies.entry("BlockValidation".to_owned()).or_insert_with(created);
-    // Fabric compares the whole policy, so nothing unknown may stay in it.
+    // Replace the whole policy, unknown fields included, because Fabric compares all of it with the derived one.
     policy.policy = Some(PolicyBody { kind: derived.r#type, value: derived.value, ..PolicyBody::default() });
     Ok(())
 }
@@ -122,7 +122,7 @@ fn names(entries: &[Entry]) -> Vec<(u32, String)> {
     entries.iter().map(|entry| (entry.message.id, entry.address())).collect()
 }
 
-/// Checks that no other consenter has the address or the key of the one at `at`.
+/// Checks that no other consenter has the address or the signing key of `entries[at]`.
 fn check_unique(entries: &[Entry], at: usize) -> Result<(), EditError> {
     let Some(entry) = entries.get(at) else {
         return Ok(());

@@ -61,7 +61,7 @@ pub(super) fn replace(tree: &mut ConfigTree, which: &ConsenterSelector, edit: &C
     })
 }
 
-/// Changes the list of marshalled consenters; options and all else stay.
+/// Applies `edit` to the marshalled consenters in the etcdraft metadata, and keeps the options and all other fields.
 fn edit_consenters(
     tree: &mut ConfigTree,
     edit: impl FnOnce(&mut Vec<Vec<u8>>) -> Result<(), EditError>,

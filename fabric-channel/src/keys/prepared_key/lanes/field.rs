@@ -27,7 +27,7 @@ impl Elements {
         Self([splat(0); DIGITS])
     }
 
-    /// `2^260 mod p`.
+    /// The element 1 in Montgomery form, `2^260 mod p`, in every lane.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn one() -> Self {
@@ -53,7 +53,7 @@ impl Elements {
         ])
     }
 
-    /// The digits of each lane.
+    /// The five 52-bit digits of the element in each lane.
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn values(&self) -> [[u64; DIGITS]; LANES] {
         let mut values = [[0; DIGITS]; LANES];
@@ -65,11 +65,11 @@ impl Elements {
         values
     }
 
-    /// Montgomery's product, which is below `2^516 / 2^260 + p < 2^257`.
+    /// Montgomery multiplication in each lane. The product is below `2^516 / 2^260 + p < 2^257`.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     pub(super) fn times(&self, other: &Self) -> Self {
-        // Each column gets fewer than 32 terms of 52 bits.
+        // Schoolbook multiplication. Each column sums fewer than 32 terms of 52 bits, so it cannot overflow 64 bits.
         let mut columns = [splat(0); 2 * DIGITS];
         let accumulate = |columns: &mut [__m512i; 2 * DIGITS], at: usize, a, b| {
             columns[at] = add_low_product(columns[at], a, b);
@@ -80,7 +80,8 @@ impl Elements {
                 accumulate(&mut columns, i + j, *a, *b);
             }
         }
-        // With `q` the low 52 bits of a column, adding `q p = q (p + 1) - q` clears them. IFMA reads only those bits.
+        // Montgomery reduction. With `q` the low 52 bits of a column, adding `q p = q (p + 1) - q` clears them. IFMA
+        // reads only those bits.
         for i in 0..DIGITS {
             let q = columns[i];
             columns[i + 1] = add(columns[i + 1], right::<52>(q));
@@ -106,8 +107,8 @@ impl Elements {
         Self::reduced(digits)
     }
 
-    /// Reduces signed digits below 2^54 in magnitude. With `t` the part from 2^256 on, subtracts `(t - 1) p`. The
-    /// result lies between 2^256 and 2^257, give or take 2^231.
+    /// Partly reduces, modulo the prime `p`, a number whose signed digits are below 2^54 in magnitude. With `t` the
+    /// number divided by 2^256, it subtracts `(t - 1) p`. The result lies between 2^256 and 2^257, give or take 2^231.
     #[inline]
     #[target_feature(enable = "avx512f,avx512ifma")]
     fn reduced([a, b, c, d, e]: [__m512i; DIGITS]) -> Self {
