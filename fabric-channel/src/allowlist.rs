@@ -20,6 +20,7 @@
 
 mod certificate;
 mod encoding;
+mod findings;
 mod flaw;
 mod msp;
 mod names;
@@ -31,12 +32,14 @@ mod signers;
 use std::collections::BTreeSet;
 
 pub use self::certificate::check_known_refusals;
+use self::findings::Findings;
 pub use self::flaw::{Flaw, Unlisted};
 pub use self::options::check_options;
 pub(crate) use self::signers::check_signers;
 pub use self::signers::{check_config_creator, check_orderer};
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{Group, PolicyEntry, UnknownFields, Value, contents, last_content};
+use crate::config_tree::{Group, PolicyEntry, UnknownFields, Value};
+use crate::wire_fields::{contents, last_content};
 
 /// Checks that a channel's first configuration has only parts on the allowlist, which all releases of Fabric read
 /// alike.
@@ -66,15 +69,9 @@ pub fn peer_stoppers(config: &Bundle) -> Vec<Unlisted> {
     Findings::of(None, config, Flaw::stops_peers)
 }
 
-/// Collects the parts of one configuration that are not on the allowlist.
-struct Findings {
-    is_wanted: fn(&Flaw) -> bool,
-    found: Vec<Unlisted>,
-}
-
 impl Findings {
     fn of(current: Option<&Bundle>, next: &Bundle, is_wanted: fn(&Flaw) -> bool) -> Vec<Unlisted> {
-        let mut findings = Self { is_wanted, found: Vec::new() };
+        let mut findings = Self::new(is_wanted);
         if let Some(root) = &next.tree().root {
             findings.check_group(next, "/Channel", current.and_then(|it| it.tree().root.as_ref()), root);
         }
@@ -84,20 +81,12 @@ impl Findings {
         {
             findings.note(|| place, Err(flaw));
         }
-        findings.found
-    }
-
-    fn note(&mut self, place: impl FnOnce() -> String, verdict: Result<(), Flaw>) {
-        if let Err(flaw) = verdict
-            && (self.is_wanted)(&flaw)
-            && self.found.len() < FINDINGS_MAX
-        {
-            self.found.push(Unlisted { place: place(), flaw });
-        }
+        findings.into_list()
     }
 
     fn check_group(&mut self, config: &Bundle, path: &str, before: Option<&Group>, group: &Group) {
-        let frame = check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &group.mod_policy, &group.unknown);
+        let frame =
+            check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &group.mod_policy, &group.unknown);
         self.note(|| format!("group {path}"), frame);
         for (name, value) in &group.values {
             let before = before.and_then(|it| it.values.get(name));
@@ -115,7 +104,8 @@ impl Findings {
     /// Checks a configuration value against the allowlist, where it differs from `before`. Building `config` has
     /// already verified that `name` is allowed in its group, and that the content parses.
     fn check_value(&mut self, config: &Bundle, place: &str, name: &str, before: Option<&Value>, value: &Value) {
-        let frame = check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &value.mod_policy, &value.unknown);
+        let frame =
+            check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &value.mod_policy, &value.unknown);
         self.note(|| place.to_owned(), frame);
         let (before, content) = (before.map_or(&[][..], |it| &it.value), &value.value[..]);
         if before == content {
@@ -155,7 +145,11 @@ impl Findings {
 
 /// Checks the `mod_policy` and the unknown protobuf fields of a group, value or policy, where they differ from
 /// `before`.
-fn check_frame(before: Option<(&str, &UnknownFields)>, mod_policy: &str, unknown: &UnknownFields) -> Result<(), Flaw> {
+fn check_shared_fields(
+    before: Option<(&str, &UnknownFields)>,
+    mod_policy: &str,
+    unknown: &UnknownFields,
+) -> Result<(), Flaw> {
     if before.is_none_or(|(known, _)| known != mod_policy) {
         policy::check_reference(mod_policy.as_bytes())?;
     }
@@ -167,7 +161,7 @@ fn check_policy(before: Option<&PolicyEntry>, entry: &PolicyEntry) -> Result<(),
     if let Some(body) = entry.policy.as_ref().filter(|body| Some(*body) != known) {
         policy::check(known, body)?;
     }
-    check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &entry.mod_policy, &entry.unknown)
+    check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &entry.mod_policy, &entry.unknown)
 }
 
 /// Checks the policy names in the new entries of the message `ACLs`.
@@ -180,5 +174,3 @@ fn check_acls(before: &[u8], acls: &[u8]) -> Result<(), Flaw> {
 const MAPPING_CERTIFICATES: [(u64, &str); 3] =
     [(5, "identity"), (6, "client TLS certificate"), (7, "server TLS certificate")];
 const RAFT_CERTIFICATES: [(u64, &str); 2] = [(3, "client TLS certificate"), (4, "server TLS certificate")];
-
-const FINDINGS_MAX: usize = 16;

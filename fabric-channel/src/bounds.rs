@@ -16,7 +16,6 @@ use thiserror::Error;
 
 use self::estimate::Estimate;
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{contents, last_content as last};
 use crate::limits::{
     BLOCK_SIGNATURES_MAX, ESTIMATED_BYTES_BASE, ESTIMATED_PER_BYTE, HASHED_BYTES_BASE, HASHED_PER_BYTE,
     UPDATE_SIGNATURES_MAX,
@@ -24,6 +23,7 @@ use crate::limits::{
 use crate::msp::manager::Msps;
 use crate::update::config_change::update_in;
 use crate::update::most_signatures_count;
+use crate::wire_fields::{contents, last_content as last};
 
 /// Why an input is too costly to be read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]

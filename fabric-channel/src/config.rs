@@ -1,14 +1,13 @@
-//! The configuration of a channel, in three layers.
+//! The configuration of a channel, parsed and validated.
 //!
-//! `config_tree` holds it without loss. `bundle` validates it as every peer does. `channel_config` adds what this
-//! service needs to order the channel. The other modules each read one group or value.
+//! `bundle` validates a [`crate::config_tree`] as every peer does. `channel_config` adds what this service needs to
+//! order the channel. The other modules each read one group or value.
 
 pub(crate) mod bft_options;
 pub(crate) mod bundle;
 pub(crate) mod bundle_error;
 pub(crate) mod capabilities;
 pub(crate) mod channel_config;
-pub mod config_tree;
 pub(crate) mod consenter;
 pub(crate) mod content;
 pub mod go_duration;

@@ -26,11 +26,12 @@
 //! Each folder imports only from those above it. The crate root re-exports the public names.
 //!
 //! ```text
+//! config_tree/ the configuration as a tree of groups, values and policies, not validated
 //! keys/        public keys and the verification of signatures
 //! x509/        certificates and revocation lists
 //! msp/         certificate chains, identities, their roles
 //! policy/      signature policies and implicit meta policies
-//! config/      the configuration tree, the bundle, the orderer's view of it
+//! config/      the validated configuration (bundle), and the orderer's view of it
 //! block/       verification of blocks
 //! filters/     admission of envelopes, access of readers
 //! allowlist/   what may be ordered, because every release of Fabric reads it alike
@@ -79,6 +80,7 @@ pub mod authoring;
 mod block;
 pub mod bounds;
 mod config;
+pub mod config_tree;
 pub mod filters;
 mod genesis;
 mod keys;
@@ -88,6 +90,7 @@ mod policy;
 pub mod recovery;
 mod unknown_fields;
 pub mod update;
+mod wire_fields;
 mod x509;
 
 pub use block::join_block;
@@ -102,17 +105,18 @@ pub use config::capabilities::{ApplicationCapabilities, ChannelCapabilities, Ord
 pub use config::channel_config::{ChannelConfig, ConfigError, ConsensusState, ConsensusType};
 pub use config::consenter::{Consenter, ConsenterIdentity, ConsentersError};
 pub use config::content::ConfigContent;
+pub use config::go_duration;
 pub use config::membership::Member;
 pub use config::named_settings::{NamedSettings, SettingsMarkError};
 pub use config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
-pub use config::{config_tree, go_duration};
 pub use fabric_proto::ecdsa::Curve;
 pub use genesis::organization::{ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 pub use genesis::profile::{ConsenterProfile, GenesisCapabilities, GenesisProfile};
 pub use keys::algorithm::{KeyAlgorithm, KeyError};
 pub use keys::cross_check::{switch_tables_off, table_disagreements};
 pub use keys::hashed::hashed_bytes;
-pub use keys::public_key::{PublicKey, SignatureError};
+pub use keys::public_key::PublicKey;
+pub use keys::public_key::fabric_signature::SignatureError;
 pub use keys::table_cache::{Arithmetic, table_count};
 pub use msp::chain::{ChainError, SanitiseError};
 pub use msp::identity::{Identity, IdentityKey, serialise};

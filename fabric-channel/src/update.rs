@@ -27,6 +27,7 @@ pub mod config_transaction;
 pub mod consenter_set;
 mod element;
 mod error;
+mod evaluation;
 pub mod group_marks;
 pub(crate) mod maintenance;
 mod preimages;
@@ -39,46 +40,9 @@ mod validation;
 
 pub use element::{ElementKey, ElementKind};
 pub use error::{UpdateError, UpdateSet};
-use fabric_proto::Envelope;
+pub(crate) use evaluation::most_signatures_count;
+pub use evaluation::propose;
 pub use preimages::Preimages;
-use reading::Update;
 pub use result::ProposedConfig;
 pub use unauthorised::{SignatureReport, Unauthorised, UnauthorisedElement};
 pub use validation::{ValidationError, validate};
-
-use crate::config::bundle::Bundle;
-
-/// Evaluates an update against the present configuration.
-///
-/// The envelope's own channel name and signature are not checked here: that happens earlier, as for every envelope.
-///
-/// # Errors
-/// [`UpdateError`] names the element at fault.
-pub fn propose(current: &Bundle, envelope: &Envelope) -> Result<ProposedConfig, UpdateError> {
-    let update = Update::read(envelope)?;
-    let overlay = algorithm::authorise(current, &update)?;
-    let (root, disputed) = (overlay.rebuild(), overlay.disputed.clone());
-    drop(overlay);
-    Ok(ProposedConfig::new(current, root, update, envelope, disputed))
-}
-
-/// Evaluates an update like [`propose`], but for an update without effect returns only the first element that it adds.
-/// Any writer can send such an update, so it must not cost a copy of the configuration.
-fn propose_effective(current: &Bundle, envelope: &Envelope) -> Result<Result<ProposedConfig, ElementKey>, UpdateError> {
-    let update = Update::read(envelope)?;
-    let overlay = algorithm::authorise(current, &update)?;
-    let root = overlay.futile_change().map_or_else(|| Ok(overlay.rebuild()), Err);
-    let disputed = overlay.disputed.clone();
-    drop(overlay);
-    Ok(root.map(|root| ProposedConfig::new(current, root, update, envelope, disputed)))
-}
-
-/// Whether all but a few signatures of an update are by distinct valid identities. Stops as soon as too many are not. A
-/// few are normal: `peer channel update` adds its own signature although it may have signed already.
-pub(crate) fn most_signatures_count(current: &Bundle, envelope: &Envelope) -> bool {
-    const FLAWED_MAX: usize = 16;
-    let most_count = |all: reading::Signatures<'_>| {
-        all.verdicts(current.msps()).filter(|verdict| verdict.flaw.is_some()).nth(FLAWED_MAX).is_none()
-    };
-    Update::read(envelope).is_ok_and(|update| update.signatures().is_ok_and(most_count))
-}

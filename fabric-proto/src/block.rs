@@ -8,9 +8,9 @@ use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
 use crate::canonical::{self, CanonicalError, check_canonical};
-use crate::common::{self, BlockMetadataIndex};
 use crate::der;
 use crate::envelope::Envelope;
+use crate::messages::common::{self, BlockMetadataIndex};
 
 /// The last block of a chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,8 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 
-use crate::{common, go};
+use crate::go;
+use crate::messages::common;
 
 /// Checks that `envelope` is the canonical form of an envelope.
 pub fn check_canonical(envelope: &Bytes) -> Result<(), CanonicalError> {

@@ -14,9 +14,10 @@ use prost::DecodeError;
 use sha2::{Digest, Sha256};
 
 pub use self::plain::EnvelopeOutline;
+use self::plain::Plain;
 use crate::canonical::{self, CanonicalError};
-use crate::common::{self, ChannelHeader, HeaderType, SignatureHeader};
 use crate::go;
+use crate::messages::common::{self, ChannelHeader, HeaderType, SignatureHeader};
 
 /// A decoded envelope and its original bytes. Clones share the buffer.
 #[derive(Debug, Clone)]
@@ -34,7 +35,34 @@ impl Envelope {
     ///
     /// Never fails because of the signature or the signature header.
     pub fn decode(bytes: Bytes) -> Result<Self, EnvelopeError> {
-        plain::decode(&bytes).map_or_else(|| Self::decode_any(bytes), Ok)
+        Self::decode_plain(&bytes).map_or_else(|| Self::decode_any(bytes), Ok)
+    }
+
+    /// Decodes an envelope whose fields are all known, in order and not repeated. This is the fast path. After `None`
+    /// the envelope may still be valid.
+    fn decode_plain(bytes: &Bytes) -> Option<Self> {
+        let Plain { payload, signature, data, header, signer } = Plain::read(bytes)?;
+        let signer = signer.ok_or(EnvelopeError::SignatureHeaderNotSet);
+        Some(Self {
+            channel_header: ChannelHeader {
+                r#type: header.r#type,
+                version: header.version,
+                timestamp: header.timestamp,
+                channel_id: header.channel_id.to_owned(),
+                tx_id: header.tx_id.to_owned(),
+                epoch: header.epoch,
+                extension: bytes.slice_ref(header.extension),
+                tls_cert_hash: bytes.slice_ref(header.tls_cert_hash),
+            },
+            signature_header: signer.map(|(creator, nonce)| SignatureHeader {
+                creator: bytes.slice_ref(creator),
+                nonce: bytes.slice_ref(nonce),
+            }),
+            payload: bytes.slice_ref(payload),
+            signature: bytes.slice_ref(signature),
+            data: bytes.slice_ref(data),
+            bytes: bytes.clone(),
+        })
     }
 
     /// Decodes an envelope in any valid protobuf encoding. This is the slow path.

@@ -76,13 +76,13 @@ impl Shape {
         let (mut fitting, mut read) = (None, 0);
         for field in wire::fields(bytes) {
             let field = field?;
-            let kept = self.keep(&field, depth)?;
-            if !matches!(kept, Kept::AsItIs) {
+            let action = self.action_for(&field, depth)?;
+            if !matches!(action, FieldAction::Keep) {
                 fitting.get_or_insert_with(|| bytes[..read].to_vec());
             }
-            match (&mut fitting, kept) {
-                (Some(fitting), Kept::AsItIs) => fitting.extend_from_slice(field.raw()),
-                (Some(fitting), Kept::Changed(content)) => wire::push_content(fitting, field.number, &content),
+            match (&mut fitting, action) {
+                (Some(fitting), FieldAction::Keep) => fitting.extend_from_slice(field.raw()),
+                (Some(fitting), FieldAction::Rewrite(content)) => wire::push_content(fitting, field.number, &content),
                 _ => {}
             }
             read += field.raw().len();
@@ -90,9 +90,9 @@ impl Shape {
         Ok(fitting.map_or(Cow::Borrowed(bytes), Cow::Owned))
     }
 
-    fn keep(&self, field: &Field<'_>, depth: usize) -> Result<Kept, Malformed> {
+    fn action_for(&self, field: &Field<'_>, depth: usize) -> Result<FieldAction, Malformed> {
         let Some((_, form)) = self.fields.iter().find(|(number, _)| *number == field.number) else {
-            return Ok(Kept::AsItIs);
+            return Ok(FieldAction::Keep);
         };
         let fits = match form {
             Form::Number(wire_type) => field.is_of(*wire_type),
@@ -101,13 +101,13 @@ impl Shape {
             Form::Message(inner) => match field.content() {
                 // Recurse only as deep as the generated decoder does. It refuses a message that nests deeper anyway.
                 Some(content) if depth < NESTED_MAX => match SHAPES[*inner].fit(content, depth + 1)? {
-                    Cow::Owned(changed) => return Ok(Kept::Changed(changed)),
+                    Cow::Owned(changed) => return Ok(FieldAction::Rewrite(changed)),
                     Cow::Borrowed(_) => true,
                 },
                 content => content.is_some(),
             },
         };
-        Ok(if fits { Kept::AsItIs } else { Kept::Not })
+        Ok(if fits { FieldAction::Keep } else { FieldAction::Drop })
     }
 }
 
@@ -120,10 +120,10 @@ const fn is_equal(a: &[u8], b: &[u8]) -> bool {
 }
 
 /// Whether [`Shape::fit`] keeps a field, rewrites it to drop nested fields of the wrong wire type, or drops it.
-enum Kept {
-    AsItIs,
-    Changed(Vec<u8>),
-    Not,
+enum FieldAction {
+    Keep,
+    Rewrite(Vec<u8>),
+    Drop,
 }
 
 /// The recursion limit of the generated decoder.

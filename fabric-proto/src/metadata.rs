@@ -9,7 +9,8 @@ use bytes::Bytes;
 use prost::{DecodeError, Message};
 
 use crate::block::{SLOT_COUNT, Slot};
-use crate::{common, go};
+use crate::go;
+use crate::messages::common;
 
 /// The bytes that name the signer of a block signature and that the signature covers.
 #[derive(Debug, Clone, PartialEq, Eq)]

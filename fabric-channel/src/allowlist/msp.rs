@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use super::encoding::Field::{Content, List, Number};
 use super::encoding::{check_fields, read_pem};
+use super::findings::Findings;
 use super::flaw::Flaw;
-use super::{Findings, certificate, names};
-use crate::config::config_tree::{contents, last_content};
+use super::{certificate, names};
 use crate::msp::manager::Msps;
 use crate::msp::provider::Msp;
+use crate::wire_fields::{contents, last_content};
 use crate::x509::alternative_names::DNS;
 use crate::x509::certificate::Certificate;
 

@@ -9,9 +9,9 @@ use fabric_proto::smartbft::Options;
 use super::flaw::Unlisted;
 use crate::config::bft_options::{OptionsFlaw, check_like_fabric};
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{last_content, last_int32};
 use crate::config::go_duration;
 use crate::config::orderer_group::OrdererGroup;
+use crate::wire_fields::{last_content, last_int32};
 
 /// Checks that Fabric's orderers could start with the channel's consensus options. On type BFT, Fabric takes two of the
 /// options from the batch size, so that is checked too.

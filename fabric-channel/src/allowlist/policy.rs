@@ -12,10 +12,11 @@ use super::certificate;
 use super::encoding::Field::{Content, List, Number};
 use super::encoding::check_fields;
 use super::flaw::Flaw;
-use crate::config::config_tree::{PolicyBody, contents, last_content, last_int32};
 use crate::config::names::illegal_part;
+use crate::config_tree::PolicyBody;
 use crate::policy::principal::is_oversized;
 use crate::policy::tree::is_plain_reference;
+use crate::wire_fields::{contents, last_content, last_int32};
 
 /// Checks a policy against the allowlist. The policy must have compiled, which bounds the nesting of its rules.
 /// Principals that also occur in `before`, the policy that it replaces, are not checked.

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Findings;
+use super::findings::Findings;
 use super::flaw::Flaw;
 use crate::config::bundle::Bundle;
 use crate::keys::algorithm::KeyAlgorithm;
@@ -16,7 +16,7 @@ pub(super) fn check(current: Option<&Bundle>, next: &Bundle, findings: &mut Find
     let known: BTreeSet<&str> = current.into_iter().flat_map(unknown_capabilities).collect();
     for name in unknown_capabilities(next).filter(|name| !known.contains(name)) {
         let name: String = name.chars().take(NAME_CHARACTERS_SHOWN).collect();
-        let flaw = Flaw::Capability { voucher: voucher(&name.escape_debug().to_string()), name };
+        let flaw = Flaw::Capability { voucher: declaring_policy(&name.escape_debug().to_string()), name };
         findings.note(|| "value /Channel/Application/Capabilities".to_owned(), Err(flaw));
     }
     // Refuse what only Fabric 3 reads if the channel may have peers of Fabric 2. A new channel is exempt: such a peer
@@ -50,14 +50,14 @@ fn part_of_fabric_3(config: &Bundle) -> Option<(String, &'static str)> {
 /// capabilities, and are the likeliest mistakes.
 fn unknown_capabilities(config: &Bundle) -> impl Iterator<Item = &str> {
     let group = config.tree().group("Application");
-    let is_vouched_for = move |name: &str| group.is_some_and(|group| group.policies.contains_key(&voucher(name)));
+    let is_declared = move |name: &str| group.is_some_and(|group| group.policies.contains_key(&declaring_policy(name)));
     let names = config.application().into_iter().flat_map(|application| application.capabilities.names());
-    names.filter(move |name| !APPLICATION_CAPABILITIES.contains(name) && !is_vouched_for(name))
+    names.filter(move |name| !APPLICATION_CAPABILITIES.contains(name) && !is_declared(name))
 }
 
 /// The name of the policy that administrators add to declare that their peers know a capability. Fabric ignores a
 /// policy that nothing refers to, and allows no underscore in its name.
-fn voucher(capability: &str) -> String {
+fn declaring_policy(capability: &str) -> String {
     format!("PeersKnow-{}", capability.replace('_', "-"))
 }
 

@@ -15,10 +15,10 @@ use super::msp::Constraints;
 use super::{certificate, releases};
 use crate::config::bundle::Bundle;
 use crate::config::channel_config::ChannelConfig;
-use crate::config::config_tree::last_content;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::msp::identity::Identity;
 use crate::msp::provider::Msp;
+use crate::wire_fields::last_content;
 use crate::x509::certificate::Certificate;
 
 /// Checks that all releases of Fabric reach the same verdict on each serialised identity that has signed an update of

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use thiserror::Error;
 
 use super::leaf::Leaf;
-use crate::config::config_tree::{ConfigTree, Group};
+use crate::config_tree::{ConfigTree, Group};
 
 /// Read set and write set of an update.
 #[derive(Debug, Clone, PartialEq, Eq)]

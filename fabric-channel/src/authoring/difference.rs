@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::leaf::Leaf;
-use crate::config::config_tree::{ConfigTree, Group, PolicyEntry, Value};
+use crate::config_tree::{ConfigTree, Group, PolicyEntry, Value};
 
 /// An element that is not the same in two configurations.
 #[derive(Debug, Clone, PartialEq, Eq)]

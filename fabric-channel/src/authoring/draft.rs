@@ -8,7 +8,7 @@ use prost::Message as _;
 use super::compute::{NoDifference, UpdateSets, compute_update};
 use super::signed_update::SignedUpdate;
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::ConfigTree;
+use crate::config_tree::ConfigTree;
 
 /// An unsigned configuration update, with the channel that it is for.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,6 +1,6 @@
 //! What the leaves of a configuration tree have in common when configurations are compared.
 
-use crate::config::config_tree::{PolicyEntry, Value};
+use crate::config_tree::{PolicyEntry, Value};
 
 /// A value or a policy.
 pub(super) trait Leaf: Clone + Default + PartialEq {

@@ -13,7 +13,7 @@ use thiserror::Error;
 
 use crate::config::bundle::Bundle;
 use crate::config::channel_config::ChannelConfig;
-use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
+use crate::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
 use crate::policy::builder::n_out_of;
 use crate::policy::tree::PolicyTree;
 use crate::update::config_change::{ChangeError, ConfigChange, OrderableError};

@@ -9,8 +9,9 @@ use prost::Message as _;
 use prost_types::Timestamp;
 use thiserror::Error;
 
-use crate::config::config_tree::{Decoder, Group, contents, read_text};
+use crate::config_tree::{Decoder, Group, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
+use crate::wire_fields::contents;
 
 /// An update with the signatures of administrators.
 #[derive(Debug, Clone, PartialEq)]

@@ -12,7 +12,7 @@ use fabric_proto::common::{self, Block};
 use prost::Message as _;
 
 use super::{NoDifference, Outcome, SignedUpdate, UpdateDraft, compute_update, differences};
-use crate::config::config_tree::ConfigTree;
+use crate::config_tree::ConfigTree;
 use crate::{ChannelConfig, ConfigContent, ExpiryCheck, update};
 
 #[test]

@@ -135,7 +135,7 @@ impl Sets {
     }
 
     /// The family that holds only the empty set.
-    fn nobody(signers: usize) -> Self {
+    fn only_empty(signers: usize) -> Self {
         let mut sets = Self::none(signers);
         sets.add(0);
         sets
@@ -197,7 +197,9 @@ impl Search<'_> {
             Rule::NOutOf { n, rules } => {
                 let part = |search: &mut Self, at: usize| search.sets_of_rule(policy, &rules[at]);
                 // In a signature policy one signer satisfies only one leaf, so only disjoint sets of signers combine.
-                self.some_of(usize::try_from(*n).unwrap_or(0), rules.len(), &part, |one, other| one & other == 0)
+                self.sets_of_threshold(usize::try_from(*n).unwrap_or(0), rules.len(), &part, |one, other| {
+                    one & other == 0
+                })
             }
         }
     }
@@ -208,18 +210,18 @@ impl Search<'_> {
         let children: Vec<_> = policy.sub_policies().collect();
         let part = |search: &mut Self, at: usize| search.sets_of(children[at]);
         // One signer may satisfy the sub-policies of several child groups, so any sets of signers combine.
-        self.some_of(policy.threshold(), children.len(), &part, |_, _| true)
+        self.sets_of_threshold(policy.threshold(), children.len(), &part, |_, _| true)
     }
 
     /// The sets of signers that satisfy a threshold of `count` out of `parts` sub-rules: all unions of one set from
     /// each of `count` different sub-rules. The sets of a sub-rule take up to 8 KiB, so `sets_of_part` computes them
     /// for one at a time.
-    fn some_of(
+    fn sets_of_threshold(
         &mut self,
         count: usize,
         parts: usize,
         sets_of_part: SetsOfPart<'_, Self>,
-        go_together: impl Fn(u32, u32) -> bool,
+        may_combine: impl Fn(u32, u32) -> bool,
     ) -> Result<Sets, PolicyFitError> {
         let signers = self.signers.len();
         if count > parts {
@@ -230,13 +232,13 @@ impl Search<'_> {
         }
         self.take_steps((count as u64 * (parts as u64 + 1) + 1).saturating_mul(1 << signers))?;
         let mut by_count = vec![Sets::none(signers); count + 1];
-        by_count[0] = Sets::nobody(signers);
+        by_count[0] = Sets::only_empty(signers);
         for at in 0..parts {
             let part: Vec<u32> = sets_of_part(self, at)?.iter().collect();
             for have in (0..count).rev() {
                 for one in by_count[have].clone().iter() {
                     self.take_steps(part.len() as u64)?;
-                    for other in part.iter().filter(|other| go_together(one, **other)) {
+                    for other in part.iter().filter(|other| may_combine(one, **other)) {
                         by_count[have + 1].add(one | other);
                     }
                 }

@@ -4,7 +4,7 @@ use fabric_proto::block::SLOT_COUNT;
 use thiserror::Error;
 
 use crate::block::well_formed::DataError;
-use crate::keys::public_key::SignatureError;
+use crate::keys::public_key::fabric_signature::SignatureError;
 use crate::limits::BLOCK_SIGNATURES_MAX;
 use crate::msp::identity_error::IdentityError;
 
@@ -31,7 +31,7 @@ pub enum Reject {
 impl Reject {
     /// True if peers refuse a block that contains such a signature, however many good ones it has beside it.
     #[must_use]
-    pub fn spoils_block(&self) -> bool {
+    pub fn invalidates_block(&self) -> bool {
         matches!(self, Self::MalformedSignatureHeader | Self::MalformedIdentifierHeader)
     }
 }
@@ -72,7 +72,7 @@ pub enum BlockReject {
     /// The block has more than [`BLOCK_SIGNATURES_MAX`] signatures.
     #[error("block {number}: {count} signatures are more than {BLOCK_SIGNATURES_MAX}")]
     TooManySignatures { number: u64, count: usize },
-    /// One signature invalidates the whole block; see [`Reject::spoils_block`].
+    /// One signature invalidates the whole block; see [`Reject::invalidates_block`].
     #[error("block {number}: signature {index}: {why}")]
     Signature {
         number: u64,

@@ -71,7 +71,7 @@ impl BlockVerifier {
     /// the slot SIGNATURES.
     ///
     /// # Errors
-    /// [`Reject`]; such a signature must not be stored, see [`Reject::spoils_block`].
+    /// [`Reject`]; such a signature must not be stored, see [`Reject::invalidates_block`].
     pub fn verify_signature(
         &self,
         header_der: &[u8],

@@ -7,8 +7,9 @@
 
 use fabric_proto::msp::msp_principal::Classification;
 
-use crate::config::config_tree::{ConfigTree, Group, contents, last_content as last, last_int32};
+use crate::config_tree::{ConfigTree, Group};
 use crate::limits::{CONSENTERS_MAX, GROUP_DEPTH_MAX, POLICY_DEPTH_MAX};
+use crate::wire_fields::{contents, last_content as last, last_int32};
 
 /// The estimated memory and hashing that configuration groups cost. No term overflows: each is at most the product of
 /// two lengths in a message.

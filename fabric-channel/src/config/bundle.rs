@@ -17,11 +17,11 @@ use fabric_proto::protos::{Acls, AnchorPeers};
 
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ApplicationCapabilities, ChannelCapabilities};
-use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::group_values::GroupValues;
 use crate::config::group_values::read_msp;
 use crate::config::names::is_legal_name;
 use crate::config::orderer_group::OrdererGroup;
+use crate::config_tree::{ConfigTree, Group};
 use crate::limits::GROUP_DEPTH_MAX;
 use crate::msp::manager::{Msps, MspsBuilder};
 use crate::msp::setup::Origin;

@@ -20,14 +20,15 @@ use crate::config::bft_options::{BftOptions, BftOptionsError};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::OrdererCapabilities;
-use crate::config::config_tree::{PolicyBody, contents};
 use crate::config::consenter::{self, Consenter, ConsentersError};
 use crate::config::content::ConfigContent;
 use crate::config::named_settings::{NamedSettings, SettingsMarkError};
 use crate::config::orderer_group::{BatchSize, OrdererGroup, OrdererOrganization};
+use crate::config_tree::PolicyBody;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::block_validation::{BlockPolicy, policy_of_mapping};
+use crate::wire_fields::contents;
 
 /// The configuration of a channel that this service can order. A clone copies the consenter list, so clone it once per
 /// configuration and not per envelope.

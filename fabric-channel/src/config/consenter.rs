@@ -12,11 +12,11 @@ use fabric_proto::common::{Consenter as MappingEntry, Orderers};
 use fabric_proto::etcdraft::{ConfigMetadata, Consenter as RaftEntry};
 use thiserror::Error;
 
-use crate::config::config_tree::contents;
 use crate::config::orderer_group::OrdererOrganization;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::Msps;
 use crate::msp::setup::Origin;
+use crate::wire_fields::contents;
 use crate::x509::certificate::Certificate;
 use crate::x509::error::CertificateError;
 

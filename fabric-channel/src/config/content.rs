@@ -5,7 +5,7 @@ use fabric_proto::common::Envelope;
 use fabric_proto::{canonical, wire};
 use prost::Message as _;
 
-use crate::config::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
+use crate::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
 
 /// The message `ConfigEnvelope`, its configuration kept without loss.
 #[derive(Debug, Clone, Default, PartialEq)]

@@ -11,8 +11,9 @@ use fabric_proto::{go, wire};
 use prost::{Message, Name};
 
 use crate::config::bundle_error::BundleError;
-use crate::config::config_tree::{Group, contents};
+use crate::config_tree::Group;
 use crate::msp::manager::MspsBuilder;
+use crate::wire_fields::contents;
 
 /// The values of a group, with the group's path for errors.
 pub(crate) struct GroupValues<'a> {
@@ -25,8 +26,8 @@ impl<'a> GroupValues<'a> {
     /// absolute, such as `/Channel/Orderer`.
     pub(crate) fn read(path: impl Into<String>, group: &'a Group, allowed: &[&str]) -> Result<Self, BundleError> {
         let path = path.into();
-        let stranger = group.values.keys().find(|key| !allowed.contains(&key.as_str()));
-        if let Some(key) = stranger {
+        let unexpected = group.values.keys().find(|key| !allowed.contains(&key.as_str()));
+        if let Some(key) = unexpected {
             return Err(BundleError::UnexpectedKey { path, key: key.clone() });
         }
         Ok(Self { path, group })

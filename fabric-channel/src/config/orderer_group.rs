@@ -13,9 +13,9 @@ use fabric_proto::orderer::{
 
 use crate::config::bundle_error::BundleError;
 use crate::config::capabilities::{ChannelCapabilities, OrdererCapabilities};
-use crate::config::config_tree::Group;
 use crate::config::go_duration;
 use crate::config::group_values::{GroupValues, read_msp};
+use crate::config_tree::Group;
 use crate::limits::CONSENTERS_MAX;
 use crate::msp::manager::MspsBuilder;
 

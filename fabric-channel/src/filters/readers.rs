@@ -2,9 +2,9 @@
 
 use thiserror::Error;
 
-use super::{Unsatisfied, Unverified, is_in_maintenance};
+use super::envelopes::{Unsatisfied, Unverified, is_in_maintenance};
 use crate::config::channel_config::ChannelConfig;
-use crate::keys::public_key::Verification;
+use crate::keys::public_key::fabric_signature::Verification;
 use crate::msp::manager::SignedData;
 
 /// Why a reader is refused. Fabric's orderer answers FORBIDDEN in every case.

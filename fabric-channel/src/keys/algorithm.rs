@@ -74,7 +74,7 @@ pub(crate) fn signature_algorithm_of(identifier: &[u8]) -> Option<SignatureAlgor
 }
 
 /// Parses the content of the algorithm identifier of a revocation list's signature. None if it is malformed.
-pub(crate) fn signature_algorithm_in_list(identifier: &[u8]) -> Option<SignatureAlgorithm> {
+pub(crate) fn signature_algorithm_in_crl(identifier: &[u8]) -> Option<SignatureAlgorithm> {
     older_identifier(Elements::new(identifier)).map(|(oid, parameters)| signature_algorithm(oid, parameters))
 }
 

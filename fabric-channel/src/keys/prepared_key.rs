@@ -11,6 +11,7 @@
 
 #[cfg(test)]
 mod arithmetic_tests;
+mod curve;
 #[cfg(target_arch = "x86_64")]
 mod lanes;
 mod multiples;
@@ -23,6 +24,7 @@ use aws_lc_rs::digest::Digest;
 use crrl::field::{GFp256 as FieldElement, ModInt256};
 use fabric_proto::ecdsa::EcdsaSignature;
 
+use self::curve::{GENERATOR, LIMBS, ORDER, PRIME, limbs};
 use self::multiples::{BaseMultiples, KeyMultiples, Multiples, NarrowMultiples};
 use self::point::{Abscissa, Point, Sum};
 
@@ -167,15 +169,6 @@ fn summands<const BITS: usize>(key: &Multiples<Point, BITS>, [of_base, of_key]: 
     points
 }
 
-/// Little-endian octets to little-endian limbs.
-fn limbs(octets: &[u8; 32]) -> [u64; LIMBS] {
-    let mut limbs = [0; LIMBS];
-    for (limb, eight) in limbs.iter_mut().zip(octets.as_chunks().0) {
-        *limb = u64::from_le_bytes(*eight);
-    }
-    limbs
-}
-
 /// `r` plus the order of the curve, if that is below the prime.
 fn plus_order(r: [u64; LIMBS]) -> Option<[u64; LIMBS]> {
     let (mut sum, mut carry) = ([0; LIMBS], 0);
@@ -189,18 +182,6 @@ fn plus_order(r: [u64; LIMBS]) -> Option<[u64; LIMBS]> {
 
 /// The precomputed multiples of the curve's base point `G`.
 static BASE_POINT: LazyLock<BaseMultiples<Point>> = LazyLock::new(|| BaseMultiples::new(GENERATOR));
-
-/// The number of 64-bit limbs in a 256-bit integer.
-const LIMBS: usize = 4;
-
-// The parameters of P-256 (secp256r1) from SEC 2, section 2.4.2. Least significant limb first.
-const PRIME: [u64; LIMBS] = [0xffff_ffff_ffff_ffff, 0x0000_0000_ffff_ffff, 0, 0xffff_ffff_0000_0001];
-const ORDER: [u64; LIMBS] =
-    [0xf3b9_cac2_fc63_2551, 0xbce6_faad_a717_9e84, 0xffff_ffff_ffff_ffff, 0xffff_ffff_0000_0000];
-const GENERATOR: Point = Point {
-    x: FieldElement::w64le(0xf4a1_3945_d898_c296, 0x7703_7d81_2deb_33a0, 0xf8bc_e6e5_63a4_40f2, 0x6b17_d1f2_e12c_4247),
-    y: FieldElement::w64le(0xcbb6_4068_37bf_51f5, 0x2bce_3357_6b31_5ece, 0x8ee7_eb4a_7c0f_9e16, 0x4fe3_42e2_fe1a_7f9b),
-};
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]

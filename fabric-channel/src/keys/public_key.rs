@@ -3,7 +3,7 @@
 //! A key verifies two kinds of signatures by different rules, each in a submodule.
 
 mod certificate_signature;
-mod fabric_signature;
+pub(crate) mod fabric_signature;
 
 use std::fmt;
 use std::sync::Arc;
@@ -18,9 +18,6 @@ use crate::keys::algorithm::{Hash, KeyAlgorithm, KeyError, SignatureAlgorithm, k
 use crate::keys::p224_key::P224Key;
 use crate::keys::rsa_key::RsaKey;
 use crate::keys::table_cache::FrequentKey;
-
-pub use fabric_signature::SignatureError;
-pub(crate) use fabric_signature::{SigningHash, Verification};
 
 /// A public key and the bytes it was read from. Cloning is cheap.
 #[derive(Clone)]

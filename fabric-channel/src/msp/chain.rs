@@ -93,7 +93,7 @@ impl CaTree {
         if search.has_unverifiable {
             return Err(ChainError::Unverifiable);
         }
-        keep_sound(&mut chains, check_server_usage)?;
+        retain_valid(&mut chains, check_server_usage)?;
         if chains.len() > 1 {
             return Err(ChainError::Several(chains.len()));
         }
@@ -114,7 +114,7 @@ impl CaTree {
     /// Validity is that at `now_unix_s`; without it dates are not checked.
     pub(crate) fn check_tls(&self, certificate: &Certificate, now_unix_s: Option<i64>) -> Result<(), ChainError> {
         let mut chains = Search::new(self, now_unix_s).run(certificate)?;
-        keep_sound(&mut chains, check_tls_usage)
+        retain_valid(&mut chains, check_tls_usage)
     }
 
     /// Checks that some chain leads from the certificate of a TLS client to a root, at this time.
@@ -122,7 +122,7 @@ impl CaTree {
         let mut search = Search::new(self, Some(now_unix_s));
         search.intermediates_left = CLIENT_INTERMEDIATE_CHECKS_MAX;
         let mut chains = search.run(certificate)?;
-        keep_sound(&mut chains, check_client_usage)
+        retain_valid(&mut chains, check_client_usage)
     }
 
     /// Rewrites the issuer's ECDSA signature on the certificate to its low-S form, in which Fabric compares identities.
@@ -211,7 +211,7 @@ impl<'a> Search<'a> {
     fn extend(&mut self, chain: &Chain) {
         let Some(child) = chain.last() else { return };
         for root in likely_issuers(&self.tree.roots, child) {
-            if self.has_issued(chain, child, root) && self.is_sound(chain, root, false) {
+            if self.has_issued(chain, child, root) && self.may_extend(chain, root, false) {
                 self.chains.push(appended(chain, root));
             }
         }
@@ -221,7 +221,7 @@ impl<'a> Search<'a> {
                 return;
             }
             self.intermediates_left -= 1;
-            if self.has_issued(chain, child, intermediate) && self.is_sound(chain, intermediate, true) {
+            if self.has_issued(chain, child, intermediate) && self.may_extend(chain, intermediate, true) {
                 self.extend(&appended(chain, intermediate));
             }
         }
@@ -247,7 +247,7 @@ impl<'a> Search<'a> {
     }
 
     /// Whether `authority` may extend `chain`. If not, records the reason in `last_refusal`.
-    fn is_sound(&mut self, chain: &[Certificate], authority: &Certificate, is_intermediate: bool) -> bool {
+    fn may_extend(&mut self, chain: &[Certificate], authority: &Certificate, is_intermediate: bool) -> bool {
         let refusal = match self.check_alone(authority) {
             Err(error) => error,
             Ok(()) if is_intermediate && !authority.is_ca() => ChainError::NotAnAuthority,
@@ -292,7 +292,7 @@ fn allows_path_length(authority: &Certificate, intermediates: usize) -> bool {
 }
 
 /// Keeps the chains that pass the checks on names, policies and key usage. Returns the last refusal if none does.
-fn keep_sound(
+fn retain_valid(
     chains: &mut Vec<Chain>,
     check_usage: fn(&[Certificate]) -> Result<(), ChainError>,
 ) -> Result<(), ChainError> {

@@ -7,10 +7,10 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::config::config_tree::contents;
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::public_key::PublicKey;
 use crate::msp::version::MspVersion;
+use crate::wire_fields::contents;
 use crate::x509::pem;
 
 /// The name of the MSP that a definition sets up. None if Fabric cannot set it up.

@@ -12,7 +12,7 @@ use fabric_proto::msp::SerializedIdentity;
 use prost::Message as _;
 
 use crate::keys::algorithm::KeyAlgorithm;
-use crate::keys::public_key::{SignatureError, SigningHash, Verification};
+use crate::keys::public_key::fabric_signature::{SignatureError, SigningHash, Verification};
 use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::node_ous::OuIdentifier;
 use crate::x509::certificate::Certificate;

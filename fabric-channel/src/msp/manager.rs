@@ -15,7 +15,6 @@ use fabric_proto::{go, wire};
 use prost::Message as _;
 use thiserror::Error;
 
-use crate::config::config_tree::last_content;
 use crate::keys::hashed;
 use crate::limits::KNOWN_IDENTITY_BYTES_MAX;
 use crate::msp::idemix;
@@ -26,6 +25,7 @@ use crate::msp::provider::Msp;
 use crate::msp::setup::{MspError, Origin};
 use crate::msp::version::MspVersion;
 use crate::unknown_fields::by_number;
+use crate::wire_fields::last_content;
 
 /// All MSPs of a channel.
 #[derive(Debug, Clone)]

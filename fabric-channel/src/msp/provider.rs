@@ -15,7 +15,7 @@ use bytes::Bytes;
 
 use crate::keys::algorithm::KeyAlgorithm;
 use crate::keys::hashed;
-use crate::keys::public_key::SigningHash;
+use crate::keys::public_key::fabric_signature::SigningHash;
 use crate::msp::chain::{CaTree, Chain, ChainError, certifiers_identifier};
 use crate::msp::identity::{Identity, Roles};
 use crate::msp::identity_error::{IdentityError, InvalidIdentity};

@@ -17,7 +17,7 @@ use fabric_proto::msp::{FabricCryptoConfig, FabricMspConfig, FabricOuIdentifier,
 use fabric_proto::wire::{self, Field};
 use thiserror::Error;
 
-use crate::keys::public_key::SigningHash;
+use crate::keys::public_key::fabric_signature::SigningHash;
 use crate::msp::chain::{CaTree, Chain, SanitiseError, certifiers_identifier};
 use crate::msp::identity_error::InvalidIdentity;
 use crate::msp::node_ous::{NodeOus, OuIdentifier};

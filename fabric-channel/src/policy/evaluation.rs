@@ -1,8 +1,8 @@
 //! Evaluation of compiled policies over a set of signers.
 //!
 //! Evaluation works on identities whose signatures have been verified, each at most once, in the order of their
-//! signatures. That makes one evaluation serve both a block with all its signatures ([`Msps::distinct_signers`]) and a
-//! collector that verifies signatures as they arrive ([`crate::BlockPolicy`]).
+//! signatures. That makes one evaluation serve both a block with all its signatures
+//! ([`crate::Msps::distinct_signers`]) and code that verifies signatures as they arrive ([`crate::BlockPolicy`]).
 //!
 //! Signature policies are greedy and never backtrack, exactly as in Fabric: a cleverer evaluation would accept
 //! configurations that peers refuse. See fabric-channel/CONTRACT.md#policies.
@@ -13,15 +13,12 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::Arc;
 
-use fabric_proto::common::SignaturePolicyEnvelope;
 use fabric_proto::common::implicit_meta_policy::Rule as MetaRule;
 use fabric_proto::go;
-use prost::Message as _;
 use thiserror::Error;
 
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::identity::Identity;
-use crate::msp::manager::Msps;
 use crate::policy::principal::Principal;
 
 /// A compiled policy of either kind.
@@ -133,17 +130,6 @@ pub(crate) enum Rule {
 }
 
 impl SignaturePolicy {
-    /// Compiles a marshalled `SignaturePolicyEnvelope`.
-    pub fn from_bytes(bytes: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
-        encoded::check_form(bytes)?;
-        Self::read(bytes, msps)
-    }
-
-    /// Compiles a policy against the MSPs of a channel.
-    pub fn compile(envelope: &SignaturePolicyEnvelope, msps: &Msps) -> Result<Self, PolicyError> {
-        Self::read(&envelope.encode_to_vec(), msps)
-    }
-
     /// An upper bound on how many distinct identities can satisfy the principal with this index, under the channel's
     /// MSPs.
     pub(crate) fn holders_max(&self, principal: usize) -> usize {

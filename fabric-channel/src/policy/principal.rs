@@ -16,11 +16,11 @@ use fabric_proto::msp::msp_role::MspRoleType;
 use fabric_proto::msp::{CombinedPrincipal, MspIdentityAnonymity, MspPrincipal, MspRole, OrganizationUnit};
 use prost::{Message, Name};
 
-use crate::config::config_tree::{contents, last_content, last_int32};
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::identity::{Identity, IdentityKey};
 use crate::msp::manager::Msps;
 use crate::msp::version::MspVersion;
+use crate::wire_fields::{contents, last_content, last_int32};
 
 /// A compiled principal.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use fabric_proto::common::ConfigGroup;
 use thiserror::Error;
 
-use crate::config::config_tree::{Group, PolicyBody};
+use crate::config_tree::{Group, PolicyBody};
 use crate::limits::GROUP_DEPTH_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::evaluation::{Children, ImplicitMetaPolicy, Policy, PolicyError, SignaturePolicy};

@@ -9,8 +9,8 @@ use super::element::{Element, ElementKey, ElementKind, Elements, IllegalName, Pl
 use super::error::{UpdateError, UpdateSet};
 use super::reading::Update;
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::illegal_part;
+use crate::config_tree::{Group, PolicyEntry, Value};
 
 /// A view of the present configuration with the changed elements of an authorised update laid over it.
 pub(super) struct Overlay<'a> {
@@ -123,7 +123,7 @@ impl<'a> Overlay<'a> {
 
     /// The first changed element if the update has no effect on the tree, else `None`. An update has no effect if it
     /// only adds elements that no existing group lists.
-    pub(super) fn futile_change(&self) -> Option<ElementKey> {
+    pub(super) fn change_without_effect(&self) -> Option<ElementKey> {
         let has_effect = self.delta.keys().any(|place| place.find(self.present).is_some())
             || !self.default_mod_policy.is_empty() && self.present.is_some_and(lacks_a_mod_policy);
         self.delta.keys().next().filter(|_| !has_effect).map(Place::key)

@@ -11,8 +11,8 @@ use fabric_proto::smartbft::Options;
 use fabric_proto::smartbft::options::Rotation;
 use thiserror::Error;
 
-use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::consenter::has_too_many_tiny_entries;
+use crate::config_tree::{ConfigTree, Group};
 use crate::policy::block_validation::policy_of_mapping;
 
 /// Why a configuration is refused for a BFT channel.

@@ -27,15 +27,18 @@ use crate::allowlist::{self, Unlisted};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::channel_config::{ChannelConfig, ConfigError, ConsensusType};
-use crate::config::config_tree::TreeError;
 use crate::config::content::ConfigContent;
 use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
+use crate::config_tree::TreeError;
 use crate::update::bft_rules::{self, BftUpdateError};
+use crate::update::element::ElementKey;
+use crate::update::error::UpdateError;
+use crate::update::evaluation::{propose, propose_effective};
 use crate::update::maintenance::{self, MaintenanceError};
 use crate::update::raft_rules::{self, ExpiryCheck, RaftMetadataError};
+use crate::update::result::ProposedConfig;
 use crate::update::transition::{self, TransitionError};
-use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 
 /// An authorised change to a configuration that Fabric's orderers and peers accept.
 #[derive(Debug, Clone)]
@@ -132,7 +135,7 @@ impl ConfigChange {
     ///
     /// The filters for all envelopes (size, signature, writers) come before and are not repeated.
     pub fn evaluate(current: &Bundle, envelope: &Envelope, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
-        Self::check(current, update::propose(current, envelope)?, expiry)
+        Self::check(current, propose(current, envelope)?, expiry)
     }
 
     /// Evaluates an update for an orderer. Unlike [`Self::evaluate`], it returns [`OrderableError::NoEffect`] for an
@@ -142,7 +145,7 @@ impl ConfigChange {
         envelope: &Envelope,
         expiry: ExpiryCheck,
     ) -> Result<Result<Self, OrderableError>, ChangeError> {
-        match update::propose_effective(current, envelope)? {
+        match propose_effective(current, envelope)? {
             Ok(proposed) => Self::check(current, proposed, expiry).map(Ok),
             Err(added) => Ok(Err(OrderableError::NoEffect(added))),
         }
@@ -178,7 +181,7 @@ impl ConfigChange {
     ) -> Result<Result<Self, OrderableError>, RecomputeError> {
         match Self::evaluate_effective(current, &update_in(content)?, ExpiryCheck::Skip)? {
             Ok(change) => change.matching(content).map(Ok),
-            futile => Ok(futile),
+            without_effect => Ok(without_effect),
         }
     }
 

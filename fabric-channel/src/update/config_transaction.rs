@@ -23,8 +23,8 @@ use thiserror::Error;
 
 use crate::allowlist::{self, Unlisted};
 use crate::config::channel_config::ChannelConfig;
-use crate::config::config_tree::TreeError;
 use crate::config::content::ConfigContent;
+use crate::config_tree::TreeError;
 use crate::filters::{self, FilterReject};
 use crate::update::config_change::{ConfigChange, OrderableError, RecomputeError};
 use crate::update::consenter_set::{self, MoveError};

@@ -6,8 +6,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::is_legal_name;
+use crate::config_tree::{Group, PolicyEntry, Value};
 
 /// Whether an element is a group, a value or a policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

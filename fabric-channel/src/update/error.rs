@@ -6,7 +6,7 @@ use thiserror::Error;
 
 use super::element::{ElementKey, ElementKind};
 use super::unauthorised::Unauthorised;
-use crate::config::config_tree::TreeError;
+use crate::config_tree::TreeError;
 use crate::limits::UPDATE_SIGNATURES_MAX;
 
 /// Why an update is refused.

@@ -12,8 +12,8 @@ use fabric_proto::smartbft::Options;
 use thiserror::Error;
 
 use crate::config::bft_options::{OptionsFlaw, check_like_fabric};
-use crate::config::config_tree::Group;
 use crate::config::orderer_group::OrdererGroup;
+use crate::config_tree::Group;
 
 /// Why the state or type of consensus cannot change in this way.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]

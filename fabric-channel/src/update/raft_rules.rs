@@ -170,8 +170,8 @@ fn check_metadata(metadata: &ConfigMetadata, authorities: &CaTree) -> Result<(),
 }
 
 fn check_endpoints(next: &OrdererGroup) -> Result<(), RaftMetadataError> {
-    let silent = next.organizations.iter().find(|(_, organization)| organization.endpoints.is_empty());
-    silent.map_or(Ok(()), |(name, _)| Err(RaftMetadataError::NoEndpoints(name.clone())))
+    let without_endpoints = next.organizations.iter().find(|(_, organization)| organization.endpoints.is_empty());
+    without_endpoints.map_or(Ok(()), |(name, _)| Err(RaftMetadataError::NoEndpoints(name.clone())))
 }
 
 fn decode_present(metadata: &Bytes) -> Result<ConfigMetadata, RaftMetadataError> {

@@ -7,11 +7,12 @@ use fabric_proto::{Envelope, go};
 
 use super::error::UpdateError;
 use super::preimages::Preimages;
-use crate::config::config_tree::{Decoder, Group, TreeError, contents, read_text};
+use crate::config_tree::{Decoder, Group, TreeError, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 use crate::msp::identity::Identity;
 use crate::msp::manager::{Msps, SignedData};
 use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
+use crate::wire_fields::contents;
 
 /// A parsed update with its signatures, not yet validated.
 #[derive(Debug)]

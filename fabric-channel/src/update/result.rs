@@ -10,8 +10,8 @@ use super::element::ElementKey;
 use super::reading::Update;
 use crate::allowlist::{self, Flaw, Unlisted};
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::content::{self, ConfigContent};
+use crate::config_tree::{ConfigTree, Group};
 
 /// The configuration that an authorised update leads to. Not yet known to be a valid channel.
 #[derive(Debug, Clone)]

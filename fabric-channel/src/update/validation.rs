@@ -4,7 +4,7 @@ use fabric_proto::{Envelope, EnvelopeError, canonical};
 use thiserror::Error;
 
 use super::error::UpdateError;
-use super::propose;
+use super::evaluation::propose;
 use crate::config::bundle::Bundle;
 use crate::config::content::ConfigContent;
 

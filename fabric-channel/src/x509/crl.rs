@@ -11,10 +11,10 @@ use fabric_proto::der::{self, Elements, number};
 use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
-use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_list};
+use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_crl};
 use crate::keys::hashed;
 use crate::x509::certificate::Certificate;
-use crate::x509::distinguished_name::is_legible_in_list;
+use crate::x509::distinguished_name::is_valid_in_crl;
 use crate::x509::extensions::read_frame;
 use crate::x509::{pem, signature_cache, time};
 
@@ -61,7 +61,7 @@ impl RevocationList {
         let mut input = Elements::new(der);
         let mut parts = input.inside(der::SEQUENCE)?;
         let to_be_signed = parts.tagged(der::SEQUENCE)?;
-        let signature_algorithm = signature_algorithm_in_list(parts.tagged(der::SEQUENCE)?.content)?;
+        let signature_algorithm = signature_algorithm_in_crl(parts.tagged(der::SEQUENCE)?.content)?;
         let signature = parts.bits()?.right_aligned();
         // Re-encode an ECDSA signature from `r` and `s`, as Fabric does, so that trailing bytes are ignored.
         let signature = match signature_algorithm {
@@ -72,13 +72,13 @@ impl RevocationList {
         if fields.begins_with(der::INTEGER) {
             number(fields.integer()?)?;
         }
-        signature_algorithm_in_list(fields.tagged(der::SEQUENCE)?.content)?;
-        if !is_legible_in_list(fields.inside(der::SEQUENCE)?) {
+        signature_algorithm_in_crl(fields.tagged(der::SEQUENCE)?.content)?;
+        if !is_valid_in_crl(fields.inside(der::SEQUENCE)?) {
             return None;
         }
-        time::read_in_list(&mut fields)?;
+        time::read_in_crl(&mut fields)?;
         if time::is_next(fields) {
-            time::read_in_list(&mut fields)?;
+            time::read_in_crl(&mut fields)?;
         }
         let revoked_serials = match fields.older_optional(der::SEQUENCE)? {
             Some(revoked) => serials_of(revoked)?,
@@ -111,7 +111,7 @@ impl RevocationList {
         Ok(issuer.subject_key_id() == Some(authority)
             && self.revoked_serials.contains(certificate.serial())
             && (key.cannot_verify(self.signature_algorithm, &self.signature)
-                || signature_cache::verdict([key.spki_digest(), &self.name], verify)))
+                || signature_cache::verdict(key.spki_digest(), &self.name, verify)))
     }
 }
 
@@ -124,7 +124,7 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
         if serial[0] & 0x80 == 0 {
             serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(serial)));
         }
-        time::read_in_list(&mut entry)?;
+        time::read_in_crl(&mut entry)?;
         if let Some(mut extensions) = entry.older_optional(der::SEQUENCE)? {
             while !extensions.is_empty() {
                 read_frame(&mut extensions)?;

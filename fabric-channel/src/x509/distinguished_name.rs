@@ -80,7 +80,7 @@ impl fmt::Display for DirectoryName {
 
 /// True if Go would parse this distinguished name in a revocation list. There Go uses its older parser `encoding/asn1`,
 /// which accepts attribute values of every type, and checks those of the types that it knows.
-pub(crate) fn is_legible_in_list(mut name: Elements<'_>) -> bool {
+pub(crate) fn is_valid_in_crl(mut name: Elements<'_>) -> bool {
     let mut read = || {
         while !name.is_empty() {
             let mut set = name.inside(SET)?;
@@ -106,7 +106,7 @@ fn check_value(mut attribute: Elements<'_>) -> Option<()> {
         der::BIT_STRING => same.bits().map(drop),
         OBJECT_IDENTIFIER => same.oid().map(drop),
         BOOLEAN => same.boolean().map(drop),
-        _ if time::is_next(same) => time::read_in_list(&mut same).map(drop),
+        _ if time::is_next(same) => time::read_in_crl(&mut same).map(drop),
         _ => Some(()),
     }
 }

@@ -13,7 +13,7 @@ use crate::limits::KNOWN_SIGNATURES_MAX;
 
 /// Whether a key has signed a certificate or revocation list, from the cache or else by calling `verify`. `key` and
 /// `signed` are digests that identify the two, and `verify` must depend on nothing else.
-pub(crate) fn verdict([key, signed]: [&[u8]; 2], verify: impl FnOnce() -> bool) -> bool {
+pub(crate) fn verdict(key: &[u8], signed: &[u8], verify: impl FnOnce() -> bool) -> bool {
     let mut context = Context::new(&SHA256);
     context.update(&(key.len() as u64).to_be_bytes());
     for part in [key, signed] {
@@ -37,8 +37,8 @@ mod tests {
 
     #[test]
     fn a_verdict_is_asked_for_once_and_belongs_to_its_parts() {
-        assert!(verdict([b"this test", b"a"], || true));
-        assert!(verdict([b"this test", b"a"], || false), "remembered");
-        assert!(!verdict([b"this testa", b""], || false), "the same bytes, divided in another way");
+        assert!(verdict(b"this test", b"a", || true));
+        assert!(verdict(b"this test", b"a", || false), "remembered");
+        assert!(!verdict(b"this testa", b"", || false), "the same bytes, divided in another way");
     }
 }

@@ -19,7 +19,7 @@ pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {
 
 /// Reads the next element as a time in a revocation list, in seconds since the Unix epoch. A GeneralizedTime may have
 /// fractions of a second there: up to nine digits, the last not zero.
-pub(crate) fn read_in_list(elements: &mut Elements<'_>) -> Option<i64> {
+pub(crate) fn read_in_crl(elements: &mut Elements<'_>) -> Option<i64> {
     let mut same = *elements;
     let element = same.any()?;
     let text = std::str::from_utf8(element.content).ok()?;
@@ -116,7 +116,7 @@ mod tests {
     fn fractions_of_seconds_stand_in_lists_only() {
         let in_list = |text: &str| {
             let encoded = [&[GENERALIZED_TIME, text.len() as u8], text.as_bytes()].concat();
-            read_in_list(&mut Elements::new(&encoded))
+            read_in_crl(&mut Elements::new(&encoded))
         };
         assert_eq!(in_list("19700101000001.5Z"), Some(1));
         assert_eq!(in_list("19700101000001Z"), Some(1));

@@ -6,18 +6,15 @@
 //!
 //! The fast path gives either the generated decoder's result or `None`. It never rejects an envelope by itself.
 
-use bytes::Bytes;
 use prost_types::Timestamp;
 
-use super::{Envelope, EnvelopeError};
 use crate::canonical;
-use crate::common::{ChannelHeader, SignatureHeader};
 use crate::wire::{LENGTH_DELIMITED, VARINT, read_varint};
 
 /// The fields needed to check an envelope's form and to cut blocks. Reading them allocates nothing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EnvelopeOutline<'a> {
-    /// The type in the channel header, as a number. See [`Envelope::header_type`].
+    /// The type in the channel header, as a number. See [`crate::Envelope::header_type`].
     pub header_type: i32,
     /// The channel's name as written in the header, not checked.
     pub channel_id: &'a str,
@@ -27,7 +24,7 @@ pub struct EnvelopeOutline<'a> {
 
 impl<'a> EnvelopeOutline<'a> {
     /// Reads the outline by the fast path. `Some` only if the envelope decodes and is canonical. After `None` the
-    /// envelope may still be valid, and needs [`Envelope::decode`].
+    /// envelope may still be valid, and needs [`crate::Envelope::decode`].
     #[must_use]
     pub fn of(bytes: &'a [u8]) -> Option<Self> {
         let Plain { payload, signature, header, .. } = Plain::read(bytes)?;
@@ -36,56 +33,31 @@ impl<'a> EnvelopeOutline<'a> {
     }
 }
 
-pub(super) fn decode(bytes: &Bytes) -> Option<Envelope> {
-    let Plain { payload, signature, data, header, signer } = Plain::read(bytes)?;
-    let signer = signer.ok_or(EnvelopeError::SignatureHeaderNotSet);
-    Some(Envelope {
-        channel_header: ChannelHeader {
-            r#type: header.r#type,
-            version: header.version,
-            timestamp: header.timestamp,
-            channel_id: header.channel_id.to_owned(),
-            tx_id: header.tx_id.to_owned(),
-            epoch: header.epoch,
-            extension: bytes.slice_ref(header.extension),
-            tls_cert_hash: bytes.slice_ref(header.tls_cert_hash),
-        },
-        signature_header: signer.map(|(creator, nonce)| SignatureHeader {
-            creator: bytes.slice_ref(creator),
-            nonce: bytes.slice_ref(nonce),
-        }),
-        payload: bytes.slice_ref(payload),
-        signature: bytes.slice_ref(signature),
-        data: bytes.slice_ref(data),
-        bytes: bytes.clone(),
-    })
-}
-
 /// The fields of an envelope, borrowed from its buffer.
-struct Plain<'a> {
-    payload: &'a [u8],
-    signature: &'a [u8],
-    data: &'a [u8],
-    header: PlainHeader<'a>,
+pub(super) struct Plain<'a> {
+    pub(super) payload: &'a [u8],
+    pub(super) signature: &'a [u8],
+    pub(super) data: &'a [u8],
+    pub(super) header: PlainHeader<'a>,
     /// The creator and the nonce, unless the signature header is empty.
-    signer: Option<(&'a [u8], &'a [u8])>,
+    pub(super) signer: Option<(&'a [u8], &'a [u8])>,
 }
 
-/// The fields of a [`ChannelHeader`].
-struct PlainHeader<'a> {
-    r#type: i32,
-    version: i32,
-    timestamp: Option<Timestamp>,
-    channel_id: &'a str,
-    tx_id: &'a str,
-    epoch: u64,
-    extension: &'a [u8],
-    tls_cert_hash: &'a [u8],
+/// The fields of a [`crate::common::ChannelHeader`].
+pub(super) struct PlainHeader<'a> {
+    pub(super) r#type: i32,
+    pub(super) version: i32,
+    pub(super) timestamp: Option<Timestamp>,
+    pub(super) channel_id: &'a str,
+    pub(super) tx_id: &'a str,
+    pub(super) epoch: u64,
+    pub(super) extension: &'a [u8],
+    pub(super) tls_cert_hash: &'a [u8],
 }
 
 impl<'a> Plain<'a> {
     /// `None` if a field is unknown, repeated, out of order or malformed, or the channel header is missing.
-    fn read(bytes: &'a [u8]) -> Option<Self> {
+    pub(super) fn read(bytes: &'a [u8]) -> Option<Self> {
         let (payload, signature) = pair(bytes)?;
         let (header, data) = pair(payload)?;
         let (channel_header, signature_header) = pair(header)?;
@@ -163,11 +135,14 @@ impl<'a> Fields<'a> {
 #[cfg(test)]
 #[allow(clippy::unwrap_used)]
 mod tests {
+    use bytes::Bytes;
     use proptest::collection::vec;
     use proptest::prelude::*;
     use prost::Message as _;
 
     use super::*;
+    use crate::envelope::Envelope;
+    use crate::messages::common::ChannelHeader;
     use crate::wire::push_content;
 
     /// Whether the fast path decodes `bytes`. If so, asserts that result and outline are those of the generated
@@ -176,7 +151,7 @@ mod tests {
         let parts =
             |it: Envelope| (it.bytes, it.payload, it.signature, it.channel_header, it.signature_header, it.data);
         let bytes = Bytes::from(bytes);
-        let Some(plain) = decode(&bytes) else {
+        let Some(plain) = Envelope::decode_plain(&bytes) else {
             assert_eq!(EnvelopeOutline::of(&bytes), None, "{bytes:?}");
             return false;
         };

@@ -4,9 +4,10 @@ use fabric_proto::protos::ApiResource;
 use fabric_proto::wire::push_content;
 use prost::Message as _;
 
-use super::{EditError, edit_value, group_mut};
+use super::error::EditError;
+use super::lookup::{edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config::config_tree::ConfigTree;
+use crate::config_tree::ConfigTree;
 
 /// Lets a policy govern a resource, for example `peer/Propose` by `/Channel/Application/Writers`.
 ///

@@ -1,7 +1,8 @@
 //! Edits of the block cutting parameters.
 
-use super::{EditError, edit_value, group_mut};
-use crate::config::config_tree::ConfigTree;
+use super::error::EditError;
+use super::lookup::{edit_value, group_mut};
+use crate::config_tree::ConfigTree;
 
 /// New values for a channel's batch size and batch timeout. A field that is `None` keeps its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

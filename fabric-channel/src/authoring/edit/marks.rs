@@ -7,11 +7,12 @@ use std::num::NonZeroU32;
 use fabric_proto::common::policy::PolicyType;
 use fabric_proto::wire::push_content;
 
-use super::{EditError, edit_value, group_mut};
+use super::error::EditError;
+use super::lookup::{edit_value, group_mut};
 use crate::authoring::message::Fields;
 use crate::config::capabilities::{INCARNATION_PREFIX, MARK_PREFIX, OrdererCapabilities, PORTABLE_PREFIX};
-use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
 use crate::config::named_settings::NamedSettings;
+use crate::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry};
 
 /// Writes into the configuration the group mark that fixes these shared settings for all nodes, in place of any earlier
 /// one.

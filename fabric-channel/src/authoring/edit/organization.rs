@@ -7,8 +7,9 @@ use fabric_proto::go;
 use fabric_proto::msp::MspConfig;
 use prost::Message;
 
-use super::{ADMINS, EditError, edit_value, group_mut, path_of};
-use crate::config::config_tree::{ConfigTree, Group};
+use super::error::EditError;
+use super::lookup::{ADMINS, edit_value, group_mut, path_of};
+use crate::config_tree::{ConfigTree, Group};
 use crate::genesis::organization::{self, ApplicationOrganizationProfile, MspMaterial, OrdererOrganizationProfile};
 
 /// The configuration group that an organization belongs to. One organization may be in both.

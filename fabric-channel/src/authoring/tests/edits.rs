@@ -9,7 +9,7 @@ use crate::authoring::edit::{
     add_organization, application_organization, endpoints, remove_consenter, remove_organization, replace_consenter,
     set_acl, set_endpoints, unset_acl,
 };
-use crate::config::config_tree::{ConfigTree, Group};
+use crate::config_tree::{ConfigTree, Group};
 
 #[test]
 fn a_batch_edit_changes_what_it_names_and_keeps_unknown_fields() {

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::{config, outcome};
 use crate::authoring::differences;
-use crate::config::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
+use crate::config_tree::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 use crate::{Bundle, ChannelConfig};
 
 #[test]

@@ -14,9 +14,9 @@ use std::sync::LazyLock;
 use fearless_simd::{Avx512, Level};
 
 use self::field::{Elements, LANES, montgomery_form};
+use super::curve::{GENERATOR, LIMBS};
 use super::multiples::{BaseMultiples, KeyMultiples};
 use super::point::{Abscissa, Point};
-use super::{GENERATOR, LIMBS};
 
 /// The precomputed multiples of a public key, in the form that the AVX-512 code reads.
 pub(super) struct Key {

@@ -4,7 +4,7 @@
 //! 1 ..= 2^(BITS - 1), times 2^(BITS i). One addition for each digit, and no doubling. Each further bit nearly doubles
 //! the table, so only the base point has wide digits.
 
-use super::LIMBS;
+use super::curve::LIMBS;
 use super::point::{Point, Sum};
 
 /// The precomputed multiples of one point, for scalars cut into digits of `BITS` bits. An entry `T` is a point in the

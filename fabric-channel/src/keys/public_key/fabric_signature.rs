@@ -83,7 +83,7 @@ impl PublicKey {
     pub(crate) fn begin_verifying(&self, hash: SigningHash, message: &[u8], signature: &[u8]) -> Verification {
         match SignatureCheck::new(self, hash, message, signature) {
             Err(error) => Verification::Done(Err(error)),
-            Ok(check) if is_known_here(&check.fingerprint) => Verification::Done(Ok(())),
+            Ok(check) if is_cached_as_valid(&check.fingerprint) => Verification::Done(Ok(())),
             Ok(check) => match check.defer() {
                 Some(deferred) => Verification::Pending(Box::new(deferred)),
                 None => Verification::Done(good_or_wrong(check.verify_by_library())),
@@ -228,7 +228,9 @@ impl Verification {
                 done @ Self::Done(_) => *verification = done,
                 // Look in the cache again: another thread may have verified the same signature since this one was
                 // deferred.
-                Self::Pending(deferred) if is_known_here(&deferred.fingerprint) => *verification = Self::Done(Ok(())),
+                Self::Pending(deferred) if is_cached_as_valid(&deferred.fingerprint) => {
+                    *verification = Self::Done(Ok(()))
+                }
                 Self::Pending(deferred) => {
                     let equal = distinct.iter().position(|other| other.fingerprint == deferred.fingerprint);
                     waiting.push((verification, equal.unwrap_or(distinct.len())));
@@ -247,14 +249,16 @@ impl Verification {
     pub(crate) fn verdict(self) -> Result<(), SignatureError> {
         match self {
             Self::Done(verdict) => verdict,
-            Self::Pending(one) => good_or_wrong(is_known_here(&one.fingerprint) || one.conclude(one.pending.verify())),
+            Self::Pending(one) => {
+                good_or_wrong(is_cached_as_valid(&one.fingerprint) || one.conclude(one.pending.verify()))
+            }
         }
     }
 }
 
 /// True if the cache holds the signature as valid. While the precomputed tables are in use, their verdicts count too,
 /// so use this only for decisions that replicas need not agree on.
-fn is_known_here(fingerprint: &Fingerprint) -> bool {
+fn is_cached_as_valid(fingerprint: &Fingerprint) -> bool {
     VALID.contains(fingerprint, if TABLES.allows_tables() { VerifiedBy::Tables } else { VerifiedBy::Library })
 }
 

@@ -11,19 +11,30 @@ use fabric_proto::{go, wire};
 use prost::{Message, Name};
 
 use super::{PolicyError, Rule, SignaturePolicy};
-use crate::config::config_tree::{contents, last_int32};
 use crate::limits::POLICY_DEPTH_MAX;
 use crate::msp::manager::Msps;
 use crate::policy::principal::{Principal, RawPrincipal, is_oversized};
+use crate::wire_fields::{contents, last_int32};
 
 /// Checks that the bytes parse as a `SignaturePolicyEnvelope`.
-pub(super) fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
+fn check_form(bytes: &[u8]) -> Result<(), PolicyError> {
     go::decode::<EnvelopeForm>(bytes).map(drop).map_err(|_| PolicyError::Malformed)
 }
 
 impl SignaturePolicy {
+    /// Compiles a marshalled `SignaturePolicyEnvelope`.
+    pub fn from_bytes(bytes: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
+        check_form(bytes)?;
+        Self::read(bytes, msps)
+    }
+
+    /// Compiles a policy against the MSPs of a channel.
+    pub fn compile(envelope: &SignaturePolicyEnvelope, msps: &Msps) -> Result<Self, PolicyError> {
+        Self::read(&envelope.encode_to_vec(), msps)
+    }
+
     /// Compiles a marshalled `SignaturePolicyEnvelope` that is known to parse.
-    pub(super) fn read(envelope: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
+    fn read(envelope: &[u8], msps: &Msps) -> Result<Self, PolicyError> {
         if let Some(version) = last_int32(envelope, 1).filter(|version| *version != 0) {
             return Err(PolicyError::Version(version));
         }

@@ -9,7 +9,7 @@ impl Certificate {
         let algorithm = self.0.signature_algorithm;
         issuer.may_sign_certificates()
             && !algorithm.is_over_sha1()
-            && signature_cache::verdict([issuer.public_key().spki_digest(), self.0.digest.as_ref()], || {
+            && signature_cache::verdict(issuer.public_key().spki_digest(), self.0.digest.as_ref(), || {
                 issuer.public_key().has_signed(algorithm, &self.0.to_be_signed, &self.0.signature)
             })
     }

@@ -8,10 +8,11 @@ use fabric_proto::common::Consenter;
 use fabric_proto::go;
 use prost::Message as _;
 
-use super::{ConsenterEdit, ConsenterSelector, NewConsenter, position};
-use crate::authoring::edit::{ADMINS, EditError, edit_value, group_mut};
+use super::arguments::{ConsenterEdit, ConsenterSelector, NewConsenter, position};
+use crate::authoring::edit::error::EditError;
+use crate::authoring::edit::lookup::{ADMINS, edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config::config_tree::{ConfigTree, PolicyBody, PolicyEntry};
+use crate::config_tree::{ConfigTree, PolicyBody, PolicyEntry};
 use crate::policy::block_validation::derived_bft_policy;
 use crate::x509::certificate::Certificate;
 

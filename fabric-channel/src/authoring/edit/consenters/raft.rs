@@ -7,10 +7,11 @@ use fabric_proto::etcdraft::Consenter;
 use fabric_proto::go;
 use prost::Message as _;
 
-use super::{ConsenterEdit, ConsenterSelector, NewConsenter, position};
-use crate::authoring::edit::{EditError, edit_value, group_mut};
+use super::arguments::{ConsenterEdit, ConsenterSelector, NewConsenter, position};
+use crate::authoring::edit::error::EditError;
+use crate::authoring::edit::lookup::{edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config::config_tree::ConfigTree;
+use crate::config_tree::ConfigTree;
 
 pub(super) fn add(tree: &mut ConfigTree, new: &NewConsenter) -> Result<(), EditError> {
     refuse("id", new.id.is_some())?;

@@ -14,7 +14,7 @@ use std::arch::x86_64::{
 
 use crrl::field::GFp256 as FieldElement;
 
-use crate::keys::prepared_key::{LIMBS, limbs};
+use crate::keys::prepared_key::curve::{LIMBS, limbs};
 
 /// An element in each lane, least significant digit first.
 #[derive(Clone, Copy)]
@@ -177,8 +177,8 @@ mod tests {
     use fearless_simd::Level;
 
     use super::*;
-    use crate::keys::prepared_key::PRIME;
     use crate::keys::prepared_key::arithmetic_tests::integers;
+    use crate::keys::prepared_key::curve::PRIME;
 
     /// The scalar arithmetic is itself compared with proven code.
     #[test]

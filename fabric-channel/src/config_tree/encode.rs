@@ -4,7 +4,7 @@
 
 use prost::encoding::{encode_varint, encoded_len_varint};
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
+use super::nodes::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 
 impl ConfigTree {
     /// The marshalled `Config`.

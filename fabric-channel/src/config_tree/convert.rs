@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use fabric_proto::common::{Config, ConfigGroup, ConfigPolicy, ConfigValue, Policy};
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, UnknownFields, Value};
+use super::nodes::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
+use super::unknown::UnknownFields;
 
 impl From<&Config> for ConfigTree {
     fn from(config: &Config) -> Self {

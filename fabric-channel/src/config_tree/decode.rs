@@ -7,9 +7,28 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fabric_proto::wire::{self, Field, Malformed};
+use thiserror::Error;
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, TreeError, Value};
+use super::nodes::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
+use crate::wire_fields::contents;
+
+/// Why bytes are not a configuration tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum TreeError {
+    /// The bytes are not valid protobuf.
+    #[error("the bytes do not parse")]
+    Malformed,
+    /// A string field is not valid UTF-8.
+    #[error("a text is not valid UTF-8")]
+    NotText,
+    /// Groups are nested deeper than the limit.
+    #[error("groups are nested deeper than {GROUP_DEPTH_MAX} levels")]
+    TooDeep,
+    /// Too many groups, values and policies.
+    #[error("there are more than {CONFIG_ELEMENTS_MAX} groups, values and policies")]
+    TooManyElements,
+}
 
 impl ConfigTree {
     /// Reads a marshalled `Config`.
@@ -157,22 +176,6 @@ impl<'a> Decoder<'a> {
     fn share(&self, bytes: &[u8]) -> Bytes {
         self.source.slice_ref(bytes)
     }
-}
-
-/// The content of each field with this number, up to the first malformed field.
-pub(crate) fn contents(message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
-    wire::fields(message).flatten().filter(move |field| field.number == number).filter_map(|field| field.content())
-}
-
-/// The content of the last field with this number, which is the one that counts in protobuf. Empty if there is none.
-pub(crate) fn last_content(message: &[u8], number: u64) -> &[u8] {
-    contents(message, number).last().unwrap_or_default()
-}
-
-/// The last field with this number as an `int32`, which is the lower half of its varint.
-pub(crate) fn last_int32(message: &[u8], number: u64) -> Option<i32> {
-    let fields = wire::fields(message).flatten().filter(|field| field.number == number);
-    fields.filter_map(|field| field.varint()).last().map(|varint| varint as i32)
 }
 
 pub(crate) fn read_text(content: &[u8]) -> Result<String, TreeError> {

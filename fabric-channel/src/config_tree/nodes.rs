@@ -1,28 +1,10 @@
-//! The configuration tree of a channel, kept without loss.
-//!
-//! The generated messages drop fields that they do not know. A configuration update may carry such fields, peers keep
-//! them, and peers compare them when they recompute the update: a service that lost one field would order a
-//! configuration on which every peer stops. So updates work on this tree, which knows the fields of its messages, keeps
-//! all others, and tells an absent policy from an empty one. See fabric-channel/CONTRACT.md#unknown-fields.
-//!
-//! Encoding is canonical: equal trees with the same history give equal bytes on every replica. It is the deterministic
-//! form of Go's encoder (fields by number, maps sorted by key, unknown fields last).
-
-mod convert;
-mod decode;
-mod encode;
-mod unknown;
+//! The nodes of a configuration tree: groups, values and policies, each with its unknown protobuf fields.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use thiserror::Error;
 
-use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
-
-pub(crate) use decode::{Decoder, contents, last_content, last_int32, read_text};
-pub(crate) use encode::Encoder;
-pub use unknown::UnknownFields;
+use super::unknown::UnknownFields;
 
 /// The message `Config`: a whole configuration and how many updates led to it. Unknown fields of this outermost message
 /// are dropped; peers do not compare them, and no update preserves them.
@@ -79,23 +61,6 @@ pub struct PolicyBody {
     /// A marshalled `SignaturePolicyEnvelope` or `ImplicitMetaPolicy`, depending on `kind`. It is never re-encoded.
     pub value: Bytes,
     pub unknown: UnknownFields,
-}
-
-/// Why bytes are not a configuration tree.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
-pub enum TreeError {
-    /// The bytes are not valid protobuf.
-    #[error("the bytes do not parse")]
-    Malformed,
-    /// A string field is not valid UTF-8.
-    #[error("a text is not valid UTF-8")]
-    NotText,
-    /// Groups are nested deeper than the limit.
-    #[error("groups are nested deeper than {GROUP_DEPTH_MAX} levels")]
-    TooDeep,
-    /// Too many groups, values and policies.
-    #[error("there are more than {CONFIG_ELEMENTS_MAX} groups, values and policies")]
-    TooManyElements,
 }
 
 impl ConfigTree {

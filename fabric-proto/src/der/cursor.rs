@@ -6,7 +6,7 @@
 //! Go reads revocation lists, RSA-PSS parameters and certificates to be sanitised with its older parser,
 //! `encoding/asn1`. The methods that imitate that parser have names beginning with `older`.
 
-use crate::der::{self, BOOLEAN, Element, OBJECT_IDENTIFIER};
+use super::element::{self, BIT_STRING, BOOLEAN, Element, INTEGER, OBJECT_IDENTIFIER, shortest};
 
 /// A cursor over the unread content of an element.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl<'a> Elements<'a> {
 
     /// Reads the next element, whatever its tag.
     pub fn any(&mut self) -> Option<Element<'a>> {
-        let element = der::read(self.0)?;
+        let element = element::read(self.0)?;
         self.0 = element.rest;
         Some(element)
     }
@@ -106,7 +106,7 @@ impl<'a> Elements<'a> {
 
     /// Reads an INTEGER, which must be in its shortest form, and returns its octets.
     pub fn integer(&mut self) -> Option<&'a [u8]> {
-        shortest(self.tagged(der::INTEGER)?.content)
+        shortest(self.tagged(INTEGER)?.content)
     }
 
     /// Reads a BOOLEAN, whose content must be `0x00` or `0xff`.
@@ -120,7 +120,7 @@ impl<'a> Elements<'a> {
 
     /// Reads a BIT STRING, whose unused bits must be zero.
     pub fn bits(&mut self) -> Option<Bits<'a>> {
-        Bits::read(self.tagged(der::BIT_STRING)?.content)
+        Bits::read(self.tagged(BIT_STRING)?.content)
     }
 
     /// Reads an OBJECT IDENTIFIER, which must be valid, and returns its octets.
@@ -166,15 +166,7 @@ fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
         let (number, behind) = rest.split_at(rest.iter().position(|octet| octet & 0x80 == 0)? + 1);
         rest = (is_oid(number) && number[0] >= 0x1f).then_some(behind)?;
     }
-    der::read_length(rest).filter(|(length, _)| *length < 1 << 31)
-}
-
-/// The content of an INTEGER, if it is minimally encoded.
-pub fn shortest(content: &[u8]) -> Option<&[u8]> {
-    match content {
-        [] | [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..] => None,
-        _ => Some(content),
-    }
+    element::read_length(rest).filter(|(length, _)| *length < 1 << 31)
 }
 
 /// The value of an INTEGER's content, if it fits an `i64`.
