@@ -20,6 +20,7 @@
 
 mod certificate;
 mod encoding;
+mod findings;
 mod flaw;
 mod msp;
 mod names;
@@ -31,14 +32,17 @@ mod signers;
 use std::collections::BTreeSet;
 
 pub use self::certificate::check_known_refusals;
+use self::findings::Findings;
 pub use self::flaw::{Flaw, Unlisted};
 pub use self::options::check_options;
 pub(crate) use self::signers::check_signers;
 pub use self::signers::{check_config_creator, check_orderer};
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{Group, PolicyEntry, UnknownFields, Value, contents, last_content};
+use crate::config_tree::{Group, PolicyEntry, UnknownFields, Value};
+use crate::wire_fields::{contents, last_content};
 
-/// Checks the configuration that a channel is to begin with.
+/// Checks that a channel's first configuration has only parts on the allowlist, which all releases of Fabric read
+/// alike.
 ///
 /// An Idemix MSP passes here. A peer that cannot read one refuses to join, so no running peer stops.
 ///
@@ -48,7 +52,8 @@ pub fn check_genesis(genesis: &Bundle) -> Result<(), Unlisted> {
     Findings::of(None, genesis, |flaw| *flaw != Flaw::IdemixMsp).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// Checks what `next` adds to `current` or changes in it.
+/// Checks that all that `next` adds to `current`, or changes in it, is on the allowlist: a form that all releases of
+/// Fabric read alike.
 ///
 /// # Errors
 /// The first part that is not on the list.
@@ -56,22 +61,17 @@ pub fn check_change(current: &Bundle, next: &Bundle) -> Result<(), Unlisted> {
     Findings::of(Some(current), next, |_| true).into_iter().next().map_or(Ok(()), Err)
 }
 
-/// The parts of a configuration at which the newest peers are known to stop. An earlier release or a stock orderer may
-/// have ordered such a part, and it can be repaired only while the peers still read the configuration.
+/// The parts of a configuration that make the newest releases of Fabric's peer stop. An earlier release of this
+/// service, or Fabric's own orderer, may have ordered such a part. It can be repaired only while the channel's peers
+/// still read the configuration.
 #[must_use]
 pub fn peer_stoppers(config: &Bundle) -> Vec<Unlisted> {
     Findings::of(None, config, Flaw::stops_peers)
 }
 
-/// Collects the flaws of one configuration.
-struct Findings {
-    is_wanted: fn(&Flaw) -> bool,
-    found: Vec<Unlisted>,
-}
-
 impl Findings {
     fn of(current: Option<&Bundle>, next: &Bundle, is_wanted: fn(&Flaw) -> bool) -> Vec<Unlisted> {
-        let mut findings = Self { is_wanted, found: Vec::new() };
+        let mut findings = Self::new(is_wanted);
         if let Some(root) = &next.tree().root {
             findings.check_group(next, "/Channel", current.and_then(|it| it.tree().root.as_ref()), root);
         }
@@ -81,20 +81,12 @@ impl Findings {
         {
             findings.note(|| place, Err(flaw));
         }
-        findings.found
-    }
-
-    fn note(&mut self, place: impl FnOnce() -> String, verdict: Result<(), Flaw>) {
-        if let Err(flaw) = verdict
-            && (self.is_wanted)(&flaw)
-            && self.found.len() < FINDINGS_MAX
-        {
-            self.found.push(Unlisted { place: place(), flaw });
-        }
+        findings.into_list()
     }
 
     fn check_group(&mut self, config: &Bundle, path: &str, before: Option<&Group>, group: &Group) {
-        let frame = check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &group.mod_policy, &group.unknown);
+        let frame =
+            check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &group.mod_policy, &group.unknown);
         self.note(|| format!("group {path}"), frame);
         for (name, value) in &group.values {
             let before = before.and_then(|it| it.values.get(name));
@@ -109,9 +101,11 @@ impl Findings {
         }
     }
 
-    /// The bundle has checked that `name` is a value of its group, and that the content parses.
+    /// Checks a configuration value against the allowlist, where it differs from `before`. Building `config` has
+    /// already verified that `name` is allowed in its group, and that the content parses.
     fn check_value(&mut self, config: &Bundle, place: &str, name: &str, before: Option<&Value>, value: &Value) {
-        let frame = check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &value.mod_policy, &value.unknown);
+        let frame =
+            check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &value.mod_policy, &value.unknown);
         self.note(|| place.to_owned(), frame);
         let (before, content) = (before.map_or(&[][..], |it| &it.value), &value.value[..]);
         if before == content {
@@ -120,9 +114,10 @@ impl Findings {
         match name {
             "MSP" => msp::check(config.msps(), place, before, content, self),
             "ACLs" => self.note(|| place.to_owned(), check_acls(before, content)),
-            // Fabric 2 validates the brokers even on other consensus types, and Fabric 3 does not.
+            // Refuse Kafka brokers: Fabric 2 validates them even on other consensus types, and Fabric 3 does not.
             "KafkaBrokers" if !content.is_empty() => self.note(|| place.to_owned(), Err(Flaw::KafkaBrokers)),
-            // No release uses an `Orderers` value in the root group.
+            // Check the consenter mapping, except in the root group: no release of Fabric uses an `Orderers` value
+            // there.
             "Orderers" if place != "value /Channel/Orderers" => {
                 self.check_consenters(place, before, content, &MAPPING_CERTIFICATES)
             }
@@ -133,8 +128,8 @@ impl Findings {
         }
     }
 
-    /// Checks the certificates that are new in a list of consenters. `fields` has their field numbers and display
-    /// names.
+    /// Checks the certificates that the consenters in `list` have and those in `before` have not. `fields` gives the
+    /// protobuf field number and the display name of each kind of certificate.
     fn check_consenters(&mut self, place: &str, before: &[u8], list: &[u8], fields: &[(u64, &str)]) {
         for (field, name) in fields {
             let known: BTreeSet<_> = contents(before, 1).map(|consenter| last_content(consenter, *field)).collect();
@@ -148,8 +143,13 @@ impl Findings {
     }
 }
 
-/// Checks the parts that groups, values and policies have in common.
-fn check_frame(before: Option<(&str, &UnknownFields)>, mod_policy: &str, unknown: &UnknownFields) -> Result<(), Flaw> {
+/// Checks the `mod_policy` and the unknown protobuf fields of a group, value or policy, where they differ from
+/// `before`.
+fn check_shared_fields(
+    before: Option<(&str, &UnknownFields)>,
+    mod_policy: &str,
+    unknown: &UnknownFields,
+) -> Result<(), Flaw> {
     if before.is_none_or(|(known, _)| known != mod_policy) {
         policy::check_reference(mod_policy.as_bytes())?;
     }
@@ -161,7 +161,7 @@ fn check_policy(before: Option<&PolicyEntry>, entry: &PolicyEntry) -> Result<(),
     if let Some(body) = entry.policy.as_ref().filter(|body| Some(*body) != known) {
         policy::check(known, body)?;
     }
-    check_frame(before.map(|it| (&it.mod_policy[..], &it.unknown)), &entry.mod_policy, &entry.unknown)
+    check_shared_fields(before.map(|it| (&it.mod_policy[..], &it.unknown)), &entry.mod_policy, &entry.unknown)
 }
 
 /// Checks the policy names in the new entries of the message `ACLs`.
@@ -174,5 +174,3 @@ fn check_acls(before: &[u8], acls: &[u8]) -> Result<(), Flaw> {
 const MAPPING_CERTIFICATES: [(u64, &str); 3] =
     [(5, "identity"), (6, "client TLS certificate"), (7, "server TLS certificate")];
 const RAFT_CERTIFICATES: [(u64, &str); 2] = [(3, "client TLS certificate"), (4, "server TLS certificate")];
-
-const FINDINGS_MAX: usize = 16;

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::leaf::Leaf;
-use crate::config::config_tree::{ConfigTree, Group, PolicyEntry, Value};
+use crate::config_tree::{ConfigTree, Group, PolicyEntry, Value};
 
 /// An element that is not the same in two configurations.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Difference<'a> {
     pub new: Option<Content<'a>>,
 }
 
-/// One side of a difference. Both sides are of the same kind.
+/// The old or the new content of an element that differs. Both are of the same kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Content<'a> {
     /// A group with all its members.

@@ -4,7 +4,7 @@ use fabric_proto::block::SLOT_COUNT;
 use thiserror::Error;
 
 use crate::block::well_formed::DataError;
-use crate::keys::public_key::SignatureError;
+use crate::keys::public_key::fabric_signature::SignatureError;
 use crate::limits::BLOCK_SIGNATURES_MAX;
 use crate::msp::identity_error::IdentityError;
 
@@ -20,7 +20,7 @@ pub enum Reject {
     /// The consenter mapping has no entry with this id and a readable identity.
     #[error("there is no consenter {0} with a readable identity")]
     UnknownConsenter(u32),
-    /// The creator cannot be read.
+    /// The signer's serialised identity cannot be read.
     #[error("the signer's identity is not accepted: {0}")]
     Identity(#[from] IdentityError),
     /// The signature value does not verify.
@@ -31,7 +31,7 @@ pub enum Reject {
 impl Reject {
     /// True if peers refuse a block that contains such a signature, however many good ones it has beside it.
     #[must_use]
-    pub fn spoils_block(&self) -> bool {
+    pub fn invalidates_block(&self) -> bool {
         matches!(self, Self::MalformedSignatureHeader | Self::MalformedIdentifierHeader)
     }
 }
@@ -45,7 +45,7 @@ pub enum BlockReject {
     /// The block does not have the next number of the chain.
     #[error("block number {actual} where {expected} is expected")]
     WrongNumber {
-        /// The next number of the chain.
+        /// The number that the next block of the chain must have.
         expected: u64,
         /// The number in the header.
         actual: u64,
@@ -57,7 +57,7 @@ pub enum BlockReject {
     #[error("block {number}: {count} metadata slots, {SLOT_COUNT} are needed")]
     TooFewSlots {
         number: u64,
-        /// Slots present; none without metadata.
+        /// The number of metadata slots that the block has; 0 if it has no metadata.
         count: usize,
     },
     /// The entries are not well formed.
@@ -72,7 +72,7 @@ pub enum BlockReject {
     /// The block has more than [`BLOCK_SIGNATURES_MAX`] signatures.
     #[error("block {number}: {count} signatures are more than {BLOCK_SIGNATURES_MAX}")]
     TooManySignatures { number: u64, count: usize },
-    /// One signature invalidates the whole block; see [`Reject::spoils_block`].
+    /// One signature invalidates the whole block; see [`Reject::invalidates_block`].
     #[error("block {number}: signature {index}: {why}")]
     Signature {
         number: u64,

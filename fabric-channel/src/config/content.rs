@@ -5,7 +5,7 @@ use fabric_proto::common::Envelope;
 use fabric_proto::{canonical, wire};
 use prost::Message as _;
 
-use crate::config::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
+use crate::config_tree::{ConfigTree, Decoder, Encoder, TreeError};
 
 /// The message `ConfigEnvelope`, its configuration kept without loss.
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -52,7 +52,8 @@ impl ConfigContent {
     }
 }
 
-/// [`ConfigContent::encode`] of borrowed parts.
+/// Encodes the data of a CONFIG payload, like [`ConfigContent::encode`], without having to own the configuration and
+/// the update.
 pub(crate) fn encode(config: Option<&ConfigTree>, last_update: Option<&Envelope>) -> Vec<u8> {
     let update = last_update.map(|update| canonical::encode(&update.payload, &update.signature));
     Encoder::run(&|out| {

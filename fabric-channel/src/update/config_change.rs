@@ -27,22 +27,26 @@ use crate::allowlist::{self, Unlisted};
 use crate::config::bundle::Bundle;
 use crate::config::bundle_error::BundleError;
 use crate::config::channel_config::{ChannelConfig, ConfigError, ConsensusType};
-use crate::config::config_tree::TreeError;
 use crate::config::content::ConfigContent;
 use crate::config::go_duration::{self, DurationError};
 use crate::config::orderer_group::OrdererGroup;
+use crate::config_tree::TreeError;
 use crate::update::bft_rules::{self, BftUpdateError};
+use crate::update::element::ElementKey;
+use crate::update::error::UpdateError;
+use crate::update::evaluation::{propose, propose_effective};
 use crate::update::maintenance::{self, MaintenanceError};
 use crate::update::raft_rules::{self, ExpiryCheck, RaftMetadataError};
+use crate::update::result::ProposedConfig;
 use crate::update::transition::{self, TransitionError};
-use crate::update::{self, ElementKey, ProposedConfig, UpdateError};
 
 /// An authorised change to a configuration that Fabric's orderers and peers accept.
 #[derive(Debug, Clone)]
 pub struct ConfigChange {
     proposed: ProposedConfig,
     next: Arc<Bundle>,
-    /// The allowlist's verdict on the signers and on what the update changes.
+    /// Whether all releases of Fabric agree on the update's signers and on what it changes, according to the
+    /// [`allowlist`].
     listed: Result<(), Unlisted>,
 }
 
@@ -92,7 +96,7 @@ pub enum OrderableError {
     /// The update would change nothing but the sequence.
     #[error("the update has no effect: no group lists {0}, which it adds")]
     NoEffect(ElementKey),
-    /// Orderers would halt, or peers of an older version stop.
+    /// Fabric's orderers would halt at the resulting configuration, or peers of an older version would stop.
     #[error("no orderer could go on with the configuration that the update leads to: {0}")]
     Config(#[from] ConfigError),
     /// The channel changes to type BFT with a configuration that breaks the rules for updates of BFT channels.
@@ -131,7 +135,7 @@ impl ConfigChange {
     ///
     /// The filters for all envelopes (size, signature, writers) come before and are not repeated.
     pub fn evaluate(current: &Bundle, envelope: &Envelope, expiry: ExpiryCheck) -> Result<Self, ChangeError> {
-        Self::check(current, update::propose(current, envelope)?, expiry)
+        Self::check(current, propose(current, envelope)?, expiry)
     }
 
     /// Evaluates an update for an orderer. Unlike [`Self::evaluate`], it returns [`OrderableError::NoEffect`] for an
@@ -141,7 +145,7 @@ impl ConfigChange {
         envelope: &Envelope,
         expiry: ExpiryCheck,
     ) -> Result<Result<Self, OrderableError>, ChangeError> {
-        match update::propose_effective(current, envelope)? {
+        match propose_effective(current, envelope)? {
             Ok(proposed) => Self::check(current, proposed, expiry).map(Ok),
             Err(added) => Ok(Err(OrderableError::NoEffect(added))),
         }
@@ -177,7 +181,7 @@ impl ConfigChange {
     ) -> Result<Result<Self, OrderableError>, RecomputeError> {
         match Self::evaluate_effective(current, &update_in(content)?, ExpiryCheck::Skip)? {
             Ok(change) => change.matching(content).map(Ok),
-            futile => Ok(futile),
+            without_effect => Ok(without_effect),
         }
     }
 
@@ -185,15 +189,16 @@ impl ConfigChange {
         if self.proposed.encode() == content[..] { Ok(self) } else { Err(RecomputeError::Mismatch) }
     }
 
-    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that it
-    /// is on the [`allowlist`].
+    /// Checks what Fabric does not: that the change has an effect, that its orderers would not halt with it, and that
+    /// it is on the [`allowlist`].
     pub fn check_orderable(&self) -> Result<ChannelConfig, OrderableError> {
         let next = self.check_result()?;
         self.check_allowlist()?;
         Ok(next)
     }
 
-    /// Checks the allowlist. This applies only before ordering, because earlier releases have ordered unlisted changes.
+    /// Checks that all releases of Fabric read the change alike. This applies only before ordering, because earlier
+    /// releases of this service have ordered changes that fail the check.
     pub(crate) fn check_allowlist(&self) -> Result<(), Unlisted> {
         self.listed.clone()
     }
@@ -213,7 +218,7 @@ impl ConfigChange {
         Ok(config)
     }
 
-    /// The result with the update it came from.
+    /// The resulting configuration tree, with the update that it came from.
     #[must_use]
     pub fn proposed(&self) -> &ProposedConfig {
         &self.proposed

@@ -6,8 +6,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::config::config_tree::{Group, PolicyEntry, Value};
 use crate::config::names::is_legal_name;
+use crate::config_tree::{Group, PolicyEntry, Value};
 
 /// Whether an element is a group, a value or a policy.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,7 +134,8 @@ impl<'a> Place<'a> {
         }
     }
 
-    /// The path from this name on, as far as it can decide a comparison with another name.
+    /// The bytes of the name at index `at`, followed by `/` if the path goes on. Comparing these orders two places as
+    /// their full paths would.
     fn path_at(&self, at: usize) -> impl Iterator<Item = u8> {
         self.names[at].bytes().chain((at + 1 < self.names.len()).then_some(b'/'))
     }

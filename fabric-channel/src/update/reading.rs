@@ -7,11 +7,12 @@ use fabric_proto::{Envelope, go};
 
 use super::error::UpdateError;
 use super::preimages::Preimages;
-use crate::config::config_tree::{Decoder, Group, TreeError, contents, read_text};
+use crate::config_tree::{Decoder, Group, TreeError, read_text};
 use crate::limits::UPDATE_SIGNATURES_MAX;
 use crate::msp::identity::Identity;
 use crate::msp::manager::{Msps, SignedData};
 use crate::msp::verdict::{SignatureVerdict, SignatureVerdicts};
+use crate::wire_fields::contents;
 
 /// A parsed update with its signatures, not yet validated.
 #[derive(Debug)]
@@ -91,7 +92,7 @@ impl Signatures<'_> {
     }
 }
 
-/// An entry of the unused map `isolated_data`; it only has to parse.
+/// Checks that an entry of an update's map `isolated_data` parses. Its content is not used.
 fn check_isolated_data(entry: &[u8]) -> Result<(), TreeError> {
     for field in wire::fields(entry) {
         let field: Field<'_> = field?;

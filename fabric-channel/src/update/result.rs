@@ -10,8 +10,8 @@ use super::element::ElementKey;
 use super::reading::Update;
 use crate::allowlist::{self, Flaw, Unlisted};
 use crate::config::bundle::Bundle;
-use crate::config::config_tree::{ConfigTree, Group};
 use crate::config::content::{self, ConfigContent};
+use crate::config_tree::{ConfigTree, Group};
 
 /// The configuration that an authorised update leads to. Not yet known to be a valid channel.
 #[derive(Debug, Clone)]
@@ -50,13 +50,13 @@ impl ProposedConfig {
         &self.config
     }
 
-    /// The content of the CONFIG payload.
+    /// The data of the CONFIG envelope for this update: the next configuration, and the update itself.
     #[must_use]
     pub fn to_content(&self) -> ConfigContent {
         ConfigContent { config: Some(self.config().clone()), last_update: Some(self.last_update.clone()) }
     }
 
-    /// The content of the CONFIG payload, encoded.
+    /// The encoded data of the CONFIG envelope for this update.
     pub(crate) fn encode(&self) -> Vec<u8> {
         content::encode(Some(&self.config), Some(&self.last_update))
     }

@@ -11,10 +11,10 @@ use fabric_proto::der::{self, Elements, number};
 use fabric_proto::ecdsa::EcdsaSignature;
 use thiserror::Error;
 
-use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_list};
+use crate::keys::algorithm::{SignatureAlgorithm, signature_algorithm_in_crl};
 use crate::keys::hashed;
 use crate::x509::certificate::Certificate;
-use crate::x509::distinguished_name::is_legible_in_list;
+use crate::x509::distinguished_name::is_valid_in_crl;
 use crate::x509::extensions::read_frame;
 use crate::x509::{pem, signature_cache, time};
 
@@ -26,7 +26,8 @@ pub(crate) struct RevocationList {
     to_be_signed: Bytes,
     signature_algorithm: SignatureAlgorithm,
     signature: Bytes,
-    /// Identifies the list in the cache of signature checks. A prefix keeps it apart from certificates.
+    /// Identifies the list in the cache of signature checks: its digest, with a prefix that keeps it apart from the
+    /// digests of certificates.
     name: Vec<u8>,
 }
 
@@ -42,7 +43,7 @@ pub enum CrlError {
 }
 
 impl RevocationList {
-    /// Reads a list from DER or, if it starts like one, from a PEM block.
+    /// Parses a revocation list, from PEM if the bytes begin with its PEM header, and otherwise from DER.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Self, CrlError> {
         if bytes.starts_with(PEM_PREFIX)
             && let Some(der) = pem::first_block_labelled(bytes, LIST_LABEL)
@@ -60,9 +61,9 @@ impl RevocationList {
         let mut input = Elements::new(der);
         let mut parts = input.inside(der::SEQUENCE)?;
         let to_be_signed = parts.tagged(der::SEQUENCE)?;
-        let signature_algorithm = signature_algorithm_in_list(parts.tagged(der::SEQUENCE)?.content)?;
+        let signature_algorithm = signature_algorithm_in_crl(parts.tagged(der::SEQUENCE)?.content)?;
         let signature = parts.bits()?.right_aligned();
-        // Fabric re-encodes the two integers, so trailing bytes are ignored.
+        // Re-encode an ECDSA signature from `r` and `s`, as Fabric does, so that trailing bytes are ignored.
         let signature = match signature_algorithm {
             SignatureAlgorithm::Ecdsa(_) => EcdsaSignature::parse_lenient(&signature)?.encode(),
             _ => signature.into_owned(),
@@ -71,13 +72,13 @@ impl RevocationList {
         if fields.begins_with(der::INTEGER) {
             number(fields.integer()?)?;
         }
-        signature_algorithm_in_list(fields.tagged(der::SEQUENCE)?.content)?;
-        if !is_legible_in_list(fields.inside(der::SEQUENCE)?) {
+        signature_algorithm_in_crl(fields.tagged(der::SEQUENCE)?.content)?;
+        if !is_valid_in_crl(fields.inside(der::SEQUENCE)?) {
             return None;
         }
-        time::read_in_list(&mut fields)?;
+        time::read_in_crl(&mut fields)?;
         if time::is_next(fields) {
-            time::read_in_list(&mut fields)?;
+            time::read_in_crl(&mut fields)?;
         }
         let revoked_serials = match fields.older_optional(der::SEQUENCE)? {
             Some(revoked) => serials_of(revoked)?,
@@ -110,7 +111,7 @@ impl RevocationList {
         Ok(issuer.subject_key_id() == Some(authority)
             && self.revoked_serials.contains(certificate.serial())
             && (key.cannot_verify(self.signature_algorithm, &self.signature)
-                || signature_cache::verdict([key.spki_digest(), &self.name], verify)))
+                || signature_cache::verdict(key.spki_digest(), &self.name, verify)))
     }
 }
 
@@ -119,11 +120,11 @@ fn serials_of(mut revoked: Elements<'_>) -> Option<BTreeSet<Bytes>> {
     while !revoked.is_empty() {
         let mut entry = revoked.inside(der::SEQUENCE)?;
         let serial = entry.integer()?;
-        // No certificate has a negative serial number.
+        // Skip a negative serial number, because no certificate that parses has one.
         if serial[0] & 0x80 == 0 {
             serials.insert(Bytes::copy_from_slice(der::strip_leading_zeros(serial)));
         }
-        time::read_in_list(&mut entry)?;
+        time::read_in_crl(&mut entry)?;
         if let Some(mut extensions) = entry.older_optional(der::SEQUENCE)? {
             while !extensions.is_empty() {
                 read_frame(&mut extensions)?;
@@ -151,8 +152,8 @@ fn key_identifier_of(value: &[u8]) -> Option<Bytes> {
     let mut identifier = Elements::new(value).inside(der::SEQUENCE)?;
     let id = identifier.older_optional(KEY_IDENTIFIER)?.map_or(&[][..], Elements::rest);
     identifier.older_optional(ISSUER)?;
-    // Fabric declares the serial number as a structure that cannot be filled: a primitive one is skipped, a constructed
-    // one fails.
+    // Fabric declares the issuer's serial number as a Go structure that its parser cannot fill. So a serial number with
+    // a primitive tag is skipped, and one with a constructed tag is an error.
     identifier.older_optional(CONSTRUCTED_SERIAL)?.is_none().then(|| Bytes::copy_from_slice(id))
 }
 

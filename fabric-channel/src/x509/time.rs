@@ -1,4 +1,4 @@
-//! Times in X.509, as Go parses them: in one form each, with an offset or `Z`.
+//! The timestamps of X.509, as Go parses them: a UTCTime or a GeneralizedTime that ends with `Z` or an offset.
 
 use fabric_proto::der::Elements;
 use time::{Date, Month};
@@ -19,7 +19,7 @@ pub(crate) fn read(elements: &mut Elements<'_>) -> Option<i64> {
 
 /// Reads the next element as a time in a revocation list, in seconds since the Unix epoch. A GeneralizedTime may have
 /// fractions of a second there: up to nine digits, the last not zero.
-pub(crate) fn read_in_list(elements: &mut Elements<'_>) -> Option<i64> {
+pub(crate) fn read_in_crl(elements: &mut Elements<'_>) -> Option<i64> {
     let mut same = *elements;
     let element = same.any()?;
     let text = std::str::from_utf8(element.content).ok()?;
@@ -54,7 +54,7 @@ fn moment(year: i64, text: &str, has_seconds: bool) -> Option<i64> {
     let (hour, rest) = digits(rest, 2)?;
     let (minute, rest) = digits(rest, 2)?;
     let (second, zone) = if has_seconds { digits(rest, 2)? } else { (0, rest) };
-    // Two digits fit a byte.
+    // The casts to `u8` lose nothing, because each number has two decimal digits.
     let date = Date::from_calendar_date(year.try_into().ok()?, Month::try_from(month as u8).ok()?, day as u8).ok()?;
     let local = date.with_hms(hour as u8, minute as u8, second as u8).ok()?;
     Some(local.assume_utc().unix_timestamp() - offset(zone)?)
@@ -116,7 +116,7 @@ mod tests {
     fn fractions_of_seconds_stand_in_lists_only() {
         let in_list = |text: &str| {
             let encoded = [&[GENERALIZED_TIME, text.len() as u8], text.as_bytes()].concat();
-            read_in_list(&mut Elements::new(&encoded))
+            read_in_crl(&mut Elements::new(&encoded))
         };
         assert_eq!(in_list("19700101000001.5Z"), Some(1));
         assert_eq!(in_list("19700101000001Z"), Some(1));

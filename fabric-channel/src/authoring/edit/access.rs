@@ -4,9 +4,10 @@ use fabric_proto::protos::ApiResource;
 use fabric_proto::wire::push_content;
 use prost::Message as _;
 
-use super::{EditError, edit_value, group_mut};
+use super::error::EditError;
+use super::lookup::{edit_value, group_mut};
 use crate::authoring::message::Fields;
-use crate::config::config_tree::ConfigTree;
+use crate::config_tree::ConfigTree;
 
 /// Lets a policy govern a resource, for example `peer/Propose` by `/Channel/Application/Writers`.
 ///
@@ -24,7 +25,7 @@ pub fn set_acl(tree: &mut ConfigTree, resource: &str, policy: &str) -> Result<()
     })
 }
 
-/// Removes the entry of a resource, so that peers use their default policy for it.
+/// Removes the ACL entry of a resource, so that peers use their default policy for it.
 ///
 /// # Errors
 /// [`EditError`] if the list has no entry for it, or does not parse.
@@ -39,7 +40,7 @@ pub fn unset_acl(tree: &mut ConfigTree, resource: &str) -> Result<(), EditError>
     })
 }
 
-/// The encoded entries of the list, by resource.
+/// The entries of the value `ACLs`: each resource's name with its encoded map entry.
 type Entries = Vec<(String, Vec<u8>)>;
 
 fn edit_entries(

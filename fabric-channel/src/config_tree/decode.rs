@@ -7,9 +7,28 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use fabric_proto::wire::{self, Field, Malformed};
+use thiserror::Error;
 
-use super::{ConfigTree, Group, PolicyBody, PolicyEntry, TreeError, Value};
+use super::nodes::{ConfigTree, Group, PolicyBody, PolicyEntry, Value};
 use crate::limits::{CONFIG_ELEMENTS_MAX, GROUP_DEPTH_MAX};
+use crate::wire_fields::contents;
+
+/// Why bytes are not a configuration tree.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub enum TreeError {
+    /// The bytes are not valid protobuf.
+    #[error("the bytes do not parse")]
+    Malformed,
+    /// A string field is not valid UTF-8.
+    #[error("a text is not valid UTF-8")]
+    NotText,
+    /// Groups are nested deeper than the limit.
+    #[error("groups are nested deeper than {GROUP_DEPTH_MAX} levels")]
+    TooDeep,
+    /// Too many groups, values and policies.
+    #[error("there are more than {CONFIG_ELEMENTS_MAX} groups, values and policies")]
+    TooManyElements,
+}
 
 impl ConfigTree {
     /// Reads a marshalled `Config`.
@@ -26,7 +45,7 @@ impl From<Malformed> for TreeError {
     }
 }
 
-/// Reads parts of one buffer; byte fields share it.
+/// Decodes configuration trees from slices of one buffer. The bytes fields of the result share that buffer.
 pub(crate) struct Decoder<'a> {
     source: &'a Bytes,
     elements_left: usize,
@@ -44,7 +63,7 @@ impl<'a> Decoder<'a> {
         Self { keeps_members: false, ..Self::new(source) }
     }
 
-    /// Merges the content of a `Config` message, which has to lie in the buffer.
+    /// Merges a marshalled `Config` into `tree`. `content` must be a slice of the decoder's buffer.
     pub(crate) fn merge_tree(&mut self, tree: &mut ConfigTree, content: &'a [u8]) -> Result<(), TreeError> {
         for field in wire::fields(content) {
             let field = field?;
@@ -57,7 +76,7 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// Merges the content of a root group.
+    /// Merges a marshalled root `ConfigGroup` into `group`.
     pub(crate) fn merge_root(&mut self, group: &mut Group, content: &'a [u8]) -> Result<(), TreeError> {
         self.merge_group(group, content, 0)
     }
@@ -134,7 +153,8 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
-    /// A map entry: its key, and the parts of its message, which are merged. All else in it is dropped.
+    /// Reads a protobuf map entry. Returns its key and each occurrence of its value, which the caller merges. Other
+    /// fields in the entry are dropped.
     fn read_entry(&mut self, entry: &'a [u8]) -> Result<(String, impl Iterator<Item = &'a [u8]> + use<'a>), TreeError> {
         self.elements_left = self.elements_left.checked_sub(1).ok_or(TreeError::TooManyElements)?;
         let mut key = String::new();
@@ -156,22 +176,6 @@ impl<'a> Decoder<'a> {
     fn share(&self, bytes: &[u8]) -> Bytes {
         self.source.slice_ref(bytes)
     }
-}
-
-/// The content of each field with this number, up to the first malformed field.
-pub(crate) fn contents(message: &[u8], number: u64) -> impl Iterator<Item = &[u8]> {
-    wire::fields(message).flatten().filter(move |field| field.number == number).filter_map(|field| field.content())
-}
-
-/// The content of the last field with this number, which is the one that counts in protobuf. Empty if there is none.
-pub(crate) fn last_content(message: &[u8], number: u64) -> &[u8] {
-    contents(message, number).last().unwrap_or_default()
-}
-
-/// The last field with this number as an `int32`, which is the lower half of its varint.
-pub(crate) fn last_int32(message: &[u8], number: u64) -> Option<i32> {
-    let fields = wire::fields(message).flatten().filter(|field| field.number == number);
-    fields.filter_map(|field| field.varint()).last().map(|varint| varint as i32)
 }
 
 pub(crate) fn read_text(content: &[u8]) -> Result<String, TreeError> {

@@ -6,7 +6,7 @@
 //! Go reads revocation lists, RSA-PSS parameters and certificates to be sanitised with its older parser,
 //! `encoding/asn1`. The methods that imitate that parser have names beginning with `older`.
 
-use crate::der::{self, BOOLEAN, Element, OBJECT_IDENTIFIER};
+use super::element::{self, BIT_STRING, BOOLEAN, Element, INTEGER, OBJECT_IDENTIFIER, shortest};
 
 /// A cursor over the unread content of an element.
 #[derive(Clone, Copy, Debug)]
@@ -42,7 +42,7 @@ impl<'a> Elements<'a> {
 
     /// Reads the next element, whatever its tag.
     pub fn any(&mut self) -> Option<Element<'a>> {
-        let element = der::read(self.0)?;
+        let element = element::read(self.0)?;
         self.0 = element.rest;
         Some(element)
     }
@@ -64,7 +64,8 @@ impl<'a> Elements<'a> {
         if self.begins_with(tag) { self.inside(tag).map(Some) } else { Some(None) }
     }
 
-    /// Reads the next element with its header. Its tag may have several octets.
+    /// Reads the next element, header included, as Go's older parser `encoding/asn1` does. Its tag may have several
+    /// octets.
     pub fn older_any(&mut self) -> Option<&'a [u8]> {
         let (length, behind) = older_header(self.0)?;
         let (raw, rest) = self.0.split_at_checked(self.0.len() - behind.len() + length)?;
@@ -72,7 +73,8 @@ impl<'a> Elements<'a> {
         Some(raw)
     }
 
-    /// Reads an optional element with this tag. The next header must parse even if it has another tag.
+    /// Reads an optional element with this tag, as Go's older parser `encoding/asn1` does: the next header must parse
+    /// even if it has another tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_optional(&mut self, tag: u8) -> Option<Option<Self>> {
         if !self.is_empty() {
@@ -81,8 +83,9 @@ impl<'a> Elements<'a> {
         self.optional(tag)
     }
 
-    /// The content of an optional element with tag `inner` under the explicit tag `outer`. The outer length only has to
-    /// be positive. The input must not end right after a header, whatever its tag.
+    /// Reads an optional element with tag `inner` under the explicit tag `outer`, as Go's older parser `encoding/asn1`
+    /// does, and returns its content. The outer length only has to be positive. The input must not end right after a
+    /// header, whatever its tag.
     #[allow(clippy::option_option, reason = "absent and malformed are different things")]
     pub fn older_explicit(&mut self, outer: u8, inner: u8) -> Option<Option<Self>> {
         let Some(&tag) = self.0.first() else { return Some(None) };
@@ -101,9 +104,9 @@ impl<'a> Elements<'a> {
         Some(found)
     }
 
-    /// The octets of an integer in its shortest form.
+    /// Reads an INTEGER, which must be in its shortest form, and returns its octets.
     pub fn integer(&mut self) -> Option<&'a [u8]> {
-        shortest(self.tagged(der::INTEGER)?.content)
+        shortest(self.tagged(INTEGER)?.content)
     }
 
     /// Reads a BOOLEAN, whose content must be `0x00` or `0xff`.
@@ -117,10 +120,10 @@ impl<'a> Elements<'a> {
 
     /// Reads a BIT STRING, whose unused bits must be zero.
     pub fn bits(&mut self) -> Option<Bits<'a>> {
-        Bits::read(self.tagged(der::BIT_STRING)?.content)
+        Bits::read(self.tagged(BIT_STRING)?.content)
     }
 
-    /// The content of an object identifier.
+    /// Reads an OBJECT IDENTIFIER, which must be valid, and returns its octets.
     pub fn oid(&mut self) -> Option<&'a [u8]> {
         Some(self.tagged(OBJECT_IDENTIFIER)?.content).filter(|oid| is_oid(oid))
     }
@@ -154,7 +157,8 @@ impl<'a> Bits<'a> {
     }
 }
 
-/// The length in a header, and the bytes after the header.
+/// Reads the tag and length of an element as Go's older parser `encoding/asn1` does. Returns the length and the bytes
+/// after the header.
 fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
     let (tag, mut rest) = input.split_first()?;
     if tag & 0x1f == 0x1f {
@@ -162,15 +166,7 @@ fn older_header(input: &[u8]) -> Option<(usize, &[u8])> {
         let (number, behind) = rest.split_at(rest.iter().position(|octet| octet & 0x80 == 0)? + 1);
         rest = (is_oid(number) && number[0] >= 0x1f).then_some(behind)?;
     }
-    der::read_length(rest).filter(|(length, _)| *length < 1 << 31)
-}
-
-/// The content of an INTEGER, if it is minimally encoded.
-pub fn shortest(content: &[u8]) -> Option<&[u8]> {
-    match content {
-        [] | [0, 0..=0x7f, ..] | [0xff, 0x80..=0xff, ..] => None,
-        _ => Some(content),
-    }
+    element::read_length(rest).filter(|(length, _)| *length < 1 << 31)
 }
 
 /// The value of an INTEGER's content, if it fits an `i64`.
